@@ -112,7 +112,7 @@ impl WorkerOptions {
         let (hosts, index, mut children) = match (self.workers, &self.hosts) {
             (None, None) if self.checkpoints.directory().is_none() => return Ok(None),
             (None, None) => {
-                let member = Box::leak(Box::new(Member::alone()?));
+                let member = Box::leak(Box::new(Member::alone()));
                 return Ok(Some(JoinedGroup {
                     member,
                     children: Vec::new(),

@@ -1,19 +1,15 @@
 //! Connects the processes of a search, using a list of addresses and a handshake.
 //!
-//! As in timely dataflow, there is no authentication, so use it only on a trusted network.
+//! There is no authentication, so use it only on a trusted network.
 
-use super::link::{Disconnect, Link, watch};
-use super::{Error, Member};
+use super::{Error, Member, words_of};
 use console::errln;
+use socket2::{SockRef, TcpKeepalive};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use timely_communication::allocator::ProcessBuilder;
-use timely_communication::allocator::zero_copy::initialize::initialize_networking_from_sockets;
-use timely_communication::{AllocatorBuilder, Hooks};
 
 /// The time limit for connecting and for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,8 +20,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time after which a process prints which process it is waiting for.
 const WAITING_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
+/// The time after which a silent machine counts as disconnected. Its kernel responds to keepalives
+/// even if the process is busy.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The first word of the handshake.
-const MAGIC: u64 = u64::from_le_bytes(*b"keepteam");
+const MAGIC: u64 = u64::from_le_bytes(*b"keepdist");
 
 /// The address of each process, by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,19 +102,14 @@ impl Handshake {
     pub fn exchange(self, stream: &mut TcpStream) -> io::Result<Self> {
         stream.set_nonblocking(false)?;
         stream.set_nodelay(true)?;
-        watch(stream)?;
+        enable_keepalives(stream)?;
         stream.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
         let words = [MAGIC, self.purpose, self.index, self.count];
         stream.write_all(words.map(u64::to_le_bytes).as_flattened())?;
         let mut bytes = [0; 32];
         stream.read_exact(&mut bytes)?;
         stream.set_read_timeout(None)?;
-        let (words, _) = bytes.as_chunks::<8>();
-        match words
-            .iter()
-            .map(|word| u64::from_le_bytes(*word))
-            .collect::<Vec<_>>()[..]
-        {
+        match words_of(&bytes)[..] {
             [MAGIC, purpose, index, count] => Ok(Self {
                 purpose,
                 index,
@@ -189,7 +184,7 @@ pub fn connect(
             std::thread::sleep(RETRY_INTERVAL);
         }
     }
-    join(hosts, index, streams)
+    Member::join(hosts, index, streams).map_err(Error::Start)
 }
 
 /// Connects to an address. Returns `None` if no process is listening there.
@@ -216,23 +211,12 @@ fn check_handshake(
     Ok(number)
 }
 
-/// Starts the communication threads for the established connections.
-fn join(hosts: &Hosts, index: usize, streams: Vec<Option<TcpStream>>) -> Result<Member, Error> {
-    let disconnect = Arc::new(Disconnect::default());
-    let links = streams.into_iter().enumerate().map(|(other, stream)| {
-        stream.map(|stream| Link {
-            stream,
-            name: format!("process {other} at {}", hosts.address(other)).into(),
-            disconnect: Arc::clone(&disconnect),
-        })
-    });
-    let hooks = Hooks::default();
-    let own = ProcessBuilder::new_typed_vector(1, hooks.refill.clone(), None);
-    let joined = initialize_networking_from_sockets(own, links.collect(), index, 1, hooks);
-    let (builders, threads) = joined.map_err(|error| Error::Start(error.to_string()))?;
-    // The threads run until the process exits.
-    std::mem::forget(threads);
-    let builders = builders.into_iter().map(AllocatorBuilder::Tcp).collect();
-    let mut members = super::members(builders, hosts.count(), &disconnect)?;
-    Ok(members.remove(0))
+/// Enables TCP keepalives, because a machine that loses power or its network closes no connection.
+fn enable_keepalives(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    // Without this option, Linux retransmits unacknowledged data for 15 minutes.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(SILENCE_TIMEOUT))?;
+    let pause = SILENCE_TIMEOUT / 10;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))
 }

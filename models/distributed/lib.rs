@@ -1,33 +1,33 @@
-//! Connects the processes of a distributed search, on one machine or several, through the
-//! communication layer of timely dataflow.
+//! Connects the processes of a distributed search, on one machine or several, with one TCP
+//! connection between each pair.
 //!
 //! A process never waits forever for a process that has disconnected, and it rejects a process that
 //! explores a different model.
 
 mod connect;
-mod link;
 #[cfg(test)]
 mod tests;
 
 pub use connect::{Hosts, connect};
-use link::Disconnect;
 use search::memory;
 use search::workers::{Failure, WorkerGroup};
 use std::collections::VecDeque;
-use std::fmt;
-use std::io::{self, Write};
+use std::io::{self, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
-use timely_bytes::arc::Bytes;
-use timely_communication::{Allocator, AllocatorBuilder, Bytesable, Config, initialize_from};
+use std::sync::{Mutex, PoisonError};
+use std::{fmt, thread};
 
 /// One message for or from each process, by index.
 type Words = Vec<Vec<u64>>;
 
-/// A request to the communication thread: messages to send, or the reason for an abort.
-type Call = Result<Words, Failure>;
+/// A message with the index of its sender, or the reason why that process sends no more.
+type Delivery = (usize, Result<Vec<u64>, Failure>);
+
+/// A frame is a 64-bit length in bytes, followed by a message. If this bit is set in the length, the
+/// frame contains the reason for an abort instead.
+const ABORT: u64 = 1 << 63;
 
 /// The reason why the processes of a search could not be connected.
 #[derive(Debug, thiserror::Error)]
@@ -62,9 +62,9 @@ pub enum Error {
     /// The caller cancelled the wait for this reason.
     #[error("{0}")]
     Cancelled(String),
-    /// Timely dataflow could not start its threads for this reason.
+    /// The system could not start a thread that reads from a connection.
     #[error("cannot start the communication threads: {0}")]
-    Start(String),
+    Start(io::Error),
 }
 
 /// The resources that all processes used together.
@@ -79,58 +79,99 @@ pub struct Cost {
 /// One process of a distributed search, with its connections to the others.
 pub struct Member {
     index: usize,
-    count: usize,
-    /// The channels to and from the thread that communicates with the other processes.
-    channels: Mutex<(Sender<Call>, Receiver<Words>)>,
-    disconnect: Arc<Disconnect>,
+    /// The connection to each process. The entry of this process is `None`.
+    streams: Vec<Option<TcpStream>>,
+    /// The sender through which this process delivers its messages to itself.
+    loopback: Sender<Delivery>,
+    inbox: Mutex<Inbox>,
     /// The number of bytes that this process has sent to other processes.
     sent: AtomicU64,
 }
 
+/// The messages that have arrived and have not been taken yet.
+struct Inbox {
+    arrivals: Receiver<Delivery>,
+    /// The deliveries from each process. A faster process may be one round ahead.
+    by_sender: Vec<VecDeque<Result<Vec<u64>, Failure>>>,
+}
+
 impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "process {} of {}", self.index, self.count)
+        write!(f, "process {} of {}", self.index, self.count())
     }
 }
 
 impl Member {
     /// Creates a group that contains only this process. A local search needs such a group to write
     /// checkpoints.
-    ///
-    /// # Errors
-    /// Fails if the communication thread cannot be started.
-    pub fn alone() -> Result<Self, Error> {
-        let (builders, _) = Config::Thread.try_build().map_err(Error::Start)?;
-        Ok(members(builders, 1, &Arc::default())?.remove(0))
+    pub fn alone() -> Self {
+        Self::new(0, vec![None])
+    }
+
+    fn new(index: usize, streams: Vec<Option<TcpStream>>) -> Self {
+        let (loopback, arrivals) = channel();
+        let by_sender = vec![VecDeque::new(); streams.len()];
+        Self {
+            index,
+            streams,
+            loopback,
+            inbox: Mutex::new(Inbox {
+                arrivals,
+                by_sender,
+            }),
+            sent: AtomicU64::new(0),
+        }
+    }
+
+    /// Creates the member for established connections, and starts a thread that reads from each.
+    /// The threads always read, so two processes that write to each other cannot deadlock.
+    fn join(hosts: &Hosts, index: usize, streams: Vec<Option<TcpStream>>) -> io::Result<Self> {
+        let member = Self::new(index, streams);
+        for (other, stream) in member.streams.iter().enumerate() {
+            let Some(stream) = stream else { continue };
+            let mut input = BufReader::new(stream.try_clone()?);
+            let name = format!("process {other} at {}", hosts.address(other));
+            let inbox = member.loopback.clone();
+            thread::Builder::new().spawn(move || {
+                loop {
+                    let frame = read_frame(&mut input).unwrap_or_else(|error| {
+                        Err(Failure(format!("{name} disconnected: {error}")))
+                    });
+                    let is_last = frame.is_err();
+                    if inbox.send((other, frame)).is_err() || is_last {
+                        return;
+                    }
+                }
+            })?;
+        }
+        Ok(member)
     }
 
     /// Waits until all processes have finished, so that none exits while another still needs it.
     /// Returns the total cost, or `None` if a process disconnected before it reported its cost.
     pub fn leave(&self) -> Option<Cost> {
         let own = vec![self.sent.load(Relaxed), memory::peak().unwrap_or_default()];
-        let all = self.exchange(vec![own; self.count]).ok()?;
+        let all = self.exchange(vec![own; self.count()]).ok()?;
         // A process that sends this message has received the previous one, so it may now
         // disconnect.
-        let _: Result<Words, Failure> = self.exchange(vec![Vec::new(); self.count]);
+        let _: Result<Words, Failure> = self.exchange(vec![Vec::new(); self.count()]);
         let [sent, memory] = [0, 1].map(|field| all.iter().map(|words| words[field]).sum());
         Some(Cost { sent, memory })
     }
 
-    /// Sends the reason for a failure to the other processes, and waits until one of them has
-    /// exited. Call it instead of [`Self::leave`].
-    pub fn abort(&self, why: &Failure) {
-        if self.count > 1 && self.call(Err(why.clone())).is_ok() {
-            while self.take().is_ok() {}
+    /// Sends the reason for a failure to the other processes, and waits until they have received it.
+    /// Call it instead of [`Self::leave`].
+    pub fn abort(&self, Failure(why): &Failure) {
+        let text = format!("process {} aborted: {why}", self.index);
+        for stream in self.streams.iter().flatten() {
+            write_frame(stream, ABORT, text.as_bytes());
         }
-    }
-
-    fn call(&self, call: Call) -> Result<(), Failure> {
-        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        // If the thread has ended, it has recorded which process disconnected.
-        channels
-            .0
-            .send(call)
-            .map_err(|_| Failure(self.disconnect.description()))
+        // Closing a socket with unread input resets the connection, which can discard the frame.
+        // Each process therefore waits until every other one has aborted or disconnected as well.
+        let mut inbox = self.inbox.lock().unwrap_or_else(PoisonError::into_inner);
+        for other in (0..self.count()).filter(|other| *other != self.index) {
+            while inbox.next_from(other).is_ok() {}
+        }
     }
 }
 
@@ -140,159 +181,74 @@ impl WorkerGroup for Member {
     }
 
     fn count(&self) -> usize {
-        self.count
+        self.streams.len()
     }
 
-    fn give(&self, words: Words) -> Result<(), Failure> {
-        let others = words.iter().enumerate().filter(|(to, _)| *to != self.index);
-        let sent: usize = others.map(|(_, words)| words.len() * 8).sum();
-        self.sent.fetch_add(sent as u64, Relaxed);
-        self.call(Ok(words))
+    fn give(&self, words: Words) {
+        for (stream, words) in self.streams.iter().zip(words) {
+            if let Some(stream) = stream {
+                let bytes: Vec<_> = words.into_iter().map(u64::to_le_bytes).collect();
+                self.sent.fetch_add(8 * bytes.len() as u64, Relaxed);
+                write_frame(stream, 0, bytes.as_flattened());
+            } else {
+                let delivered = self.loopback.send((self.index, Ok(words)));
+                delivered.expect("the member owns the receiver");
+            }
+        }
     }
 
     fn take(&self) -> Result<Words, Failure> {
-        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        channels
-            .1
-            .recv()
-            .map_err(|_| Failure(self.disconnect.description()))
+        let mut inbox = self.inbox.lock().unwrap_or_else(PoisonError::into_inner);
+        (0..self.count())
+            .map(|sender| inbox.next_from(sender))
+            .collect()
     }
 }
 
-/// A message from one process to another.
-struct Packet {
-    from: usize,
-    words: Vec<u64>,
-}
-
-impl Packet {
-    /// Creates an abort message. It has no valid sender, and each word is one character of the
-    /// reason.
-    fn abort(text: &str) -> Self {
-        Self {
-            from: usize::MAX,
-            words: text.chars().map(u64::from).collect(),
+impl Inbox {
+    /// Waits for the next message from a process. After a failure, returns that failure forever.
+    fn next_from(&mut self, sender: usize) -> Result<Vec<u64>, Failure> {
+        loop {
+            if let Some(Err(failure)) = self.by_sender[sender].front() {
+                return Err(failure.clone());
+            }
+            if let Some(message) = self.by_sender[sender].pop_front() {
+                return message;
+            }
+            let (from, delivery) = self.arrivals.recv().expect("the member owns a sender");
+            self.by_sender[from].push_back(delivery);
         }
     }
-
-    fn abort_reason(&self) -> String {
-        let letters = self.words.iter().map(|word| char::from_u32(*word as u32));
-        letters.flatten().collect()
-    }
 }
 
-impl Bytesable for Packet {
-    fn from_bytes(bytes: Bytes) -> Self {
-        let (words, _) = bytes.as_chunks::<8>();
-        let mut words = words.iter().map(|word| u64::from_le_bytes(*word));
-        Self {
-            from: words.next().map_or(usize::MAX, |from| from as usize),
-            words: words.collect(),
-        }
-    }
-
-    fn length_in_bytes(&self) -> usize {
-        8 * (1 + self.words.len())
-    }
-
-    fn into_bytes<W: Write>(&self, writer: &mut W) {
-        let words = std::iter::once(self.from as u64).chain(self.words.iter().copied());
-        let written: io::Result<()> = words
-            .map(u64::to_le_bytes)
-            .try_for_each(|word| writer.write_all(&word));
-        written.expect("the buffer has the announced length");
-    }
+/// Writes a frame. If the connection is broken, the thread that reads from it reports that.
+fn write_frame(mut stream: &TcpStream, flags: u64, content: &[u8]) {
+    let header = (flags | content.len() as u64).to_le_bytes();
+    let _: io::Result<()> = stream
+        .write_all(&header)
+        .and_then(|()| stream.write_all(content));
 }
 
-/// Starts the members that run in this process: all of them in tests, and otherwise one.
-fn members(
-    builders: Vec<AllocatorBuilder>,
-    count: usize,
-    disconnect: &Arc<Disconnect>,
-) -> Result<Vec<Member>, Error> {
-    let (report, started) = channel();
-    let report = Mutex::new(report);
-    let of_thread = Arc::clone(disconnect);
-    let threads = initialize_from(builders, Box::new(()), move |allocator| {
-        let (to_others, calls) = channel();
-        let (responses, from_others) = channel();
-        let report = report
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        if report
-            .send((allocator.index(), to_others, from_others))
-            .is_ok()
-        {
-            run_communication(allocator, &calls, &responses, &of_thread);
+/// Reads a frame, which contains either a message or the reason for an abort.
+fn read_frame(input: &mut impl Read) -> io::Result<Result<Vec<u64>, Failure>> {
+    // Memory is allocated as bytes arrive, so a corrupt length cannot exhaust it.
+    let mut read = |length: u64| {
+        let mut bytes = Vec::new();
+        if input.take(length).read_to_end(&mut bytes)? as u64 != length {
+            return Err(io::Error::other("it closed the connection"));
         }
+        Ok(bytes)
+    };
+    let header = words_of(&read(8)?)[0];
+    let content = read(header & !ABORT)?;
+    Ok(match header & ABORT {
+        0 => Ok(words_of(&content)),
+        _ => Err(Failure(String::from_utf8_lossy(&content).into_owned())),
     })
-    .map_err(Error::Start)?;
-    let mut members: Vec<Member> = started
-        .iter()
-        .take(threads.guards().len())
-        .map(|(index, to_others, from_others)| Member {
-            index,
-            count,
-            channels: Mutex::new((to_others, from_others)),
-            disconnect: Arc::clone(disconnect),
-            sent: AtomicU64::new(0),
-        })
-        .collect();
-    members.sort_by_key(|member| member.index);
-    // The threads run until the process exits. Joining them would wait for the other processes.
-    std::mem::forget(threads);
-    Ok(members)
 }
 
-/// Runs the communication thread until the member is dropped or another process disconnects.
-fn run_communication(
-    mut allocator: Allocator,
-    calls: &Receiver<Call>,
-    responses: &Sender<Words>,
-    disconnect: &Disconnect,
-) {
-    let index = allocator.index();
-    let (mut to, mut from) = allocator.allocate::<Packet>(0);
-    // The messages received from each process. A faster process may be one round ahead.
-    let mut received: Vec<VecDeque<Vec<u64>>> = to.iter().map(|_| VecDeque::new()).collect();
-    for mut call in calls {
-        for (other, to) in to.iter_mut().enumerate() {
-            to.send(match &mut call {
-                Ok(words) => Packet {
-                    from: index,
-                    words: std::mem::take(&mut words[other]),
-                },
-                // Without its own message, this thread waits below until a process disconnects.
-                Err(_) if other == index => continue,
-                Err(Failure(why)) => Packet::abort(&format!("process {index} aborted: {why}")),
-            });
-            to.done();
-        }
-        allocator.release();
-        while received.iter().any(VecDeque::is_empty) {
-            allocator.receive();
-            allocator.events().borrow_mut().clear();
-            let mut is_idle = true;
-            while let Some(packet) = from.recv() {
-                is_idle = false;
-                match received.get_mut(packet.from) {
-                    Some(received) => received.push_back(packet.words),
-                    None => disconnect.record(packet.abort_reason()),
-                }
-            }
-            if is_idle {
-                if disconnect.is_any() {
-                    return;
-                }
-                allocator.await_events(Some(Duration::from_millis(50)));
-            }
-        }
-        let all = received
-            .iter_mut()
-            .map(|received| received.pop_front().unwrap_or_default());
-        if responses.send(all.collect()).is_err() {
-            return;
-        }
-    }
+/// Decodes little-endian 64-bit words.
+fn words_of(bytes: &[u8]) -> Vec<u64> {
+    let (words, _) = bytes.as_chunks();
+    words.iter().copied().map(u64::from_le_bytes).collect()
 }

@@ -2,17 +2,16 @@
 //! number of members.
 
 use super::connect::Handshake;
-use super::{Hosts, Member, connect, members};
+use super::{Hosts, Member, connect};
 use search::engine::{
     self, CheckpointConfig, CheckpointInfo, End, Expand, Limits, Outcome, Progress,
 };
 use search::workers::{Failure, WorkerGroup};
 use stateright::{Model, Property};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
-use timely_communication::Config;
 
 /// A model whose states are numbers below a limit. Most are reachable by many paths.
 #[derive(Clone, Copy)]
@@ -110,13 +109,22 @@ impl Report {
     }
 }
 
+/// Connects `count` members over the loopback interface.
 fn workers(count: usize) -> Vec<&'static Member> {
-    let (builders, _) = Config::Process(count).try_build().expect("threads");
-    let members = members(builders, count, &Arc::default()).expect("threads");
-    members
-        .into_iter()
-        .map(|member| &*Box::leak(Box::new(member)))
-        .collect()
+    // Another test could take a port between its selection and its use.
+    static PORTS: Mutex<()> = Mutex::new(());
+    let _ports = PORTS.lock();
+    let hosts = &hosts(count);
+    thread::scope(|scope| {
+        let join = |index| scope.spawn(move || connect(hosts, index, 7, &mut || Ok(())));
+        let threads: Vec<_> = (0..count).map(join).collect();
+        let members = threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap().unwrap());
+        members
+            .map(|member| &*Box::leak(Box::new(member)))
+            .collect()
+    })
 }
 
 /// Runs a search with `count` members and checks that they all report the same results.
@@ -229,11 +237,14 @@ fn resumed_search_finds_the_same_results() {
         };
         assert_eq!(search_distributed(count, FREE, stopped).end, End::Stopped);
         let kept = CheckpointInfo::all_in(directory);
-        let [trail] = &*Vec::from_iter(&kept) else {
+        let [checkpoint] = &*Vec::from_iter(&kept) else {
             panic!("one level of one search: {kept:?}");
         };
-        assert_eq!((&*trail.what, trail.processes), ("numbers", count));
-        assert!(trail.depth > 1, "{trail:?}");
+        assert_eq!(
+            (&*checkpoint.what, checkpoint.processes),
+            ("numbers", count)
+        );
+        assert!(checkpoint.depth > 1, "{checkpoint:?}");
         // This model has the same description but different states.
         let others = NumberModel {
             below: ALL - 1,
@@ -322,7 +333,8 @@ fn abort_reason_reaches_the_other_processes() {
     };
     let aborts = thread::spawn(|| second.abort(&Failure("the disk is full".to_owned())));
     let why = Failure("process 1 aborted: the disk is full".to_owned());
-    assert_eq!(first.exchange(vec![vec![7]; 2]), Err(why));
+    assert_eq!(first.exchange(vec![vec![7]; 2]), Err(why.clone()));
+    first.abort(&why);
     aborts.join().expect("no panic");
 }
 
@@ -339,16 +351,7 @@ fn hosts(count: usize) -> Hosts {
 
 #[test]
 fn processes_meet_over_the_network() {
-    let hosts = hosts(3);
-    let meet = |index| {
-        let hosts = hosts.clone();
-        thread::spawn(move || connect(&hosts, index, 7, &mut || Ok(())).expect("they meet"))
-    };
-    let members: Vec<_> = (0..3).map(meet).collect();
-    let members: Vec<Member> = members
-        .into_iter()
-        .map(|member| member.join().expect("no panic"))
-        .collect();
+    let members = workers(3);
     let exchanged = thread::scope(|scope| {
         let calls: Vec<_> = members
             .iter()

@@ -7,7 +7,7 @@
 //! of threads.
 //!
 //! `engine/level.rs` processes one level, `engine/distributed.rs` does the same across several
-//! processes, and `engine/path.rs` reconstructs paths.
+//! processes, and `engine/path.rs` reconstructs paths. `engine/space.rs` connects them to a model.
 
 mod balance;
 mod checkpoint;
@@ -16,6 +16,7 @@ mod frontier;
 mod level;
 mod path;
 mod reference;
+mod space;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,7 @@ use distributed::DistributedSearch;
 use level::Search;
 pub use path::{Path, PathStep};
 pub use reference::search_by_stateright;
+use space::{ModelSpace, Space};
 use stateright::{Expectation, Model, Property};
 use std::hash::Hash;
 use std::path::Path as FilePath;
@@ -172,7 +174,7 @@ pub fn touch(values: impl Iterator<Item = u64>) {
 }
 
 /// A model that this engine can search.
-pub trait Expand: Model<State: Hash> {
+pub trait Expand: Model<State: Hash + Send + Sync + 'static> + Sync {
     /// Caches that the model keeps during a search to compute successors faster.
     type Memory: Default + Sync;
 
@@ -270,45 +272,31 @@ pub fn fingerprint<S: Hash + ?Sized>(state: &S) -> u64 {
 }
 
 /// Explores the model until the search is complete, a limit is reached, or `progress.stop` is set.
-pub fn search<M>(model: &M, limits: Limits, progress: &Progress) -> Outcome
-where
-    M: Expand + Sync,
-    M::State: Hash + Send + Sync,
-{
+pub fn search<M: Expand>(model: &M, limits: Limits, progress: &Progress) -> Outcome {
     search_and_visit(model, limits, progress, &|_, _| {})
 }
 
-/// Like [`search`], but calls `look` with each visited state and its depth.
-pub fn search_and_visit<M>(
+/// Like [`search`], but calls `visit` with each visited state and its depth.
+pub fn search_and_visit<M: Expand>(
     model: &M,
     limits: Limits,
     progress: &Progress,
-    look: &(dyn Fn(&M::State, usize) + Sync),
-) -> Outcome
-where
-    M: Expand + Sync,
-    M::State: Hash + Send + Sync,
-{
-    let outcome = search_once(model, limits, progress, look);
-    let is_forgotten = outcome.end == End::Violation && !outcome.visited.has_parents();
-    if is_forgotten {
-        outcome.with_parents(model, limits, progress)
+    visit: &(dyn Fn(&M::State, usize) + Sync),
+) -> Outcome {
+    search_space(&mut ModelSpace::new(model, visit), limits, progress)
+}
+
+fn search_space(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Outcome {
+    let outcome = search_once(space, limits, progress);
+    if outcome.end == End::Violation && !outcome.visited.has_parents() {
+        outcome.with_parents(space, limits, progress)
     } else {
         outcome
     }
 }
 
-fn search_once<M>(
-    model: &M,
-    limits: Limits,
-    progress: &Progress,
-    look: &(dyn Fn(&M::State, usize) + Sync),
-) -> Outcome
-where
-    M: Expand + Sync,
-    M::State: Hash + Send + Sync,
-{
-    let mut search = Search::new(model, limits, progress, look);
+fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Outcome {
+    let mut search = Search::new(space, limits, progress);
     let mut level = search.first_level();
     let mut depth = 0;
     let enough = limits
@@ -335,7 +323,7 @@ where
         elapsed: search.started.elapsed(),
         end,
         discoveries,
-        collision: collisions::probability(distinct, model.collisions()),
+        collision: collisions::probability(distinct, search.space.collisions()),
         failure: search.failure,
         visited: search.visited,
     }
@@ -349,13 +337,10 @@ impl Outcome {
     }
 
     /// Repeats the search and records all parents, so that paths can be reconstructed.
-    fn with_parents<M>(mut self, model: &M, limits: Limits, progress: &Progress) -> Self
-    where
-        M: Expand + Sync,
-        M::State: Hash + Send + Sync,
-    {
+    fn with_parents(mut self, space: &mut dyn Space, limits: Limits, progress: &Progress) -> Self {
+        space.restart();
         self.visited = Visited::default();
-        let counted: Vec<u64> = model.counters().iter().map(|c| c.load(Relaxed)).collect();
+        let counted: Vec<u64> = space.counters().iter().map(|c| c.load(Relaxed)).collect();
         for number in [&progress.distinct, &progress.generated, &progress.queue] {
             number.store(0, Relaxed);
         }
@@ -366,8 +351,8 @@ impl Outcome {
             max_states_with_parents: usize::MAX,
             ..limits
         };
-        let again = search_once(model, limits, progress, &|_, _| {});
-        for (counter, count) in model.counters().into_iter().zip(counted) {
+        let again = search_once(space, limits, progress);
+        for (counter, count) in space.counters().into_iter().zip(counted) {
             counter.store(count, Relaxed);
         }
         self.elapsed += again.elapsed;

@@ -16,11 +16,9 @@ pub trait WorkerGroup: Debug + Sync {
     /// Returns the number of processes.
     fn count(&self) -> usize;
 
-    /// Sends `words[i]` to process `i`, including this process, without waiting.
-    ///
-    /// # Errors
-    /// Fails if another process has disconnected.
-    fn give(&self, words: Vec<Vec<u64>>) -> Result<(), Failure>;
+    /// Sends `words[i]` to process `i`, including this process, without waiting for a response.
+    /// If a process has disconnected, the next [`Self::take`] fails.
+    fn give(&self, words: Vec<Vec<u64>>);
 
     /// Waits for the next message from every process. Call it once for each [`Self::give`].
     ///
@@ -33,7 +31,7 @@ pub trait WorkerGroup: Debug + Sync {
     /// # Errors
     /// Fails if another process has disconnected or aborted.
     fn exchange(&self, words: Vec<Vec<u64>>) -> Result<Vec<Vec<u64>>, Failure> {
-        self.give(words)?;
+        self.give(words);
         self.take()
     }
 }

@@ -4,12 +4,10 @@
 //! Without balancing, one process would end up with most of the work. The processes therefore
 //! transfer serialized states between levels. This does not affect the result.
 
-use super::Expand;
 use super::distributed::DistributedSearch;
-use super::frontier::{Batch, CHUNK, Level};
+use super::frontier::{CHUNK, Level, Piece};
 use super::level::{most_in_memory, share};
 use crate::workers::Failure;
-use std::hash::Hash;
 
 /// Plans transfers `(from, to, count)` that even out `sizes`. A small imbalance is left alone.
 fn transfers(sizes: &[usize], least: usize) -> Vec<(usize, usize, usize)> {
@@ -57,17 +55,13 @@ fn bytes(words: &[u64]) -> Option<(Vec<u8>, &[u64])> {
     Some((bytes, rest))
 }
 
-impl<M> DistributedSearch<'_, '_, M>
-where
-    M: Expand + Sync,
-    M::State: Hash + Send + Sync,
-{
+impl DistributedSearch<'_, '_> {
     /// Evens out the frontier if the model can serialize states. `sizes` has the size of each
     /// process's frontier.
-    pub fn even_out(&self, level: &mut Level<M::State>, sizes: &[usize]) -> Result<(), Failure> {
-        let (model, batch_size) = (self.search.model, self.search.limits.batch_size);
+    pub fn even_out(&self, level: &mut Level, sizes: &[usize]) -> Result<(), Failure> {
+        let (space, batch_size) = (&*self.search.space, self.search.limits.batch_size);
         let transfers = transfers(sizes, share(batch_size));
-        if transfers.is_empty() || model.pack(&[]).is_none() {
+        if transfers.is_empty() || space.pack(Piece::Numbered(&[])).is_none() {
             return Ok(());
         }
         let mut given = vec![Vec::new(); sizes.len()];
@@ -78,9 +72,9 @@ where
             // A transfer is held in memory uncompressed, so limit it. The rest moves after the next
             // level.
             let count = most_in_memory(batch_size).min(*count);
-            for states in level.take_last(model, count).chunks(CHUNK) {
-                let packed = model.pack(states).unwrap_or_default();
-                given[*to].extend(words(&packed));
+            for batch in level.take_last(space, count) {
+                let packed = batch.pieces(CHUNK).filter_map(|piece| space.pack(piece));
+                packed.for_each(|packed| given[*to].extend(words(&packed)));
             }
         }
         for words in self.workers.exchange(given)? {
@@ -88,15 +82,10 @@ where
             while !words.is_empty() {
                 let states = bytes(words).and_then(|(packed, rest)| {
                     words = rest;
-                    model.unpack(&packed)
+                    space.unpack(&packed)
                 });
                 let corrupt = || Failure("another process sent corrupt states".to_owned());
-                let mut states = states.ok_or_else(corrupt)?;
-                while !states.is_empty() {
-                    let rest = states.split_off(share(batch_size).min(states.len()));
-                    let part = std::mem::replace(&mut states, rest);
-                    level.add(Batch::of(model, part), share(batch_size));
-                }
+                level.add_states(space, states.ok_or_else(corrupt)?, share(batch_size));
             }
         }
         Ok(())

@@ -5,8 +5,8 @@
 //! complete checkpoint always exists. A process refuses to resume from a corrupt file or from a
 //! checkpoint of another search.
 
-use super::Expand;
-use super::frontier::{Batch, Level};
+use super::frontier::Level;
+use super::space::Space;
 use crate::visited::{NO_PARENT, Visited};
 use crate::workers::Failure;
 use std::collections::BTreeSet;
@@ -100,7 +100,7 @@ impl CheckpointFiles {
     /// Returns whether a checkpoint has the same description but a different digest.
     pub fn is_changed(&self) -> bool {
         let mut all = CheckpointInfo::all_in(self.keep.directory).into_iter();
-        all.any(|trail| trail.what == self.keep.what && trail.digest != self.digest)
+        all.any(|other| other.what == self.keep.what && other.digest != self.digest)
     }
 
     fn file(&self, depth: u64) -> PathBuf {
@@ -135,12 +135,12 @@ impl CheckpointFiles {
     }
 
     /// Writes a checkpoint atomically.
-    pub fn write<M: Expand>(
+    pub fn write(
         &self,
-        model: &M,
+        space: &dyn Space,
         known: &SearchSummary,
         visited: &Visited,
-        level: &Level<M::State>,
+        level: &Level,
     ) -> Result<(), Failure> {
         let file = self.file(known.depth);
         let unfinished = self.directory.join(format!("{}unfinished", self.name));
@@ -159,7 +159,7 @@ impl CheckpointFiles {
             for (hash, parent) in visited.iter() {
                 out.words([hash, parent.into()].into_iter().take(size))?;
             }
-            level.pack(model, |bytes| {
+            level.pack(space, |bytes| {
                 out.words([bytes.len() as u64])?;
                 out.write_all(bytes)
             })?;
@@ -174,11 +174,11 @@ impl CheckpointFiles {
     }
 
     /// Reads and verifies the checkpoint for `depth`.
-    pub fn read<M: Expand>(
+    pub fn read(
         &self,
-        model: &M,
+        space: &dyn Space,
         depth: u64,
-    ) -> Result<(SearchSummary, Visited, Level<M::State>), Failure> {
+    ) -> Result<(SearchSummary, Visited, Level), Failure> {
         let file = self.file(depth);
         let read = || {
             let mut input = Checksummed::new(BufReader::new(File::open(&file)?));
@@ -219,8 +219,8 @@ impl CheckpointFiles {
                 }
                 let mut bytes = Vec::new();
                 input.by_ref().take(length).read_to_end(&mut bytes)?;
-                let states = model.unpack(&bytes).ok_or_else(corrupt)?;
-                level.add(Batch::of(model, states), 0);
+                let states = space.unpack(&bytes).ok_or_else(corrupt)?;
+                level.add(space.compact(states), 0);
             }
             let sum = input.sum.finalize();
             let mut expected = [0; 4];

@@ -15,29 +15,19 @@
 //! state with the smallest hash at its depth.
 
 use super::checkpoint::{CheckpointFiles, SearchSummary};
-use super::frontier::{Batch, Level};
-use super::level::{PREFETCH_STATES, Search, most_in_memory, run_parallel, share};
-use super::{Discovery, End, Expand, Successor, fingerprint, touch};
+use super::frontier::Level;
+use super::level::{Search, run_parallel, share};
+use super::space::{Expansion, PREFETCH_STATES};
+use super::{End, touch};
 use crate::visited::{Visited, owner};
 use crate::workers::{Failure, WorkerGroup};
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 /// The level size below which every process explores the whole level, because that is faster than
 /// communicating.
 pub const MIN_DISTRIBUTED_LEVEL: usize = 1 << 12;
-
-/// The successors of one share of a batch.
-struct Offers<S> {
-    /// Each successor, with a flag that is set if it is new and this process keeps it.
-    states: Vec<(S, bool)>,
-    /// For each owner: the hash, the parent's hash and the index in `states` of each successor.
-    keys: Vec<Vec<(u64, u64, usize)>>,
-    /// For each property, the smallest hash of a state that discovers it.
-    least: Vec<u64>,
-}
 
 /// The number of words at the end of each message: the fields of [`RoundProgress`], the sender's
 /// load, and the number of response words.
@@ -59,7 +49,7 @@ struct RoundProgress {
 struct RoundMessage<'a> {
     offered: &'a [u64],
     responses: &'a [u64],
-    progress_report: RoundProgress,
+    status: RoundProgress,
     load: u64,
 }
 
@@ -73,7 +63,7 @@ impl<'a> RoundMessage<'a> {
         Self {
             offered,
             responses,
-            progress_report: RoundProgress {
+            status: RoundProgress {
                 left: left as usize,
                 found: found as usize,
                 generated: generated as usize,
@@ -85,21 +75,15 @@ impl<'a> RoundMessage<'a> {
 }
 
 /// One process's part of a distributed search.
-pub struct DistributedSearch<'s, 'a, M: Expand> {
-    pub search: &'s mut Search<'a, M>,
+pub struct DistributedSearch<'s, 'a> {
+    pub search: &'s mut Search<'a>,
     pub workers: &'static dyn WorkerGroup,
     /// The states of the next level whose hashes this process owns.
     fresh: Visited,
     /// The size of each process's next level. If several find a state, the least loaded keeps it.
     loads: Vec<u64>,
     /// Empty buffers from earlier rounds, for reuse.
-    spare: Vec<Offers<M::State>>,
-}
-
-/// Returns the process that owns a hash. It uses the low bits, because the high bits select a
-/// shard.
-const fn owner_of(hash: u64, count: usize) -> usize {
-    (hash % count as u64) as usize
+    spare: Vec<Expansion>,
 }
 
 /// Encodes the reason why a search ends. A more serious reason has a higher number.
@@ -125,12 +109,8 @@ const fn end_of(code: u64) -> Option<End> {
     }
 }
 
-impl<'s, 'a, M> DistributedSearch<'s, 'a, M>
-where
-    M: Expand + Sync,
-    M::State: Hash + Send + Sync,
-{
-    pub fn new(search: &'s mut Search<'a, M>, workers: &'static dyn WorkerGroup) -> Self {
+impl<'s, 'a> DistributedSearch<'s, 'a> {
+    pub fn new(search: &'s mut Search<'a>, workers: &'static dyn WorkerGroup) -> Self {
         Self {
             search,
             workers,
@@ -144,7 +124,7 @@ where
     /// All processes return the same result.
     pub fn explore(
         &mut self,
-        level: &mut Level<M::State>,
+        level: &mut Level,
         depth: &mut usize,
         end: Option<End>,
     ) -> Result<End, Failure> {
@@ -190,7 +170,7 @@ where
             }
         };
         let all = self.broadcast(&self.counts())?;
-        for (number, counter) in self.search.model.counters().into_iter().enumerate() {
+        for (number, counter) in self.search.space.counters().into_iter().enumerate() {
             // The counts of the first levels can differ between processes, because two threads may
             // count the same step. The subtraction therefore saturates.
             let own = all
@@ -204,21 +184,16 @@ where
 
     /// Returns the model's own counters in this process.
     fn counts(&self) -> Vec<u64> {
-        let counters = self.search.model.counters().into_iter();
+        let counters = self.search.space.counters().into_iter();
         counters.map(|counter| counter.load(Relaxed)).collect()
     }
 
     /// Writes a checkpoint, and deletes the previous one after all processes have written theirs.
-    fn keep(
-        &self,
-        files: &CheckpointFiles,
-        level: &Level<M::State>,
-        depth: usize,
-    ) -> Result<(), Failure> {
+    fn keep(&self, files: &CheckpointFiles, level: &Level, depth: usize) -> Result<(), Failure> {
         let progress = self.search.progress;
         let discoveries = self.search.discoveries.iter().map(|found| {
             let mut properties = self.search.properties.iter();
-            let number = properties.position(|property| property.name == found.property);
+            let number = properties.position(|(name, _)| *name == found.property);
             let number = number.expect("what is discovered is a property") as u64;
             [
                 number,
@@ -234,14 +209,8 @@ where
             discoveries: discoveries.collect(),
             counters: self.counts(),
         };
-        let written = files.write(self.search.model, &known, &self.search.visited, level);
-        let failed = self.broadcast(&[written.is_err().into()])?;
-        written?;
-        if let Some(other) = failed.iter().position(|words| words[0] != 0) {
-            return Err(Failure(format!(
-                "process {other} cannot write its checkpoint"
-            )));
-        }
+        let written = files.write(self.search.space, &known, &self.search.visited, level);
+        self.agree(written, "write")?;
         files.keep_only(Some(known.depth));
         Ok(())
     }
@@ -250,7 +219,7 @@ where
     fn resume(
         &mut self,
         files: &CheckpointFiles,
-        level: &mut Level<M::State>,
+        level: &mut Level,
         depth: &mut usize,
     ) -> Result<(), Failure> {
         let all = self.broadcast(&files.depths())?;
@@ -258,35 +227,34 @@ where
         let Some(deepest) = all[0].iter().filter(shared).max() else {
             return self.check_fresh_start(files, &all);
         };
-        let read = files.read(self.search.model, *deepest);
-        let failed = self.broadcast(&[read.is_err().into()])?;
-        let (known, visited, its_level) = read?;
-        if let Some(other) = failed.iter().position(|words| words[0] != 0) {
-            return Err(Failure(format!(
-                "process {other} cannot read its checkpoint"
-            )));
-        }
+        let read = files.read(self.search.space, *deepest);
+        let (known, visited, its_level) = self.agree(read, "read")?;
         (*level, self.search.visited, *depth) = (its_level, visited, known.depth as usize);
         let progress = self.search.progress;
         progress.distinct.store(known.distinct as usize, Relaxed);
         progress.generated.store(known.generated as usize, Relaxed);
-        for (counter, count) in self.search.model.counters().into_iter().zip(known.counters) {
+        for (counter, count) in self.search.space.counters().into_iter().zip(known.counters) {
             counter.store(count, Relaxed);
         }
-        self.search.discoveries.clear();
-        for [number, depth, states, fingerprint] in known.discoveries {
-            self.search.open &= !(1 << number);
-            let property = self.search.properties.get(number as usize);
+        self.search.forget_discoveries();
+        for [property, depth, states, hash] in known.discoveries {
             self.search
-                .discoveries
-                .extend(property.map(|property| Discovery {
-                    property: property.name,
-                    depth: depth as usize,
-                    states: states as usize,
-                    fingerprint,
-                }));
+                .discover(property as usize, hash, depth as usize, states as usize);
         }
         Ok(())
+    }
+
+    /// Fails in all processes if `result` is an error in any of them. `verb` names what they did
+    /// with their checkpoints.
+    fn agree<T>(&self, result: Result<T, Failure>, verb: &str) -> Result<T, Failure> {
+        let failed = self.broadcast(&[result.is_err().into()])?;
+        let value = result?;
+        match failed.iter().position(|words| words[0] != 0) {
+            Some(other) => Err(Failure(format!(
+                "process {other} cannot {verb} its checkpoint"
+            ))),
+            None => Ok(value),
+        }
     }
 
     /// Checks that the search may start from the beginning, which is normal if the run was
@@ -316,18 +284,15 @@ where
     /// It also returns a digest that identifies the search.
     fn assemble(
         &self,
-        level: &mut Level<M::State>,
+        level: &mut Level,
         depth: usize,
         end: Option<End>,
     ) -> Result<(Option<End>, u64), Failure> {
-        let all = std::mem::take(level).next_batch(self.search.model, usize::MAX)?;
-        let states = all
-            .into_iter()
-            .flat_map(|part| part.open(self.search.model));
-        let states: Vec<M::State> = states.collect();
-        let sum = states.iter().fold(depth as u64, |sum, state| {
-            sum.wrapping_add(fingerprint(state))
-        });
+        let space = &*self.search.space;
+        let batches = std::mem::take(level).next_batch(space, usize::MAX)?;
+        let pieces = batches.iter().flat_map(|batch| batch.pieces(usize::MAX));
+        let hashes: Vec<u64> = pieces.flat_map(|piece| space.hashes(piece)).collect();
+        let sum = hashes.iter().copied().fold(depth as u64, u64::wrapping_add);
         let all = self.broadcast(&[code(end), sum])?;
         let end = all.iter().map(|words| words[0]).max().and_then(end_of);
         let is_cut_short = end.is_some_and(|end| !matches!(end, End::Complete | End::Violation));
@@ -339,13 +304,13 @@ where
         }
         let (index, count) = (self.workers.index(), self.workers.count());
         // Adjacent states share more interned parts, so each process takes a contiguous range.
-        let [first, next] = [index, index + 1].map(|index| states.len() * index / count);
-        let own: Vec<_> = states.into_iter().take(next).skip(first).collect();
-        let mut own = own.into_iter();
-        let share = share(self.search.limits.batch_size);
-        while own.len() > 0 {
-            let part = own.by_ref().take(share).collect();
-            level.add(Batch::of(self.search.model, part), share);
+        let [first, next] = [index, index + 1].map(|index| hashes.len() * index / count);
+        let mut batches = batches.into_iter().map(|batch| space.restore(batch));
+        if let Some(mut states) = batches.next() {
+            batches.for_each(|more| states.append(more));
+            states.split_off(next);
+            let share = share(self.search.limits.batch_size);
+            level.add_states(space, states.split_off(first), share);
         }
         Ok((end, sum))
     }
@@ -357,64 +322,48 @@ where
     }
 
     /// Expands `level` and replaces it with the next level. Returns the reason if the search ends.
-    fn explore_level(
-        &mut self,
-        level: &mut Level<M::State>,
-        depth: usize,
-    ) -> Result<Option<End>, Failure> {
-        let (model, batch_size) = (self.search.model, self.search.limits.batch_size);
+    fn explore_level(&mut self, level: &mut Level, depth: usize) -> Result<Option<End>, Failure> {
         let progress = self.search.progress;
         let before = progress.distinct.load(Relaxed);
         let mut least = vec![u64::MAX; self.search.properties.len()];
         let mut waiting = std::mem::take(level);
         let (mut found, mut end) = (0, None);
         self.loads.fill(0);
-        let nothing = || (vec![Vec::new(); self.workers.count()], 0);
         // Responses to the offers of one round are sent in the next round.
-        let (mut responses, mut new) = nothing();
+        let (mut responses, mut new) = (vec![Vec::new(); self.workers.count()], 0);
         let mut in_flight = VecDeque::from([Vec::new()]);
-        let mut round = self.expand_all(&waiting.next_batch(model, batch_size)?, depth, &mut least);
+        let mut offers = self.expand_next(&mut waiting, depth, &mut least)?;
         let mut is_last = false;
         loop {
             let message = RoundProgress {
                 left: waiting.len(),
                 found: new,
-                generated: round.1,
+                generated: offers.iter().map(|offers| offers.generated).sum(),
                 end: self.search.must_stop(),
             };
-            self.send_round(&round.0, responses, &message, level.len())?;
-            in_flight.push_back(round.0);
-            M::grow_caches(&mut self.search.memory);
-            let next = if is_last {
-                Vec::new()
-            } else {
-                waiting.next_batch(model, batch_size)?
-            };
-            round = self.expand_all(&next, depth, &mut least);
-            drop(next);
+            self.send_round(&offers, responses, &message, level.len());
+            in_flight.push_back(std::mem::take(&mut offers));
+            if !is_last {
+                offers = self.expand_next(&mut waiting, depth, &mut least)?;
+            }
 
             let received = self.workers.take()?;
-            let received: Vec<RoundMessage<'_>> = received
+            let received: Vec<_> = received
                 .iter()
                 .map(|words| RoundMessage::of(words))
                 .collect();
-            self.keep_new(in_flight.pop_front().unwrap_or_default(), &received, level);
-            if let Some(directory) = self.search.limits.spill {
-                level.spill_if_large(model, directory, most_in_memory(batch_size))?;
-            }
-            let progress_report = self.sum_progress(&received);
-            found += progress_report.found;
-            progress.distinct.fetch_add(progress_report.found, Relaxed);
-            progress
-                .generated
-                .fetch_add(progress_report.generated, Relaxed);
-            progress.queue.store(progress_report.left + found, Relaxed);
-            end = end_of(code(progress_report.end).max(code(end)));
+            self.keep_new(in_flight.pop_front().unwrap_or_default(), &received, level)?;
+            let status = self.sum_progress(&received);
+            found += status.found;
+            progress.distinct.fetch_add(status.found, Relaxed);
+            progress.generated.fetch_add(status.generated, Relaxed);
+            progress.queue.store(status.left + found, Relaxed);
+            end = end_of(code(status.end).max(code(end)));
             if is_last {
                 break;
             }
             (responses, new) = self.look_up_offers(&received);
-            is_last = progress_report.left == 0 || end.is_some();
+            is_last = status.left == 0 || end.is_some();
         }
         let end = end.or((found == 0).then_some(End::Complete));
         let fresh = std::mem::take(&mut self.fresh);
@@ -428,45 +377,38 @@ where
         Ok(end)
     }
 
-    /// Expands a batch. Returns the offers and the number of generated successors.
-    fn expand_all(
+    /// Expands the next batch of `waiting`. `least` has the smallest hash of a state that discovers
+    /// each property.
+    fn expand_next(
         &mut self,
-        batch: &[Batch<M::State>],
+        waiting: &mut Level,
         depth: usize,
         least: &mut [u64],
-    ) -> (Vec<Offers<M::State>>, usize) {
-        let share = share(self.search.limits.batch_size);
-        let shares: Vec<_> = batch.iter().flat_map(|part| part.pieces(share)).collect();
-        let mut offers: Vec<Offers<M::State>> = shares.iter().map(|_| self.no_offers()).collect();
-        let generated = AtomicUsize::new(0);
-        let work = shares.into_iter().zip(&mut offers);
-        run_parallel(self.search.limits.threads, work, |(piece, offers)| {
-            let expand = |states: &[M::State]| self.expand(states, depth, offers);
-            generated.fetch_add(piece.open(self.search.model, expand), Relaxed);
-        });
-        for offers in &offers {
-            for (least, of_share) in least.iter_mut().zip(&offers.least) {
-                *least = (*least).min(*of_share);
-            }
+    ) -> Result<Vec<Expansion>, Failure> {
+        let batch = self.search.next_batch(waiting)?;
+        let process = Some((self.workers.index(), self.workers.count()));
+        let offers = self.search.expand(&batch, depth, process, &mut self.spare);
+        for (property, hash) in offers.iter().flat_map(|offers| &offers.discovered) {
+            least[*property] = least[*property].min(*hash);
         }
-        (offers, generated.into_inner())
+        Ok(offers)
     }
 
     /// Sends each process its offers, the responses to its earlier offers, and this process's
     /// progress.
     fn send_round(
         &self,
-        offers: &[Offers<M::State>],
+        offers: &[Expansion],
         responses: Vec<Vec<u64>>,
         message: &RoundProgress,
         load: usize,
-    ) -> Result<(), Failure> {
+    ) {
         let size = self.size_of_offer();
         let words = responses.into_iter().enumerate().map(|(owner, responses)| {
             let keys = || offers.iter().flat_map(|offers| &offers.keys[owner]);
             let mut words =
                 Vec::with_capacity(size * keys().count() + responses.len() + TRAILER_WORDS);
-            keys().for_each(|(hash, parent, _)| words.extend(&[*hash, *parent][..size]));
+            keys().for_each(|key| words.extend(&[key.hash, key.parent][..size]));
             let numbers = [
                 message.left,
                 message.found,
@@ -479,102 +421,51 @@ where
             words.push(code(message.end));
             words
         });
-        self.workers.give(words.collect())
+        self.workers.give(words.collect());
     }
 
     /// Adds the offered states that their owners reported as new to the next level.
     fn keep_new(
         &mut self,
-        mut offers: Vec<Offers<M::State>>,
+        mut offers: Vec<Expansion>,
         received: &[RoundMessage<'_>],
-        next: &mut Level<M::State>,
-    ) {
+        next: &mut Level,
+    ) -> Result<(), Failure> {
         for (owner, message) in received.iter().enumerate() {
-            let mut index = 0;
-            for offers in &mut offers {
-                for (_, _, state) in &offers.keys[owner] {
-                    offers.states[*state].1 =
-                        message.responses[index / 64] & (1 << (index % 64)) != 0;
-                    index += 1;
-                }
+            let marks = offers.iter().flat_map(|offers| {
+                offers.keys[owner]
+                    .iter()
+                    .map(|key| &offers.is_new[key.index])
+            });
+            for (index, is_new) in marks.enumerate() {
+                is_new.store(
+                    message.responses[index / 64] & (1 << (index % 64)) != 0,
+                    Relaxed,
+                );
             }
         }
-        for mut offers in offers {
-            let is_kept = |(_, is_kept): &(M::State, bool)| *is_kept;
-            let mut new = Vec::with_capacity(offers.states.iter().filter(|o| is_kept(o)).count());
-            let kept = offers.states.drain(..).filter(is_kept);
-            new.extend(kept.map(|(state, _)| state));
-            let share = share(self.search.limits.batch_size);
-            next.add(Batch::of(self.search.model, new), share);
-            offers.keys.iter_mut().for_each(Vec::clear);
-            offers.least.fill(u64::MAX);
-            self.spare.push(offers);
-        }
+        self.search.keep_new(&mut offers, next)?;
+        self.spare.append(&mut offers);
+        Ok(())
     }
 
     /// Sums the progress of all processes and records their loads.
     fn sum_progress(&mut self, received: &[RoundMessage<'_>]) -> RoundProgress {
-        let mut progress_report = RoundProgress::default();
+        let mut status = RoundProgress::default();
         for (load, message) in self.loads.iter_mut().zip(received) {
             *load = message.load;
-            progress_report.left += message.progress_report.left;
-            progress_report.found += message.progress_report.found;
-            progress_report.generated += message.progress_report.generated;
-            progress_report.end =
-                end_of(code(message.progress_report.end).max(code(progress_report.end)));
+            status.left += message.status.left;
+            status.found += message.status.found;
+            status.generated += message.status.generated;
+            status.end = end_of(code(message.status.end).max(code(status.end)));
         }
-        progress_report
+        status
     }
 
     /// Returns the number of words per offer: the hash, and the parent's hash if parents are
     /// recorded.
     fn size_of_offer(&self) -> usize {
         1 + usize::from(self.search.visited.has_parents())
-    }
-
-    fn no_offers(&mut self) -> Offers<M::State> {
-        self.spare.pop().unwrap_or_else(|| Offers {
-            states: Vec::new(),
-            keys: vec![Vec::new(); self.workers.count()],
-            least: vec![u64::MAX; self.search.properties.len()],
-        })
-    }
-
-    /// Adds the successors of `states` to `offers`, and returns the number of generated successors.
-    fn expand(&self, states: &[M::State], depth: usize, offers: &mut Offers<M::State>) -> usize {
-        let search = &*self.search;
-        let (index, count) = (self.workers.index(), self.workers.count());
-        let (mut found, mut generated) = (Vec::new(), 0);
-        for states in states.chunks(PREFETCH_STATES) {
-            states.iter().for_each(|state| (search.look)(state, depth));
-            let discovered =
-                search
-                    .model
-                    .discovered(&search.memory, &search.properties, search.open, states);
-            for (state, discovered) in states.iter().zip(discovered) {
-                let mut news = discovered & search.open;
-                while news != 0 {
-                    let least = &mut offers.least[news.trailing_zeros() as usize];
-                    *least = (*least).min(fingerprint(state));
-                    news &= news - 1;
-                }
-            }
-            search.model.successors(&search.memory, states, &mut found);
-            let is_own = |next: &Successor<M::State>| owner_of(next.hash, count) == index;
-            let own = found.iter().filter(|next| is_own(next));
-            touch(own.map(|next| search.visited.touch(next.hash)));
-            generated += found.len();
-            for next in found.drain(..) {
-                if is_own(&next) && search.visited.contains(next.hash) {
-                    continue;
-                }
-                let parent = fingerprint(&states[next.parent]);
-                let keys = &mut offers.keys[owner_of(next.hash, count)];
-                keys.push((next.hash, parent, offers.states.len()));
-                offers.states.push((next.state, false));
-            }
-        }
-        generated
     }
 
     /// Looks up the offered states in the visited set. Returns a bit set for each process, which
@@ -642,13 +533,7 @@ where
         for number in 0..least.len() {
             let least = all.iter().map(|least| least[number]).min();
             if let Some(fingerprint) = least.filter(|least| *least != u64::MAX) {
-                self.search.open &= !(1 << number);
-                self.search.discoveries.push(Discovery {
-                    property: self.search.properties[number].name,
-                    depth,
-                    states,
-                    fingerprint,
-                });
+                self.search.discover(number, fingerprint, depth, states);
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 //!
 //! If the model supports it, a state is stored as the numbers of its interned parts.
 
-use super::Expand;
+use super::space::{Space, StateList, States};
 use crate::workers::Failure;
 use std::collections::VecDeque;
 use std::fs::File;
@@ -11,8 +11,9 @@ use std::ops::Range;
 use std::path::Path;
 
 /// The states of one level that wait to be expanded.
-pub struct Level<S> {
-    parts: VecDeque<Segment<S>>,
+#[derive(Default)]
+pub struct Level {
+    parts: VecDeque<Segment>,
     states: usize,
     /// The number of states in memory. They are the most recently added ones.
     in_memory: usize,
@@ -21,8 +22,8 @@ pub struct Level<S> {
     written: u64,
 }
 
-enum Segment<S> {
-    InMemory(Batch<S>),
+enum Segment {
+    InMemory(Batch),
     Spilled(Spilled),
 }
 
@@ -36,9 +37,9 @@ struct Spilled {
 }
 
 /// A list of states in memory.
-pub enum Batch<S> {
-    Whole(Vec<S>),
-    /// See [`Expand::numbers`].
+pub enum Batch {
+    Whole(States),
+    /// See [`super::Expand::numbers`].
     Numbered {
         states: usize,
         numbers: Vec<u32>,
@@ -46,46 +47,28 @@ pub enum Batch<S> {
 }
 
 /// A contiguous range of a [`Batch`].
-pub enum Piece<'a, S> {
-    Whole(&'a [S]),
+pub enum Piece<'a> {
+    Whole(&'a dyn StateList, Range<usize>),
     Numbered(&'a [u32]),
 }
 
-impl<S> Batch<S> {
-    /// Stores the states in the most compact form that the model supports.
-    pub fn of<M: Expand<State = S>>(model: &M, states: Vec<S>) -> Self {
-        match model.numbers(&states) {
-            Some(numbers) => Self::Numbered {
-                states: states.len(),
-                numbers,
-            },
-            None => Self::Whole(states),
-        }
-    }
-
-    pub const fn len(&self) -> usize {
+impl Batch {
+    pub fn len(&self) -> usize {
         match self {
             Self::Whole(states) => states.len(),
             Self::Numbered { states, .. } => *states,
         }
     }
 
-    pub fn open<M: Expand<State = S>>(self, model: &M) -> Vec<S> {
-        match self {
-            Self::Whole(states) => states,
-            Self::Numbered { numbers, .. } => model.numbered(&numbers),
-        }
-    }
-
     /// Iterates over the states in ranges of at most `size` states.
-    pub fn pieces(&self, size: usize) -> impl Iterator<Item = Piece<'_, S>> {
+    pub fn pieces(&self, size: usize) -> impl Iterator<Item = Piece<'_>> {
         let first = (0..self.len()).step_by(size);
         first.map(move |first| self.piece(first..self.len().min(first + size)))
     }
 
-    fn piece(&self, range: Range<usize>) -> Piece<'_, S> {
+    fn piece(&self, range: Range<usize>) -> Piece<'_> {
         match self {
-            Self::Whole(states) => Piece::Whole(&states[range]),
+            Self::Whole(states) => Piece::Whole(&**states, range),
             Self::Numbered { states, numbers } => {
                 let width = numbers.len() / states;
                 Piece::Numbered(&numbers[range.start * width..range.end * width])
@@ -96,7 +79,7 @@ impl<S> Batch<S> {
     /// Appends `others` if they have the same form, and otherwise returns them.
     fn append(&mut self, others: Self) -> Option<Self> {
         match (self, others) {
-            (Self::Whole(states), Self::Whole(others)) => states.extend(others),
+            (Self::Whole(states), Self::Whole(others)) => states.append(others),
             (
                 Self::Numbered { states, numbers },
                 Self::Numbered {
@@ -114,44 +97,22 @@ impl<S> Batch<S> {
     }
 }
 
-impl<S> Piece<'_, S> {
-    /// Decodes the states and passes them to `work`.
-    pub fn open<M: Expand<State = S>, R>(&self, model: &M, work: impl FnOnce(&[S]) -> R) -> R {
-        match self {
-            Self::Whole(states) => work(states),
-            Self::Numbered(numbers) => work(&model.numbered(numbers)),
-        }
-    }
-}
-
 /// The number of states that are serialized at a time.
 pub const CHUNK: usize = 1 << 15;
-
-impl<S> Default for Level<S> {
-    fn default() -> Self {
-        Self {
-            parts: VecDeque::new(),
-            states: 0,
-            in_memory: 0,
-            file: None,
-            written: 0,
-        }
-    }
-}
 
 /// Returns the error for a model that cannot serialize its states.
 fn unpackable() -> io::Error {
     io::Error::other("the states of this model cannot be written to files")
 }
 
-impl<S> Level<S> {
+impl Level {
     pub const fn len(&self) -> usize {
         self.states
     }
 
     /// Adds a batch. It is merged with the previous batch if both together have at most `share`
     /// states.
-    pub fn add(&mut self, part: Batch<S>, share: usize) {
+    pub fn add(&mut self, part: Batch, share: usize) {
         self.states += part.len();
         self.in_memory += part.len();
         let part = match self.parts.back_mut() {
@@ -161,43 +122,47 @@ impl<S> Level<S> {
         self.parts.extend(part.map(Segment::InMemory));
     }
 
-    /// Removes up to `count` of the most recently added states that are in memory.
-    pub fn take_last<M: Expand<State = S>>(&mut self, model: &M, count: usize) -> Vec<S> {
-        let mut taken = Vec::new();
-        while taken.len() < count
-            && let Some(part) = self.parts.pop_back()
-        {
-            let part = match part {
-                Segment::InMemory(part) => part,
-                spilled => {
-                    self.parts.push_back(spilled);
-                    break;
-                }
-            };
-            let mut states = part.open(model);
-            let left = states.len().saturating_sub(count - taken.len());
-            taken.extend(states.drain(left..));
-            if left > 0 {
-                self.parts
-                    .push_back(Segment::InMemory(Batch::of(model, states)));
-            }
+    /// Adds states in batches of at most `share` states.
+    pub fn add_states(&mut self, space: &dyn Space, mut states: States, share: usize) {
+        while states.len() > 0 {
+            let rest = states.split_off(share.min(states.len()));
+            self.add(space.compact(states), share);
+            states = rest;
         }
-        self.states -= taken.len();
-        self.in_memory -= taken.len();
+    }
+
+    /// Removes up to `count` of the most recently added states that are in memory.
+    pub fn take_last(&mut self, space: &dyn Space, count: usize) -> Vec<Batch> {
+        let (mut taken, mut missing) = (Vec::new(), count);
+        while missing > 0
+            && matches!(self.parts.back(), Some(Segment::InMemory(_)))
+            && let Some(Segment::InMemory(mut part)) = self.parts.pop_back()
+        {
+            if part.len() > missing {
+                let mut states = space.restore(part);
+                part = Batch::Whole(states.split_off(states.len() - missing));
+                self.parts
+                    .push_back(Segment::InMemory(space.compact(states)));
+            }
+            missing -= part.len();
+            taken.push(part);
+        }
+        self.states -= count - missing;
+        self.in_memory -= count - missing;
         taken
     }
 
     /// Spills the states in memory to a file in `directory` if there are more than `most`.
-    pub fn spill_if_large<M: Expand<State = S>>(
+    pub fn spill_if_large(
         &mut self,
-        model: &M,
+        space: &dyn Space,
         directory: &Path,
         most: usize,
     ) -> Result<(), Failure> {
         if self.in_memory <= most {
             return Ok(());
         }
-        self.write(model, directory).map_err(|error| {
+        self.write(space, directory).map_err(|error| {
             Failure(format!(
                 "{}: cannot spill states to disk: {error}",
                 directory.display()
@@ -205,25 +170,20 @@ impl<S> Level<S> {
         })
     }
 
-    fn write<M: Expand<State = S>>(&mut self, model: &M, directory: &Path) -> io::Result<()> {
+    fn write(&mut self, space: &dyn Space, directory: &Path) -> io::Result<()> {
         let mut file = match self.file.take() {
             Some(file) => file,
             None => tempfile::tempfile_in(directory)?,
         };
-        let is_spilled = |part: &Segment<S>| matches!(part, Segment::Spilled(_));
-        let first = self
-            .parts
-            .iter()
-            .take_while(|part| is_spilled(part))
-            .count();
-        for part in self.parts.range_mut(first..) {
+        for part in &mut self.parts {
             let (bytes, numbered) = match part {
                 Segment::InMemory(Batch::Numbered { states, numbers }) => {
                     let bytes = numbers.iter().flat_map(|number| number.to_le_bytes());
                     (bytes.collect(), Some(*states))
                 }
-                Segment::InMemory(Batch::Whole(states)) => {
-                    (model.pack(states).ok_or_else(unpackable)?, None)
+                Segment::InMemory(whole) => {
+                    let packed = space.pack(whole.piece(0..whole.len()));
+                    (packed.ok_or_else(unpackable)?, None)
                 }
                 Segment::Spilled(_) => continue,
             };
@@ -242,11 +202,7 @@ impl<S> Level<S> {
 
     /// Removes whole batches from the front until they contain at least `limit` states or none are
     /// left.
-    pub fn next_batch<M: Expand<State = S>>(
-        &mut self,
-        model: &M,
-        limit: usize,
-    ) -> Result<Vec<Batch<S>>, Failure> {
+    pub fn next_batch(&mut self, space: &dyn Space, limit: usize) -> Result<Vec<Batch>, Failure> {
         let (mut size, mut batch) = (0, Vec::new());
         while size < limit
             && let Some(part) = self.parts.pop_front()
@@ -256,7 +212,7 @@ impl<S> Level<S> {
                     self.in_memory -= part.len();
                     part
                 }
-                Segment::Spilled(spilled) => self.fetch(model, &spilled).map_err(|error| {
+                Segment::Spilled(spilled) => self.fetch(space, &spilled).map_err(|error| {
                     Failure(format!(
                         "cannot read the states that were spilled to disk: {error}"
                     ))
@@ -269,10 +225,10 @@ impl<S> Level<S> {
         Ok(batch)
     }
 
-    fn fetch<M: Expand<State = S>>(&self, model: &M, spilled: &Spilled) -> io::Result<Batch<S>> {
+    fn fetch(&self, space: &dyn Space, spilled: &Spilled) -> io::Result<Batch> {
         let bytes = self.read(spilled.offset, spilled.bytes)?;
         let Some(states) = spilled.numbered else {
-            let states = model.unpack(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+            let states = space.unpack(&bytes).ok_or(io::ErrorKind::InvalidData)?;
             return Ok(Batch::Whole(states));
         };
         let numbers = bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes);
@@ -296,19 +252,18 @@ impl<S> Level<S> {
     }
 
     /// Serializes all states and passes them to `take` in chunks.
-    pub fn pack<M: Expand<State = S>>(
+    pub fn pack(
         &self,
-        model: &M,
+        space: &dyn Space,
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         for part in &self.parts {
             let part = match part {
                 Segment::InMemory(part) => part,
-                Segment::Spilled(spilled) => &self.fetch(model, spilled)?,
+                Segment::Spilled(spilled) => &self.fetch(space, spilled)?,
             };
             for piece in part.pieces(CHUNK) {
-                let packed = piece.open(model, |states| model.pack(states));
-                take(&packed.ok_or_else(unpackable)?)?;
+                take(&space.pack(piece).ok_or_else(unpackable)?)?;
             }
         }
         Ok(())

@@ -10,27 +10,23 @@
 //! In each pass, threads take work items until none are left. Successors and discoveries are always
 //! recorded in the order of the shares, so paths do not depend on the number of threads.
 
-use super::frontier::{Batch, Level};
-use super::{Discovery, End, Expand, Limits, Progress, Successor, fingerprint, touch};
+use super::frontier::{Batch, Level, Piece};
+use super::space::{Expansion, PARTITIONS, PREFETCH_STATES, Space, Task};
+use super::{Discovery, End, Limits, Progress, touch};
 use crate::clock::Stopwatch;
 use crate::memory;
-use crate::visited::{NO_PARENT, Partition, Visited, owner};
+use crate::visited::{NO_PARENT, Partition, Visited};
 use crate::workers::Failure;
-use stateright::{Expectation, Property};
-use std::hash::Hash;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The inputs and the current state of a search.
-pub struct Search<'a, M: Expand> {
-    pub model: &'a M,
-    pub properties: Vec<Property<M>>,
-    /// The model's caches.
-    pub memory: M::Memory,
+pub struct Search<'a> {
+    pub space: &'a mut dyn Space,
+    /// The name of each property, and whether it is an invariant.
+    pub properties: Vec<(&'static str, bool)>,
     pub limits: Limits,
     pub progress: &'a Progress,
-    /// A callback for each visited state and its depth.
-    pub look: &'a (dyn Fn(&M::State, usize) + Sync),
     pub started: Stopwatch,
     pub visited: Visited,
     /// A bit mask of the properties that have not been discovered yet.
@@ -49,57 +45,6 @@ pub const fn share(batch_size: usize) -> usize {
 /// spilling is enabled. With the default batch size, it is about one million.
 pub const fn most_in_memory(batch_size: usize) -> usize {
     batch_size * 128
-}
-
-/// The number of partitions of the visited set that threads update in parallel.
-const OWNERS: usize = 16;
-
-/// The number of states whose table entries are prefetched together; see [`touch`].
-pub const PREFETCH_STATES: usize = 16;
-
-/// The results of expanding one share of a batch.
-struct Found<S> {
-    /// The index of each discovered property, with the hash of the first state that discovered it.
-    discovered: Vec<(u32, u64)>,
-    /// The successors that were unvisited before this batch. The flag is set for the first copy of
-    /// each.
-    states: Vec<(S, AtomicBool)>,
-    /// The keys of the successors, grouped by partition of the visited set.
-    by_owner: [Vec<Key>; OWNERS],
-    /// The successors that turned out to be new.
-    kept: Option<Batch<S>>,
-}
-
-impl<S> Default for Found<S> {
-    fn default() -> Self {
-        Self {
-            discovered: Vec::new(),
-            states: Vec::new(),
-            by_owner: Default::default(),
-            kept: None,
-        }
-    }
-}
-
-impl<S> Found<S> {
-    /// Moves the new successors to `kept` and clears the other buffers.
-    fn keep<M: Expand<State = S>>(&mut self, model: &M) {
-        let is_new = |(_, is_new): &(S, AtomicBool)| is_new.load(Relaxed);
-        let count = self.states.iter().filter(|found| is_new(found)).count();
-        let mut kept = Vec::with_capacity(count);
-        let new = self.states.drain(..).filter(is_new);
-        kept.extend(new.map(|(state, _)| state));
-        self.kept = Some(Batch::of(model, kept));
-        self.by_owner.iter_mut().for_each(Vec::clear);
-    }
-}
-
-/// A successor's entry for the visited set.
-struct Key {
-    hash: u64,
-    parent: u64,
-    /// The index of the successor in [`Found::states`].
-    index: usize,
 }
 
 /// Calls `run` for each work item on up to `threads` threads, which take items until none are left.
@@ -126,42 +71,31 @@ pub fn run_parallel<W: Send>(
     });
 }
 
-impl<'a, M> Search<'a, M>
-where
-    M: Expand + Sync,
-    M::State: Hash + Send + Sync,
-{
-    pub fn new(
-        model: &'a M,
-        limits: Limits,
-        progress: &'a Progress,
-        look: &'a (dyn Fn(&M::State, usize) + Sync),
-    ) -> Self {
-        let properties = model.properties();
+impl<'a> Search<'a> {
+    pub fn new(space: &'a mut dyn Space, limits: Limits, progress: &'a Progress) -> Self {
+        let properties = space.properties();
         assert!(properties.len() <= 64, "a bit for each property");
-        let all = (0..properties.len()).fold(0, |all, number| all | 1 << number);
         Self {
-            model,
+            space,
+            open: all_properties(properties.len()),
             properties,
-            memory: M::Memory::default(),
             limits,
             progress,
-            look,
             started: Stopwatch::started(),
             visited: Visited::default(),
-            open: all,
             discoveries: Vec::new(),
             failure: None,
         }
     }
 
     /// Returns the initial states and marks them as visited.
-    pub fn first_level(&mut self) -> Level<M::State> {
-        let mut first = self.model.init_states();
-        self.progress.generated.fetch_add(first.len(), Relaxed);
-        for mut all in self.visited.split(1) {
-            first.retain(|state| all.insert(fingerprint(state), NO_PARENT));
-        }
+    pub fn first_level(&mut self) -> Level {
+        let mut states = self.space.initial_states();
+        let hashes = self.space.hashes(Piece::Whole(&*states, 0..states.len()));
+        self.progress.generated.fetch_add(hashes.len(), Relaxed);
+        let mut visited = self.visited.split(1).next().expect("one partition");
+        let is_new = |hash| AtomicBool::new(visited.insert(hash, NO_PARENT));
+        let first = states.take_marked(&hashes.into_iter().map(is_new).collect::<Vec<_>>());
         self.progress.distinct.fetch_add(first.len(), Relaxed);
         let mut level = Level::default();
         level.add(Batch::Whole(first), 0);
@@ -172,7 +106,7 @@ where
     /// ended.
     pub fn explore_until(
         &mut self,
-        level: &mut Level<M::State>,
+        level: &mut Level,
         depth: &mut usize,
         enough: usize,
     ) -> Option<End> {
@@ -184,7 +118,10 @@ where
             }
             *depth += 1;
             self.progress.depth.store(*depth, Relaxed);
-            let stopped = self.explore(level, *depth);
+            let stopped = self.explore(level, *depth).unwrap_or_else(|failure| {
+                self.failure = Some(failure);
+                Some(End::Failed)
+            });
             self.drop_parents_if_large();
             if self.is_violated() && self.limits.stop_at_first {
                 return Some(End::Violation);
@@ -197,58 +134,94 @@ where
 
     /// Expands `level` and replaces it with the next level. Returns the reason if the search must
     /// stop.
-    pub fn explore(&mut self, level: &mut Level<M::State>, depth: usize) -> Option<End> {
-        let share = share(self.limits.batch_size);
+    fn explore(&mut self, level: &mut Level, depth: usize) -> Result<Option<End>, Failure> {
         let mut waiting = std::mem::take(level);
-        let mut all_found: Vec<Found<M::State>> = Vec::new();
+        let mut buffers = Vec::new();
         loop {
-            M::grow_caches(&mut self.memory);
-            let batch = match waiting.next_batch(self.model, self.limits.batch_size) {
-                Ok(batch) => batch,
-                Err(failure) => return self.fail(failure),
-            };
+            let batch = self.next_batch(&mut waiting)?;
             if batch.is_empty() {
-                return None;
+                return Ok(None);
             }
-            let shares: Vec<_> = batch.iter().flat_map(|part| part.pieces(share)).collect();
-            all_found.resize_with(shares.len().max(all_found.len()), Found::default);
-            let found = &mut all_found[..shares.len()];
-            let threads = self.limits.threads.min(shares.len());
+            let mut expansions = self.expand(&batch, depth, None, &mut buffers);
+            let (progress, threads) = (self.progress, self.limits.threads.min(expansions.len()));
+            for expansion in &expansions {
+                progress.generated.fetch_add(expansion.generated, Relaxed);
+                for (property, hash) in &expansion.discovered {
+                    self.discover(*property, *hash, depth, progress.distinct.load(Relaxed));
+                }
+            }
 
-            let search = &*self;
-            let work = shares.into_iter().zip(&mut *found);
-            run_parallel(threads, work, |(piece, found)| {
-                piece.open(search.model, |states| search.expand(states, depth, found));
-            });
-            for found in &mut *found {
-                self.record_discoveries(&mut found.discovered, depth);
-            }
-            let progress = self.progress;
-            let work = self.visited.split(OWNERS).enumerate();
+            let work = self.visited.split(PARTITIONS).enumerate();
             run_parallel(threads, work, |(owner, mut part)| {
-                insert_successors(&mut part, owner, found, progress);
+                insert_successors(&mut part, owner, &expansions, progress);
             });
-            let model = self.model;
-            run_parallel(threads, found.iter_mut(), |found| found.keep(model));
 
-            for kept in found.iter_mut().filter_map(|found| found.kept.take()) {
-                level.add(kept, share);
-            }
-            if let Some(directory) = self.limits.spill
-                && let Err(failure) = level.spill_if_large(
-                    self.model,
-                    directory,
-                    most_in_memory(self.limits.batch_size),
-                )
-            {
-                return self.fail(failure);
-            }
+            self.keep_new(&mut expansions, level)?;
+            buffers.append(&mut expansions);
             let expanded = batch.iter().map(Batch::len).sum();
-            self.progress.queue.fetch_sub(expanded, Relaxed);
-            let stopped = self.must_stop();
-            if stopped.is_some() {
-                return stopped;
+            progress.queue.fetch_sub(expanded, Relaxed);
+            if let Some(end) = self.must_stop() {
+                return Ok(Some(end));
             }
+        }
+    }
+
+    /// Removes the next batch from `waiting`, and lets the model grow its caches.
+    pub fn next_batch(&mut self, waiting: &mut Level) -> Result<Vec<Batch>, Failure> {
+        self.space.grow_caches();
+        waiting.next_batch(self.space, self.limits.batch_size)
+    }
+
+    /// The first pass: expands each share of a batch. It takes empty buffers from `buffers`. See
+    /// [`Task::process`] for `process`.
+    pub fn expand(
+        &self,
+        batch: &[Batch],
+        depth: usize,
+        process: Option<(usize, usize)>,
+        buffers: &mut Vec<Expansion>,
+    ) -> Vec<Expansion> {
+        let task = Task {
+            depth,
+            open: self.open,
+            visited: &self.visited,
+            process,
+        };
+        let share = share(self.limits.batch_size);
+        let shares: Vec<_> = batch.iter().flat_map(|part| part.pieces(share)).collect();
+        let mut expansions = buffers.split_off(buffers.len().saturating_sub(shares.len()));
+        expansions.resize_with(shares.len(), Expansion::default);
+        let threads = self.limits.threads.min(shares.len());
+        let work = shares.into_iter().zip(&mut expansions);
+        run_parallel(threads, work, |(piece, expansion)| {
+            expansion.keys.resize_with(task.groups(), Vec::new);
+            self.space.expand(piece, task, expansion);
+        });
+        expansions
+    }
+
+    /// The third pass: adds the successors that are marked as new to the `next` level.
+    pub fn keep_new(&self, expansions: &mut [Expansion], next: &mut Level) -> Result<(), Failure> {
+        let Limits {
+            threads,
+            batch_size,
+            spill,
+            ..
+        } = self.limits;
+        let mut kept: Vec<Option<Batch>> = expansions.iter().map(|_| None).collect();
+        let threads = threads.min(kept.len());
+        let work = expansions.iter_mut().zip(&mut kept);
+        run_parallel(threads, work, |(expansion, kept)| {
+            *kept = expansion.take_new(self.space)
+        });
+        for batch in kept.into_iter().flatten() {
+            next.add(batch, share(batch_size));
+        }
+        match spill {
+            Some(directory) => {
+                next.spill_if_large(self.space, directory, most_in_memory(batch_size))
+            }
+            None => Ok(()),
         }
     }
 
@@ -259,85 +232,33 @@ where
         }
     }
 
-    fn fail(&mut self, failure: Failure) -> Option<End> {
-        self.failure = Some(failure);
-        Some(End::Failed)
-    }
-
-    /// The first pass: computes the successors of some states.
-    fn expand(&self, states: &[M::State], depth: usize, all: &mut Found<M::State>) {
-        let mut open = self.open;
-        let mut found = Vec::new();
-        let mut generated = 0;
-        for states in states.chunks(PREFETCH_STATES) {
-            for state in states {
-                (self.look)(state, depth);
-            }
-            self.check(states, &mut open, &mut all.discovered);
-            self.model.successors(&self.memory, states, &mut found);
-            touch(found.iter().map(|next| self.visited.touch(next.hash)));
-            generated += found.len();
-            for Successor {
-                hash,
-                parent,
-                state,
-            } in found.drain(..)
-            {
-                if !self.visited.contains(hash) {
-                    let key = Key {
-                        hash,
-                        parent: fingerprint(&states[parent]),
-                        index: all.states.len(),
-                    };
-                    all.states.push((state, AtomicBool::new(false)));
-                    all.by_owner[owner(hash, OWNERS)].push(key);
-                }
-            }
-        }
-        self.progress.generated.fetch_add(generated, Relaxed);
-    }
-
-    /// Records the `open` properties that the states discover, and clears their bits. The model
-    /// always receives the mask from the start of the batch, so its caches do not depend on thread
-    /// timing.
-    fn check(&self, states: &[M::State], open: &mut u64, found: &mut Vec<(u32, u64)>) {
-        if *open == 0 {
-            return;
-        }
-        let all = self
-            .model
-            .discovered(&self.memory, &self.properties, self.open, states);
-        for (state, discovered) in states.iter().zip(all) {
-            let mut news = discovered & *open;
-            *open &= !news;
-            while news != 0 {
-                found.push((news.trailing_zeros(), fingerprint(state)));
-                news &= news - 1;
-            }
+    /// Records that the state with this hash discovers a property, unless another state already
+    /// has. `states` is the number of distinct states that are known.
+    pub fn discover(&mut self, property: usize, fingerprint: u64, depth: usize, states: usize) {
+        if let Some((name, _)) = self.properties.get(property)
+            && self.open & (1 << property) != 0
+        {
+            self.open &= !(1 << property);
+            self.discoveries.push(Discovery {
+                property: name,
+                depth,
+                states,
+                fingerprint,
+            });
         }
     }
 
-    /// Records the discoveries of one share, except those that an earlier share has recorded.
-    fn record_discoveries(&mut self, found: &mut Vec<(u32, u64)>, depth: usize) {
-        for (number, fingerprint) in found.drain(..) {
-            if self.open & (1 << number) != 0 {
-                self.open &= !(1 << number);
-                self.discoveries.push(Discovery {
-                    property: self.properties[number as usize].name,
-                    depth,
-                    states: self.progress.distinct.load(Relaxed),
-                    fingerprint,
-                });
-            }
-        }
+    /// Forgets all discoveries, so that every property is checked again.
+    pub fn forget_discoveries(&mut self) {
+        self.discoveries.clear();
+        self.open = all_properties(self.properties.len());
     }
 
     /// Returns whether the search has found a violation of an invariant.
     pub fn is_violated(&self) -> bool {
-        let violated = |(number, property): (usize, &Property<M>)| {
-            property.expectation == Expectation::Always && self.open & (1 << number) == 0
-        };
-        self.properties.iter().enumerate().any(violated)
+        let mut properties = self.properties.iter().enumerate();
+        properties
+            .any(|(number, (_, is_invariant))| *is_invariant && self.open & (1 << number) == 0)
     }
 
     /// Returns the reason if the search was interrupted or has reached a limit.
@@ -360,24 +281,19 @@ where
 }
 
 /// The second pass: inserts the successors of one partition and marks those that are new.
-fn insert_successors<S>(
+fn insert_successors(
     part: &mut Partition<'_>,
     owner: usize,
-    found: &[Found<S>],
+    expansions: &[Expansion],
     progress: &Progress,
 ) {
     let mut distinct = 0;
-    for found in found {
-        for keys in found.by_owner[owner].chunks(PREFETCH_STATES) {
+    for expansion in expansions {
+        for keys in expansion.keys[owner].chunks(PREFETCH_STATES) {
             touch(keys.iter().map(|key| part.touch(key.hash)));
-            for Key {
-                hash,
-                parent,
-                index,
-            } in keys
-            {
-                if part.insert(*hash, *parent) {
-                    found.states[*index].1.store(true, Relaxed);
+            for key in keys {
+                if part.insert(key.hash, key.parent) {
+                    expansion.is_new[key.index].store(true, Relaxed);
                     distinct += 1;
                 }
             }
@@ -385,4 +301,9 @@ fn insert_successors<S>(
     }
     progress.distinct.fetch_add(distinct, Relaxed);
     progress.queue.fetch_add(distinct, Relaxed);
+}
+
+/// Returns the bit mask of `count` properties.
+fn all_properties(count: usize) -> u64 {
+    (0..count).fold(0, |all, number| all | 1 << number)
 }

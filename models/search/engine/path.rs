@@ -2,16 +2,11 @@
 
 use super::{Discovery, Expand, Outcome, fingerprint};
 use stateright::Model;
-use std::hash::Hash;
 
 impl Outcome {
     /// Returns the path to a discovery: the initial state, and each action with its resulting
     /// state.
-    pub fn path<M>(&self, model: &M, discovery: &Discovery) -> Path<M>
-    where
-        M: Expand,
-        M::State: Hash,
-    {
+    pub fn path<M: Expand>(&self, model: &M, discovery: &Discovery) -> Path<M> {
         self.path_to(model, discovery.fingerprint)
     }
 
@@ -20,11 +15,7 @@ impl Outcome {
     /// The visited set stores only half of each parent's hash, so a state can have several
     /// candidate parents. The function collects the candidates back to an initial state, and then
     /// replays forwards.
-    pub fn path_to<M>(&self, model: &M, fingerprint_of_last: u64) -> Path<M>
-    where
-        M: Expand,
-        M::State: Hash,
-    {
+    pub fn path_to<M: Expand>(&self, model: &M, fingerprint_of_last: u64) -> Path<M> {
         let mut levels = vec![vec![fingerprint_of_last]];
         loop {
             let here = &levels[levels.len() - 1];
@@ -68,11 +59,7 @@ pub struct PathStep<M: Model> {
     pub state: M::State,
 }
 
-impl<M> Path<M>
-where
-    M: Expand,
-    M::State: Hash,
-{
+impl<M: Expand> Path<M> {
     /// Finds a path through one candidate of each level. `levels` is ordered from the target
     /// backwards.
     fn through(model: &M, levels: &[Vec<u64>]) -> Option<Self> {
