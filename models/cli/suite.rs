@@ -10,7 +10,7 @@ use console::outln;
 use explore::exploration::Exploration;
 use explore::output::OutputOptions;
 use explore::progress::{recorded_states, set_planned_states};
-use models::liveness::converge;
+use models::liveness::report::{self, Detail};
 use models::{service, unbounded};
 use std::path::PathBuf;
 
@@ -83,12 +83,13 @@ impl Suite {
             if let Some(file) = &self.record {
                 record::write(file, &results.runs)?;
             }
-            let configurations = converge::runs(None);
-            let liveness = if format == Format::Tables {
-                converge::run_all(&configurations, false, limits, &coverage)
+            let detail = if format == Format::Tables {
+                Detail::Tables
             } else {
-                converge::run_quietly(&configurations, limits, &coverage)
+                Detail::Quiet
             };
+            let (liveness, _) =
+                report::run(&report::default_checks(None), detail, limits, &coverage);
             results.conclusion = results
                 .conclusion
                 .and(liveness)

@@ -6,79 +6,105 @@
 //!
 //! Spec: `spec/7-convergence.md`.
 
+use super::outcome::{Measurement, Outcome, Recovery, Runs};
 use super::scheduler::{
-    Inbox, OldMessages, RoundState, Schedule, Scheduler, ServerRound, has_write,
+    Length, RoundCache, RoundState, Schedule, Scheduler, has_write, is_established, serves_with,
 };
-use crate::zab::bounds::Bounds;
+use crate::zab::bounds::{Bounds, Reconfiguration};
+use crate::zab::catalogue::Spec;
+use crate::zab::explain;
 use crate::zab::graph::LinkGraph;
 use crate::zab::model::{Environment, LivenessCheck, Setting};
 use crate::zab::state::{World, Writes};
-use search::intern::Interner;
+use display::style::Palette;
+use explore::checked::Checked as _;
+use explore::run;
+use explore::trace::Trace;
+use search::engine::{self, End, Limits};
 use search::memo::Memo;
+use search::schedule;
 use stateright::Property;
 use std::cell::Cell;
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use types::ServerId;
 use types::quorum::ServerSet;
 use verification::Mutant;
 use verification::invariants::delivered;
-use zab::{History, Role, State};
-
-/// A run that has not converged after this many rounds counts as a violation.
-pub const MAX_ROUNDS: usize = 250;
+use zab::{Role, State, Storage};
 
 /// The ids of the convergence properties.
-pub const CONVERGES: &str = "converges";
-pub const UNDISTURBED: &str = "leader_undisturbed";
-pub const LED: &str = "led_if_possible";
+const CONVERGES: &str = "converges";
+const UNDISTURBED: &str = "leader_undisturbed";
+const LED: &str = "led_if_possible";
 pub const IDS: [&str; 3] = [CONVERGES, UNDISTURBED, LED];
 
-/// The time until a run converges permanently.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Length {
-    pub rounds: u16,
-    pub steps: u16,
-}
+/// The schedules that are checked from each state.
+const SCHEDULES: [Schedule; 5] = [
+    Schedule::Restart,
+    Schedule::Reversed,
+    Schedule::Down,
+    Schedule::Delayed,
+    Schedule::VeryLate,
+];
 
-/// The time until convergence, or `None` if the run never converges.
-pub type Convergence = Option<Length>;
+/// A run that has not converged after this many rounds counts as a violation.
+const MAX_ROUNDS: usize = 250;
 
-/// The time until convergence and the converged state, or `None` if the run never converges.
-pub type Walk = Option<(Length, &'static RoundState)>;
+/// The number of rounds that are printed for a run that violates a property.
+const PRINTED_ROUNDS: usize = 16;
 
-impl std::ops::Add for Length {
-    type Output = Self;
-    fn add(self, other: Self) -> Self {
-        Self {
-            rounds: self.rounds + other.rounds,
-            steps: self.steps + other.steps,
-        }
-    }
-}
-
-/// The caches and measurements of one convergence check.
-#[derive(Default)]
-pub struct ConvergenceCache {
-    pub inboxes: Interner<Inbox>,
-    pub server_rounds: Memo<&'static ServerRound>,
-    results: Memo<Walk>,
-    undisturbed: Memo<bool>,
-    /// For each state, the link graph with the slowest convergence and its result.
-    graphs: Memo<(LinkGraph, Convergence)>,
-    found: Mutex<Vec<Measurements>>,
-}
-
-/// The convergence times of all visited states under one schedule.
-pub struct Measurements {
-    pub schedule: Schedule,
-    /// The number of states, indexed by rounds until convergence.
-    pub histogram: Vec<usize>,
-    pub worst: Length,
-    pub depth: usize,
-    /// The fingerprint of the slowest state. Ties go to the smallest depth, then to the smallest
-    /// fingerprint.
-    pub fingerprint: u64,
-}
+/// The models and bounds in which convergence is checked by default.
+pub const DEFAULT: &[(&str, Bounds)] = &[
+    ("election", Bounds::new(3, 0, 0, 1)),
+    ("zab", Bounds::new(3, 1, 1, 1)),
+    ("zab", Bounds::new(3, 0, 2, 0)),
+    (
+        "zab",
+        Bounds {
+            observers: 1,
+            ..Bounds::new(3, 1, 1, 0)
+        },
+    ),
+    (
+        "zab",
+        Bounds {
+            observers: 1,
+            wipes: 1,
+            ..Bounds::new(3, 1, 0, 0)
+        },
+    ),
+    (
+        "replaced",
+        Bounds {
+            wipes: 1,
+            ..Bounds::new(3, 1, 1, 0)
+        },
+    ),
+    ("ensemble", Bounds::new(3, 1, 0, 0)),
+    (
+        "ensemble",
+        Bounds {
+            malformed_votes: 1,
+            ..Bounds::new(3, 0, 0, 0)
+        },
+    ),
+    ("ensemble", Bounds::new(2, 1, 1, 1).with_pending_saves()),
+    (
+        "ensemble",
+        Bounds {
+            reconfigure: Some(Reconfiguration::of_range(1, 1, 1)),
+            ..Bounds::new(2, 1, 1, 0)
+        },
+    ),
+    (
+        "links",
+        Bounds {
+            link_failures: 1,
+            ..Bounds::new(3, 0, 0, 0)
+        },
+    ),
+];
 
 /// A bounded model with convergence properties.
 pub struct ConvergenceModel {
@@ -87,8 +113,23 @@ pub struct ConvergenceModel {
 }
 
 impl ConvergenceModel {
+    /// Builds a model that checks only the convergence properties that apply to it.
+    pub fn new(spec: &Spec, bounds: Bounds, mutant: Mutant) -> Self {
+        let ids: &[&str] = if spec.setting.election_alone {
+            &[CONVERGES]
+        } else if spec.setting.links {
+            &IDS
+        } else {
+            &[CONVERGES, UNDISTURBED]
+        };
+        Self::of(
+            Environment::new(spec.setting, bounds, mutant, &[], false),
+            ids,
+        )
+    }
+
     /// Adds the convergence properties that occur in `ids` to `model`.
-    pub fn new(model: Environment, ids: &[&str]) -> Self {
+    fn of(model: Environment, ids: &[&str]) -> Self {
         fn holds(model: &Environment, property: &str, world: &World) -> bool {
             let liveness = model.liveness.as_ref();
             liveness.is_none_or(|liveness| liveness.holds(model, property, world))
@@ -104,15 +145,73 @@ impl ConvergenceModel {
         Self { model, cache }
     }
 
-    /// Removes and returns the measurements.
-    pub fn take_measurements(&self) -> Vec<Measurements> {
-        let found = self.cache.found.lock();
-        std::mem::take(&mut found.expect("no thread panics with this lock"))
+    /// Returns the runs of this model under a schedule.
+    pub fn under(&self, schedule: Schedule) -> ScheduledRuns<'_> {
+        self.cache.under(&self.model, schedule)
     }
 
-    /// Returns the scheduler for this model.
-    pub fn scheduler(&self) -> Scheduler<'_> {
-        self.cache.scheduler(&self.model)
+    /// Searches the model and measures the recovery time of each state. If all properties hold and
+    /// `shows_slowest` is set, the outcome has the trace of the slowest recovery.
+    pub fn check(&self, limits: Limits, shows_slowest: bool) -> Outcome {
+        let (model, info) = (&self.model, self.model.info());
+        let (name, recoveries) = (info.heading(), Mutex::default());
+        let measure = |world: &World, depth| self.measure(world, depth, &recoveries);
+        let search = run::explore(&format!("convergence of {name}"), model, limits, &measure);
+        let recoveries = recoveries
+            .into_inner()
+            .unwrap_or_else(PoisonError::into_inner);
+        let recoveries: Vec<Recovery> = recoveries.into_values().collect();
+        let violation = search.discoveries.first();
+        let counterexample = violation.map(|found| run::counterexample(model, &search, found));
+        let trace = match (&counterexample, recoveries.first()) {
+            (Some(counterexample), _) => counterexample.text(Palette::of_stdout()),
+            (None, Some(Recovery { slowest, .. })) if shows_slowest => {
+                let path = search.path_to(model, slowest.fingerprint);
+                let title = format!("the slowest state of {name}");
+                let rounds = usize::from(slowest.length.rounds);
+                Trace::of(model, &path, None).text(&title, Palette::of_stdout())
+                    + &self
+                        .under(slowest.schedule)
+                        .describe(path.last(), rounds, rounds)
+            }
+            (None, _) => String::new(),
+        };
+        let diverges = violation.map(|_| format!("{name} does not converge once faults end"));
+        Outcome {
+            model: info,
+            runs: Runs::Scheduled(recoveries),
+            is_complete: search.end == End::Complete,
+            elapsed: search.elapsed,
+            failure: model.missing_timer.get().cloned().or(diverges),
+            trace,
+            diagram: counterexample.map(|counterexample| counterexample.diagram),
+        }
+    }
+
+    /// Adds the recovery times of a state to `recoveries`, whose keys are the rows of the report.
+    fn measure(&self, world: &World, depth: usize, recoveries: &Mutex<BTreeMap<usize, Recovery>>) {
+        let (model, fingerprint) = (&self.model, engine::fingerprint(world));
+        let results = self.cache.results(model, world);
+        let of_links = model
+            .setting
+            .links
+            .then(|| self.cache.worst_graph(model, world));
+        let mut recoveries = recoveries.lock().unwrap_or_else(PoisonError::into_inner);
+        for (row, result) in results.into_iter().chain([of_links]).enumerate() {
+            if let Some((schedule, Some(length))) = result {
+                let slowest = Measurement {
+                    schedule,
+                    length,
+                    depth,
+                    fingerprint,
+                };
+                let histogram = Default::default();
+                recoveries
+                    .entry(row)
+                    .or_insert(Recovery { histogram, slowest })
+                    .add(slowest);
+            }
+        }
     }
 }
 
@@ -120,390 +219,371 @@ impl ConvergenceModel {
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
-    variant: Mutant,
+    mutant: Mutant,
     ids: &[&str],
     witnesses: bool,
 ) -> Environment {
-    let is_here = |id: &&str| IDS.contains(id);
-    let (here, invariants): (Vec<_>, Vec<_>) = ids.iter().copied().partition(is_here);
-    let model = Environment::new(setting, bounds, variant, &invariants, witnesses);
+    let (here, invariants): (Vec<&str>, Vec<_>) = ids.iter().partition(|id| IDS.contains(id));
+    let model = Environment::new(setting, bounds, mutant, &invariants, witnesses);
     if here.is_empty() {
         model
     } else {
-        ConvergenceModel::new(model, &here).model
+        ConvergenceModel::of(model, &here).model
     }
 }
 
-impl ConvergenceCache {
-    fn scheduler<'a>(&'a self, model: &'a Environment) -> Scheduler<'a> {
-        let cache = self;
-        Scheduler { model, cache }
-    }
+/// A schedule with its recovery time from some state, or with `None` if it never converges.
+type Convergence = (Schedule, Option<Length>);
+
+/// The result of each of the [`SCHEDULES`] from one state, or `None` if it does not apply.
+type Results = [Option<Convergence>; SCHEDULES.len()];
+
+/// The time until convergence and the converged state, or `None` if the run never converges.
+type Walk = Option<(Length, &'static RoundState)>;
+
+/// Evaluates the convergence properties of one model, and caches the results.
+#[derive(Default)]
+struct ConvergenceCache {
+    rounds: RoundCache,
+    walks: Memo<Walk>,
+    undisturbed: Memo<bool>,
+    worst_graphs: Memo<Convergence>,
 }
 
 impl LivenessCheck for ConvergenceCache {
     fn holds(&self, model: &Environment, property: &str, world: &World) -> bool {
-        let scheduler = self.scheduler(model);
-        match property {
-            CONVERGES => scheduler.converges(world),
-            LED => scheduler.worst_graph(world).1.is_some(),
-            _ => scheduler.is_leader_undisturbed(world),
-        }
+        self.violating_schedule(model, property, world).is_none()
     }
 
     fn explain(&self, model: &Environment, property: &str, world: &World) -> Option<String> {
-        if !IDS.contains(&property) {
-            return None;
+        let schedule = self.violating_schedule(model, property, world)?;
+        let runs = self.under(model, schedule);
+        if property == UNDISTURBED {
+            let leader = stable_leader(model, &runs.scheduler.start_from(world))?;
+            return Some(format!(
+                "server {leader} serves with a quorum; without faults from here ({schedule}), it does \
+                 not stay the only leader until the ensemble has converged"
+            ));
         }
-        self.scheduler(model).explain(property, world)
+        let rounds = runs.describe(world, MAX_ROUNDS, 0);
+        let end = rounds.lines().next_back().unwrap_or_default();
+        Some(format!(
+            "without faults from here ({schedule}), the ensemble does not converge: {end}"
+        ))
     }
 
     fn describe_suffix(&self, model: &Environment, property: &str, world: &World) -> String {
-        if !IDS.contains(&property) {
-            return String::new();
+        let rounds = if property == UNDISTURBED {
+            PRINTED_ROUNDS
+        } else {
+            MAX_ROUNDS
+        };
+        let describe = |schedule| {
+            self.under(model, schedule)
+                .describe(world, rounds, PRINTED_ROUNDS)
+        };
+        let schedule = self.violating_schedule(model, property, world);
+        schedule.map(describe).unwrap_or_default()
+    }
+}
+
+impl ConvergenceCache {
+    fn under<'a>(&'a self, model: &'a Environment, schedule: Schedule) -> ScheduledRuns<'a> {
+        let (cache, walks) = (&self.rounds, &self.walks);
+        let scheduler = Scheduler {
+            model,
+            cache,
+            schedule,
+        };
+        ScheduledRuns { scheduler, walks }
+    }
+
+    /// Returns the first schedule that violates `property` from `world`. Returns `None` if the
+    /// property holds or is not a convergence property.
+    fn violating_schedule(
+        &self,
+        model: &Environment,
+        property: &str,
+        world: &World,
+    ) -> Option<Schedule> {
+        let diverges = |(schedule, length): Convergence| length.is_none().then_some(schedule);
+        match property {
+            CONVERGES => self
+                .results(model, world)
+                .into_iter()
+                .flatten()
+                .find_map(diverges),
+            LED => diverges(self.worst_graph(model, world)),
+            UNDISTURBED => {
+                let ensemble = self
+                    .under(model, Schedule::Restart)
+                    .scheduler
+                    .start_from(world);
+                let leader = stable_leader(model, &ensemble)?;
+                [Schedule::Restart, Schedule::Reversed]
+                    .into_iter()
+                    .find(|schedule| {
+                        let runs = self.under(model, *schedule);
+                        let keeps_leading = || runs.keeps_leading(leader, ensemble.clone());
+                        !self
+                            .undisturbed
+                            .get(runs.scheduler.key(&ensemble), keeps_leading)
+                    })
+            }
+            _ => None,
         }
-        self.scheduler(model).describe_suffix(world, property)
-    }
-}
-
-/// The schedules that are checked from each state: restart, reversed, down, delayed and very late.
-pub const SCHEDULES: [Schedule; 5] = [
-    schedule(true, false, OldMessages::Lost),
-    schedule(true, true, OldMessages::Lost),
-    schedule(false, false, OldMessages::Lost),
-    schedule(true, false, OldMessages::InRound(3)),
-    schedule(true, false, OldMessages::Afterwards),
-];
-
-const fn schedule(restart: bool, descending: bool, old: OldMessages) -> Schedule {
-    Schedule {
-        restart,
-        descending,
-        old,
-        graph: LinkGraph::COMPLETE,
-    }
-}
-
-/// Returns the schedule "restart" restricted to the links in `graph`.
-pub const fn within(graph: LinkGraph) -> Schedule {
-    Schedule {
-        graph,
-        ..SCHEDULES[0]
-    }
-}
-
-/// The result of each schedule from one state, or `None` for a schedule that does not apply.
-type Results = [Option<Convergence>; SCHEDULES.len()];
-
-thread_local! {
-    /// The model id, state fingerprint and results of this thread's last query.
-    static LAST_RESULTS: Cell<Option<(u64, u64, Results)>> = const { Cell::new(None) };
-}
-
-impl Scheduler<'_> {
-    /// Returns whether every applicable schedule converges from `world`.
-    pub fn converges(&self, world: &World) -> bool {
-        self.results(world)
-            .iter()
-            .all(|result| *result != Some(None))
     }
 
     /// Returns the result of each schedule. Caches the last query, because each state is queried
     /// once for the property and once for the measurement.
-    fn results(&self, world: &World) -> Results {
-        LAST_RESULTS.with(|last| match last.get() {
-            Some((id, hash, results)) if (id, hash) == (self.model.id, world.fingerprint) => {
-                results
-            }
-            _ => {
-                let results = SCHEDULES.map(|schedule| self.result(schedule, world));
-                last.set(Some((self.model.id, world.fingerprint, results)));
-                results
-            }
-        })
-    }
-
-    /// Returns the result of one schedule, or `None` if it does not apply. A schedule without
-    /// restarts applies only if some server is down and the others form a quorum.
-    pub fn result(&self, schedule: Schedule, world: &World) -> Option<Convergence> {
-        let up = world.ids().filter(|id| world.server(*id).state.is_some());
-        let up: ServerSet = up.collect();
-        let suffices = |history: &History<Writes>| {
-            let configured = &self.model.zab.config.membership;
-            history.voter_config(configured).is_quorum(&up)
-        };
-        let is_quorum = || {
-            world.ids().all(|id| {
-                let process = world.server(id).get();
-                let state = process.state.as_ref();
-                suffices(&process.disk.history)
-                    && state.is_none_or(|state| suffices(&state.storage().history))
-            })
-        };
-        if !schedule.restart && (up.len() == world.nodes.len() || !is_quorum()) {
-            return None; // The run equals the one with restarts, or no quorum is available.
+    fn results(&self, model: &Environment, world: &World) -> Results {
+        thread_local! {
+            /// The model id, state fingerprint and results of this thread's last query.
+            static LAST: Cell<Option<((u64, u64), Results)>> = const { Cell::new(None) };
         }
-        let ensemble = self.start_from(world);
-        let mut before = Length::default();
-        let rest = match schedule.old {
-            OldMessages::Lost => self.walk(schedule, ensemble),
-            OldMessages::InRound(round) => {
-                let mut ensemble = ensemble;
-                for _ in 1..round {
-                    let (next, steps) = self.round(schedule, &ensemble);
-                    before = before + Length { rounds: 1, steps };
-                    ensemble = next;
-                }
-                self.walk(schedule, self.with_old(&ensemble, world, schedule))
-            }
-            OldMessages::Afterwards => self.walk(schedule, ensemble).and_then(|(_, ensemble)| {
-                self.walk(schedule, self.with_old(ensemble, world, schedule))
-            }),
-        };
-        Some(rest.map(|(length, _)| before + length))
+        let query = (model.id, world.fingerprint);
+        if let Some((_, results)) = LAST.get().filter(|(last, _)| *last == query) {
+            return results;
+        }
+        let results = SCHEDULES.map(|schedule| {
+            let applies = schedule != Schedule::Down || can_stay_down(model, world);
+            applies.then(|| (schedule, self.under(model, schedule).recovery_time(world)))
+        });
+        LAST.set(Some((query, results)));
+        results
     }
 
     /// Returns the link graph with the slowest convergence, or the first graph that does not
     /// converge.
-    fn worst_graph(&self, world: &World) -> (LinkGraph, Convergence) {
-        let ensemble = self.start_from(world);
-        self.cache.graphs.get(ensemble.key(SCHEDULES[0]), || {
-            let mut worst = (LinkGraph::COMPLETE, Some(Length::default()));
-            for graph in LinkGraph::all(self.model.size()) {
-                let walk = self.walk(within(graph), ensemble.clone());
-                let result = walk.map(|(length, _)| length);
-                if result.is_none() {
-                    return (graph, None);
-                }
-                if result > worst.1 {
-                    worst = (graph, result);
+    fn worst_graph(&self, model: &Environment, world: &World) -> Convergence {
+        let scheduler = self.under(model, Schedule::Restart).scheduler;
+        let ensemble = scheduler.start_from(world);
+        self.worst_graphs.get(scheduler.key(&ensemble), || {
+            let mut worst = (
+                Schedule::Links(LinkGraph::COMPLETE),
+                Some(Length::default()),
+            );
+            for schedule in LinkGraph::all(model.size()).map(Schedule::Links) {
+                match self.under(model, schedule).walk(ensemble.clone()) {
+                    None => return (schedule, None),
+                    Some((length, _)) if Some(length) > worst.1 => worst = (schedule, Some(length)),
+                    Some(_) => {}
                 }
             }
             worst
         })
     }
+}
+
+/// The runs of one model under one schedule.
+pub struct ScheduledRuns<'a> {
+    pub scheduler: Scheduler<'a>,
+    walks: &'a Memo<Walk>,
+}
+
+impl ScheduledRuns<'_> {
+    /// Returns the time until the run from `world` converges, or `None` if it never does.
+    pub fn recovery_time(&self, world: &World) -> Option<Length> {
+        let (before, ensemble) = self.start(world)?;
+        Some(before + self.walk(ensemble)?.0)
+    }
+
+    /// Returns the state from which the run continues without further old messages, and the part of
+    /// the recovery time before it. Returns `None` if the run never gets there.
+    fn start(&self, world: &World) -> Option<(Length, RoundState)> {
+        let scheduler = self.scheduler;
+        let ensemble = scheduler.start_from(world);
+        let (before, ensemble) = match scheduler.schedule {
+            Schedule::Delayed => {
+                let (ensemble, first) = scheduler.round(&ensemble);
+                let (ensemble, second) = scheduler.round(&ensemble);
+                (first + second, ensemble)
+            }
+            Schedule::VeryLate => (Length::default(), self.walk(ensemble)?.1.clone()),
+            _ => return Some((Length::default(), ensemble)),
+        };
+        Some((before, scheduler.with_old_messages(ensemble, world)))
+    }
 
     /// Runs rounds until the state has a cached result, the state repeats, or [`MAX_ROUNDS`] is
     /// reached.
-    pub fn walk(&self, schedule: Schedule, start: RoundState) -> Walk {
-        let mut path: Vec<(search::memo::Key, bool, u16)> = Vec::new();
-        let mut ensemble = start;
-        let mut result = loop {
-            let key = ensemble.key(schedule);
-            if let Some(result) = self.cache.results.find(key) {
-                break result;
+    pub fn walk(&self, start: RoundState) -> Walk {
+        let (mut rounds, mut walk) = (Vec::new(), None);
+        let run = schedule::follow(start, MAX_ROUNDS, |ensemble| {
+            let key = self.scheduler.key(ensemble);
+            if let Some(cached) = self.walks.find(key) {
+                walk = cached;
+                return None;
             }
-            if let Some(first) = path.iter().position(|(known, ..)| *known == key) {
-                let works = path[first..].iter().all(|(_, works, _)| *works);
-                break works.then(|| (Length::default(), &*Box::leak(Box::new(ensemble))));
-            }
-            let is_whole = !(schedule.restart && ensemble.has_unusable_disk());
-            let works = is_whole && self.is_converged(schedule.graph, &ensemble);
-            if works && self.model.setting.election_alone {
-                // This model drops the messages of later phases, so the agreement cannot last.
-                let end = &*Box::leak(Box::new(ensemble));
-                self.cache
-                    .results
-                    .insert(key, Some((Length::default(), end)));
-                break Some((Length::default(), end));
-            }
-            if path.len() == MAX_ROUNDS {
-                break None;
-            }
-            let (next, steps) = self.round(schedule, &ensemble);
-            path.push((key, works, steps));
-            ensemble = next;
-        };
-        for (key, works, steps) in path.into_iter().rev() {
-            result = result.map(|(rest, end)| match (rest.rounds, works) {
-                (0, true) => (rest, end),
-                _ => (rest + Length { rounds: 1, steps }, end),
-            });
-            self.cache.results.insert(key, result);
+            let is_converged = self.is_converged(ensemble);
+            let (next, length) = if is_converged && self.scheduler.model.setting.election_alone {
+                // This model drops the messages of later phases, so the agreement could not last.
+                (ensemble.clone(), Length::default())
+            } else {
+                self.scheduler.round(ensemble)
+            };
+            rounds.push((key, is_converged, length));
+            Some(next)
+        });
+        if let Some(first) = run.cycle_start
+            && rounds[first..]
+                .iter()
+                .all(|(_, is_converged, _)| *is_converged)
+        {
+            walk = Some((Length::default(), &*Box::leak(Box::new(run.last))));
         }
-        result
+        for (key, is_converged, length) in rounds.into_iter().rev() {
+            if let Some((rest, _)) = &mut walk
+                && (rest.rounds > 0 || !is_converged)
+            {
+                *rest = *rest + length;
+            }
+            self.walks.insert(key, walk);
+        }
+        walk
     }
 
     /// Returns whether the ensemble has converged: all running servers serve clients in the epoch
     /// of one established leader, and have delivered its whole history including the scheduler's
     /// write. In the election-only model, it is sufficient that all running servers agree on a
-    /// running leader.
+    /// running leader. No server that should start may be unable to start from its disk.
     ///
     /// With an incomplete link graph, the condition applies only to the servers that are connected
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
     /// server leads.
-    pub fn is_converged(&self, graph: LinkGraph, ensemble: &RoundState) -> bool {
-        let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
-        let circle = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
+    pub fn is_converged(&self, ensemble: &RoundState) -> bool {
+        let Scheduler {
+            model, schedule, ..
+        } = self.scheduler;
+        let cannot_start = ensemble.servers().any(|(_, process)| {
+            process.state.is_none() && process.disk.incomplete_epoch().is_some()
+        });
+        if cannot_start && schedule != Schedule::Down {
+            return false;
+        }
+        let (graph, up) = (schedule.graph(), ensemble.those(|_, _| true));
+        let connected = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
         let can_lead = |id: ServerId, state: &State<Writes>| {
-            graph == LinkGraph::COMPLETE
-                || self.model.zab.voter_config(state).is_quorum(&circle(id))
+            graph == LinkGraph::COMPLETE || model.zab.voter_config(state).is_quorum(&connected(id))
         };
         let mut leaders = ensemble.up().filter(|(_, state)| state.is_leading());
         let Some((leader, leads)) = leaders.next() else {
-            return !ensemble.up().any(|(id, state)| can_lead(id, state));
+            return ensemble.those(can_lead).is_empty();
         };
         if leaders.next().is_some() || !can_lead(leader, leads) {
             return false;
         }
-        let with_it = circle(leader);
-        let followers = || ensemble.up().filter(|(id, _)| with_it.contains(*id));
-        if self.model.setting.election_alone {
-            return followers().all(|(id, s)| is_with(s, id, leader));
+        let with_it = connected(leader);
+        let mut members = ensemble.up().filter(|(id, _)| with_it.contains(*id));
+        if model.setting.election_alone {
+            return members.all(|(id, state)| state.leader(id) == Some(leader));
         }
         let last = leads.storage().history.last_zxid();
-        let in_step = |id: ServerId, state: &State<Writes>| {
-            state.serving()
-                && is_with(state, id, leader)
-                && state.epoch() == leads.epoch()
+        let is_in_step = |(id, state): (ServerId, &State<Writes>)| {
+            serves_with(state, id, leader, leads)
                 && state.pending_saves() == 0
                 && state.storage().history.last_zxid() == last
                 && state.committed() == last
+                && delivered(state) == delivered(leads)
         };
-        matches!(leads.role(), Role::Leading(leader) if leader.established())
-            && has_write(leads)
-            && followers().all(|(id, state)| in_step(id, state))
-            && followers().all(|(_, s)| delivered(s) == delivered(leads))
-    }
-
-    /// Returns whether the stable leader, if there is one, remains the only leader while the other
-    /// servers join. The property does not apply if some server has promised a later epoch, because
-    /// that server can join only a new epoch.
-    fn is_leader_undisturbed(&self, world: &World) -> bool {
-        let ensemble = self.start_from(world);
-        let Some(leader) = self.stable_leader(&ensemble) else {
-            return true;
-        };
-        let mut joins = SCHEDULES
-            .iter()
-            .filter(|s| s.restart && s.old == OldMessages::Lost);
-        joins.all(|schedule| {
-            let known = &self.cache.undisturbed;
-            known.get(ensemble.key(*schedule), || {
-                self.keeps_leading(leader, *schedule, ensemble.clone())
-            })
-        })
-    }
-
-    /// Returns the first schedule that violates `property` from `world`.
-    pub fn violating_schedule(&self, property: &str, world: &World) -> Option<Schedule> {
-        if property == LED {
-            let (graph, result) = self.worst_graph(world);
-            return result.is_none().then(|| within(graph));
-        }
-        let ensemble = self.start_from(world);
-        let violates = |schedule: &Schedule| match property {
-            CONVERGES => self.result(*schedule, world) == Some(None),
-            _ => self
-                .stable_leader(&ensemble)
-                .is_some_and(|leader| !self.keeps_leading(leader, *schedule, ensemble.clone())),
-        };
-        SCHEDULES.into_iter().find(violates)
+        is_established(leads) && has_write(leads) && members.all(is_in_step)
     }
 
     /// Returns whether `leader` remains the only leader and keeps serving until the ensemble
     /// converges.
-    fn keeps_leading(
-        &self,
-        leader: ServerId,
-        schedule: Schedule,
-        mut ensemble: RoundState,
-    ) -> bool {
-        let result = self.walk(schedule, ensemble.clone());
-        let rounds = result.map_or(MAX_ROUNDS, |(length, _)| length.rounds.into());
+    fn keeps_leading(&self, leader: ServerId, mut ensemble: RoundState) -> bool {
+        let walk = self.walk(ensemble.clone());
+        let rounds = walk.map_or(MAX_ROUNDS, |(length, _)| length.rounds.into());
         (0..rounds).all(|_| {
-            ensemble = self.round(schedule, &ensemble).0;
-            let alone = ensemble
-                .up()
-                .all(|(id, s)| s.is_leading() == (id == leader));
-            alone && ensemble.up().any(|(id, s)| id == leader && s.serving())
+            ensemble = self.scheduler.round(&ensemble).0;
+            ensemble.those(|_, state| state.is_leading()) == ServerSet::of(leader)
+                && ensemble.those(|_, state| state.serving()).contains(leader)
         })
     }
 
-    /// Returns the leader if a quorum serves in its epoch, at least one server still has to join,
-    /// and no server has promised a later epoch. Each joining server must be down, or LOOKING with
-    /// no support from other servers.
-    pub fn stable_leader(&self, ensemble: &RoundState) -> Option<ServerId> {
-        let (leader, leads) = ensemble.up().find(|(_, state)| state.is_leading())?;
-        let epoch = leads.epoch()?;
-        let serves = |id: ServerId, state: &State<Writes>| {
-            state.serving() && is_with(state, id, leader) && state.epoch() == Some(epoch)
+    /// Follows the run from `world` for `max_rounds` rounds or until it repeats, and describes the
+    /// first `printed` of them.
+    fn describe(&self, world: &World, max_rounds: usize, printed: usize) -> String {
+        let scheduler = self.scheduler;
+        let mut text = format!("\nWithout faults from here ({}):\n", scheduler.schedule);
+        let Some((_, start)) = self.start(world) else {
+            return text;
         };
-        let joins = |id: ServerId, state: &State<Writes>| match state.role() {
-            Role::Looking(election) => election.supporters == ServerSet::of(id),
-            Role::Following(_) | Role::Leading(_) => false,
-        };
-        let serving: ServerSet = ensemble
-            .up()
-            .filter(|(id, s)| serves(*id, s))
-            .map(|(id, _)| id)
-            .collect();
-        let is_stable = self.model.zab.voter_config(leads).is_quorum(&serving)
-            && serving.len() < ensemble.members.len()
-            && matches!(leads.role(), Role::Leading(leader) if leader.established())
-            && ensemble
-                .up()
-                .all(|(id, state)| serves(id, state) || joins(id, state))
-            && ensemble
-                .servers()
-                .all(|(_, p)| p.disk.accepted_epoch <= epoch);
-        is_stable.then_some(leader)
-    }
-
-    /// Adds the convergence times of a visited state to the measurements.
-    pub fn measure(&self, world: &World, depth: usize) {
-        let results = SCHEDULES.into_iter().zip(self.results(world));
-        let graphs = self.model.setting.links.then(|| {
-            let (graph, result) = self.worst_graph(world);
-            (within(graph), Some(result))
+        if matches!(scheduler.schedule, Schedule::Delayed | Schedule::VeryLate) {
+            text += "the old messages arrive in this state, and the rounds are counted from it\n";
+            text += &changes(&scheduler.start_from(world), &start);
+        }
+        let run = schedule::follow(start, max_rounds, |ensemble| {
+            Some(scheduler.round(ensemble).0)
         });
-        let results: Vec<_> = results.chain(graphs).collect();
-        let hash = search::engine::fingerprint(world);
-        let mut found = self
-            .cache
-            .found
-            .lock()
-            .expect("no thread panics with this lock");
-        if found.is_empty() {
-            found.extend(
-                results
-                    .iter()
-                    .map(|(schedule, _)| Measurements::none(*schedule)),
+        for (number, ensemble) in (1..=printed).zip(&run.rounds) {
+            text += &format!("round {number}\n");
+            text.extend(
+                scheduler
+                    .describe_round(ensemble)
+                    .map(|step| format!("    {step}\n")),
             );
+            text += &changes(ensemble, &scheduler.round(ensemble).0);
         }
-        for (found, (schedule, result)) in found.iter_mut().zip(results) {
-            let Some(Some(length)) = result else { continue };
-            let rounds = usize::from(length.rounds);
-            if found.histogram.len() <= rounds {
-                found.histogram.resize(rounds + 1, 0);
-            }
-            found.histogram[rounds] += 1;
-            let rank = |length, depth, hash| (length, std::cmp::Reverse((depth, hash)));
-            if found.fingerprint == 0
-                || rank(length, depth, hash) > rank(found.worst, found.depth, found.fingerprint)
-            {
-                found.schedule = schedule;
-                found.worst = length;
-                found.depth = depth;
-                found.fingerprint = hash;
-            }
+        let last = run.rounds.len();
+        if let Some(first) = run.cycle_start {
+            text += &format!(
+                "the state after round {last} equals the state after round {first}, so the run repeats forever\n"
+            );
+        } else if last == MAX_ROUNDS {
+            text += &format!("the ensemble has not converged after {MAX_ROUNDS} rounds\n");
         }
+        text
     }
 }
 
-impl Measurements {
-    fn none(schedule: Schedule) -> Self {
-        Self {
-            schedule,
-            histogram: Vec::new(),
-            worst: Length::default(),
-            depth: 0,
-            fingerprint: 0,
-        }
-    }
+/// Returns one line for each server that has changed.
+fn changes(before: &RoundState, after: &RoundState) -> String {
+    let servers = after.servers().zip(before.servers());
+    let changed = servers.filter(|(new, old)| new != old);
+    changed
+        .map(|((id, process), _)| format!("> {}\n", explain::server_line(id, process)))
+        .collect()
 }
 
-/// Returns whether a server is `leader` itself or follows it.
-fn is_with(state: &State<Writes>, id: ServerId, leader: ServerId) -> bool {
-    state.following() == Some(leader) || (id == leader && state.is_leading())
+/// Returns whether some server is down, and the others form a quorum in the history of every server.
+fn can_stay_down(model: &Environment, world: &World) -> bool {
+    let up: ServerSet = world
+        .ids()
+        .filter(|id| world.state(*id).is_some())
+        .collect();
+    let suffices = |storage: &Storage<Writes>| {
+        let configured = &model.zab.config.membership;
+        storage.history.voter_config(configured).is_quorum(&up)
+    };
+    up.len() < world.nodes.len()
+        && world.ids().all(|id| {
+            suffices(&world.server(id).disk)
+                && world.state(id).map(State::storage).is_none_or(suffices)
+        })
+}
+
+/// Returns the leader that must stay undisturbed while the other servers join, if there is one.
+///
+/// A quorum must serve in its epoch, and at least one server must still have to join. Each joining
+/// server must be down, or LOOKING with no support from other servers. No server may have promised
+/// a later epoch, because that server can join only a new epoch.
+fn stable_leader(model: &Environment, ensemble: &RoundState) -> Option<ServerId> {
+    let (leader, leads) = ensemble.up().find(|(_, state)| state.is_leading())?;
+    let epoch = leads.epoch()?;
+    let serving = ensemble.those(|id, state| serves_with(state, id, leader, leads));
+    let joins = |id: ServerId, state: &State<Writes>| match state.role() {
+        Role::Looking(election) => election.supporters == ServerSet::of(id),
+        Role::Following(_) | Role::Leading(_) => false,
+    };
+    let is_stable = model.zab.voter_config(leads).is_quorum(&serving)
+        && serving.len() < ensemble.members.len()
+        && is_established(leads)
+        && ensemble
+            .up()
+            .all(|(id, state)| serving.contains(id) || joins(id, state))
+        && ensemble
+            .servers()
+            .all(|(_, process)| process.disk.accepted_epoch <= epoch);
+    is_stable.then_some(leader)
 }

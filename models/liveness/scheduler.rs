@@ -6,13 +6,12 @@
 //!
 //! Spec: `spec/7-convergence.md`.
 
-use super::convergence::ConvergenceCache;
 use crate::zab::graph::LinkGraph;
 use crate::zab::model::Environment;
-use crate::zab::state::{CachedProcess, Envelope, Process, Step, World, Writes};
+use crate::zab::state::{CachedProcess, Envelope, Process, World, Writes};
 use crate::zab::timers::{self, Timers};
-use search::intern::{Images, Interned, fingerprint};
-use search::memo::Key;
+use search::intern::{Images, Interned, Interner, fingerprint};
+use search::memo::{Key, Memo};
 use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
@@ -20,59 +19,92 @@ use zab::{Elections, Message, Msg, Role, State, Timer};
 
 /// The transaction that a client writes during the schedule. No model uses this number for its own
 /// writes.
-pub const WRITE: u8 = u8::MAX;
+const WRITE: u8 = u8::MAX;
 
-/// Runs an ensemble without faults, starting from any state of a model.
+/// Runs an ensemble without faults under one schedule, starting from any state of a model.
 #[derive(Clone, Copy)]
 pub struct Scheduler<'a> {
     pub model: &'a Environment,
-    pub cache: &'a ConvergenceCache,
+    pub cache: &'a RoundCache,
+    pub schedule: Schedule,
 }
 
-/// The parameters of one deterministic run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Schedule {
-    /// Whether servers that are down start in the first round; otherwise they stay down.
-    pub restart: bool,
-    /// Whether the messages of a round arrive in descending order of sender id.
-    pub descending: bool,
-    /// The treatment of messages that were in flight when the faults ended.
-    pub old: OldMessages,
-    /// The links that work during the run.
-    pub graph: LinkGraph,
+/// The caches that the schedulers of one model share.
+#[derive(Default)]
+pub struct RoundCache {
+    inboxes: Interner<Inbox>,
+    server_rounds: Memo<&'static ServerRound>,
 }
 
-/// The treatment of messages that were in flight when the faults ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum OldMessages {
-    /// The messages are lost. Immediate delivery of some of them needs no schedule, because it
-    /// leads to another state of the model.
-    Lost,
-    /// The messages arrive in this round, before the messages of the previous round.
-    InRound(u8),
-    /// The messages arrive after the ensemble has converged.
-    Afterwards,
+/// A deterministic way to continue a run. Each schedule is a variation of the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Schedule {
+    /// Servers that are down start, and the messages in flight are lost. Immediate delivery of some
+    /// of them needs no schedule, because it leads to another state of the model.
+    Restart,
+    /// The messages of a round arrive in descending order of sender id.
+    Reversed,
+    /// Servers that are down stay down.
+    Down,
+    /// The messages in flight arrive in round 3, before the messages of the previous round.
+    Delayed,
+    /// The messages in flight arrive after the ensemble has converged.
+    VeryLate,
+    /// Only these links work.
+    Links(LinkGraph),
 }
 
-/// The inputs from the environment to one server at the start of a round.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Inputs {
-    start: bool,
-    elected: Option<ServerId>,
-    write: bool,
-    /// The reachable peers, if the server does not know them yet.
-    links: Option<ServerSet>,
+impl Schedule {
+    /// Returns the name of the schedule in the report.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Restart => "restart",
+            Self::Reversed => "reversed",
+            Self::Down => "down",
+            Self::Delayed => "delayed",
+            Self::VeryLate => "very late",
+            Self::Links(_) => "any links",
+        }
+    }
+
+    /// Returns the links that work during the run.
+    pub fn graph(self) -> LinkGraph {
+        match self {
+            Self::Links(graph) => graph,
+            _ => LinkGraph::COMPLETE,
+        }
+    }
 }
 
-/// The messages for one server, in order of arrival.
-pub type Inbox = Vec<Interned<Envelope>>;
+impl std::fmt::Display for Schedule {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Restart => f.write_str("all servers start"),
+            Self::Reversed => f.write_str("all servers start, messages in descending order"),
+            Self::Down => f.write_str("servers that are down stay down"),
+            Self::Delayed => f.write_str("all servers start, old messages in round 3"),
+            Self::VeryLate => f.write_str("all servers start, old messages afterwards"),
+            Self::Links(graph) => write!(f, "all servers start, {graph}"),
+        }
+    }
+}
 
-/// The state of one server between two rounds.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Member {
-    pub process: Interned<CachedProcess>,
-    pub timers: Timers,
-    pub inbox: Interned<Inbox>,
+/// The length of a part of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Length {
+    pub rounds: u16,
+    /// The number of messages, saves, timers and other inputs that the servers handled.
+    pub steps: u16,
+}
+
+impl std::ops::Add for Length {
+    type Output = Self;
+    fn add(self, other: Self) -> Self {
+        Self {
+            rounds: self.rounds + other.rounds,
+            steps: self.steps + other.steps,
+        }
+    }
 }
 
 /// The state of the ensemble between two rounds.
@@ -82,44 +114,52 @@ pub struct RoundState {
     pub members: SmallVec<[Member; 3]>,
 }
 
+/// The state of one server between two rounds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Member {
+    pub process: Interned<CachedProcess>,
+    pub timers: Timers,
+    inbox: Interned<Inbox>,
+}
+
+/// The messages for one server, in order of arrival.
+type Inbox = Vec<Interned<Envelope>>;
+
+/// The inputs from the environment to one server at the start of a round.
+#[derive(Clone, Copy, Hash)]
+struct Inputs {
+    start: bool,
+    elected: Option<ServerId>,
+    write: bool,
+    /// The reachable peers, if the server does not know them yet.
+    links: Option<ServerSet>,
+}
+
+/// One step of a server in a round.
+#[derive(Clone, Copy)]
+enum Event {
+    Start,
+    Saved,
+    Links(ServerSet),
+    Elected(ServerId),
+    Write,
+    Deliver(Interned<Envelope>),
+    Fire(Timer),
+}
+
 /// The result of one round at one server.
-pub struct ServerRound {
+struct ServerRound {
     after: Interned<CachedProcess>,
     timers: Timers,
     sent: SmallVec<[Interned<Envelope>; 4]>,
-    /// The number of messages, saves, timers and other inputs that the server handled.
-    pub steps: u16,
+    steps: u16,
 }
 
 impl RoundState {
-    /// Returns a cache key that is equal for equal states under equivalent schedules.
-    pub fn key(&self, schedule: Schedule) -> Key {
-        let parts = |f: fn(&Member) -> u64| {
-            let parts: SmallVec<[u64; 3]> = self.members.iter().map(f).collect();
-            fingerprint(&(schedule.restart, schedule.descending, schedule.graph, parts))
-        };
-        (
-            parts(|member| member.process.fingerprint()),
-            parts(|member| fingerprint(&(member.timers, member.inbox.fingerprint()))),
-        )
-    }
-
     /// Returns the servers with their ids.
     pub fn servers(&self) -> impl Iterator<Item = (ServerId, &'static Process)> {
-        let ids = (1..).map(ServerId);
-        ids.zip(
-            self.members
-                .iter()
-                .map(|member| &member.process.get().process),
-        )
-    }
-
-    /// Returns whether a server is down and cannot start from its disk.
-    pub fn has_unusable_disk(&self) -> bool {
-        let mut down = self
-            .servers()
-            .filter(|(_, process)| process.state.is_none());
-        down.any(|(_, process)| process.disk.incomplete_epoch().is_some())
+        let processes = self.members.iter().map(|member| &**member.process.get());
+        (1..).map(ServerId).zip(processes)
     }
 
     /// Returns the running servers.
@@ -127,12 +167,19 @@ impl RoundState {
         self.servers()
             .filter_map(|(id, process)| Some((id, process.state.as_ref()?)))
     }
+
+    /// Returns the running servers that satisfy `condition`.
+    pub fn those(&self, condition: impl Fn(ServerId, &State<Writes>) -> bool) -> ServerSet {
+        let chosen = self.up().filter(|(id, state)| condition(*id, state));
+        chosen.map(|(id, _)| id).collect()
+    }
 }
 
 impl Scheduler<'_> {
     /// Converts a state of the model into the scheduler's initial state. All needed timers start
     /// with their full duration.
     pub fn start_from(&self, world: &World) -> RoundState {
+        let inbox = self.inbox(Inbox::new());
         let member = |id: ServerId| {
             let process = world.server(id);
             let mut timers = Timers::default();
@@ -142,313 +189,284 @@ impl Scheduler<'_> {
             Member {
                 process,
                 timers,
-                inbox: self.inbox(Inbox::new()),
+                inbox,
             }
         };
-        RoundState {
-            members: world.ids().map(member).collect(),
-        }
+        let members = world.ids().map(member).collect();
+        RoundState { members }
     }
 
     /// Adds the messages that are in flight in `world` to the front of each inbox.
-    pub fn with_old(&self, ensemble: &RoundState, world: &World, schedule: Schedule) -> RoundState {
-        let mut ensemble = ensemble.clone();
-        for (id, member) in world.ids().zip(&mut ensemble.members) {
-            let mut inbox = Inbox::new();
-            for src in senders(world.ids(), schedule) {
-                let old = world.node(id).get().inbox.iter();
-                inbox.extend(old.filter(|e| e.src == src));
-            }
+    pub fn with_old_messages(&self, mut ensemble: RoundState, world: &World) -> RoundState {
+        for (node, member) in world.nodes.iter().zip(&mut ensemble.members) {
+            let mut inbox = node.inbox.to_vec();
+            inbox.sort_by_key(|envelope| envelope.src);
             inbox.extend(member.inbox.iter());
             member.inbox = self.inbox(inbox);
         }
         ensemble
     }
 
+    /// Returns a cache key that is equal for equal states under schedules with equal rounds.
+    pub fn key(&self, ensemble: &RoundState) -> Key {
+        let schedule = self.schedule;
+        let rules = (
+            schedule == Schedule::Down,
+            schedule == Schedule::Reversed,
+            schedule.graph(),
+        );
+        let hash = |part: fn(&Member) -> u64| {
+            let parts: SmallVec<[u64; 3]> = ensemble.members.iter().map(part).collect();
+            fingerprint(&(rules, parts))
+        };
+        (
+            hash(|member| member.process.fingerprint()),
+            hash(|member| fingerprint(&(member.timers, member.inbox.fingerprint()))),
+        )
+    }
+
     fn inbox(&self, inbox: Inbox) -> Interned<Inbox> {
         self.cache.inboxes.intern(inbox, |_| Images::new())
     }
 
-    /// Runs one round. Returns the next state and the number of steps taken.
-    pub fn round(&self, schedule: Schedule, ensemble: &RoundState) -> (RoundState, u16) {
-        let inputs = self.inputs(schedule, ensemble);
-        let ids = || (1..=ensemble.members.len() as u8).map(ServerId);
-        let server_rounds: SmallVec<[&ServerRound; 3]> = ids()
-            .zip(&ensemble.members)
-            .zip(inputs)
-            .map(|((id, member), inputs)| self.server_round(id, member, inputs))
+    /// Runs one round. Returns the next state and the length of the round.
+    pub fn round(&self, ensemble: &RoundState) -> (RoundState, Length) {
+        let rounds: SmallVec<[_; 3]> = self
+            .inputs(ensemble)
+            .map(|(id, member, inputs)| (id, self.server_round(id, member, inputs)))
             .collect();
-        let member = |id: ServerId| {
+        let mut senders = rounds.clone();
+        if self.schedule == Schedule::Reversed {
+            senders.reverse();
+        }
+        let graph = self.schedule.graph();
+        let member = |&(id, round): &(ServerId, &ServerRound)| {
             let mut inbox = Inbox::new();
-            let is_connected = |src: &ServerId| schedule.graph.is_connected(id, *src);
-            for src in senders(ids(), schedule).into_iter().filter(is_connected) {
-                let sent = &server_rounds[usize::from(src.0) - 1].sent;
-                for envelope in sent.iter().filter(|envelope| envelope.dst == id) {
-                    if !inbox.contains(envelope) {
-                        inbox.push(*envelope);
-                    }
+            let connected = senders
+                .iter()
+                .filter(|(src, _)| graph.is_connected(id, *src));
+            for envelope in connected.flat_map(|(_, round)| &round.sent) {
+                if envelope.dst == id && !inbox.contains(envelope) {
+                    inbox.push(*envelope);
                 }
             }
-            let server_round = server_rounds[usize::from(id.0) - 1];
             Member {
-                process: server_round.after,
-                timers: server_round.timers,
+                process: round.after,
+                timers: round.timers,
                 inbox: self.inbox(inbox),
             }
         };
-        let next = RoundState {
-            members: ids().map(member).collect(),
-        };
-        (
-            next,
-            server_rounds
-                .iter()
-                .map(|server_round| server_round.steps)
-                .sum(),
-        )
-    }
-
-    fn server_round(&self, id: ServerId, member: &Member, inputs: Inputs) -> &'static ServerRound {
-        let Member {
-            process,
-            timers,
-            inbox,
-        } = *member;
-        let rest = fingerprint(&(id, timers, inbox.address(), inputs));
-        self.cache
-            .server_rounds
-            .get((process.address() as u64, rest), || {
-                Box::leak(Box::new(self.run_server_round(id, member, inputs, None)))
-            })
+        let members = rounds.iter().map(member).collect();
+        let steps = rounds.iter().map(|(_, round)| round.steps).sum();
+        (RoundState { members }, Length { rounds: 1, steps })
     }
 
     /// Describes each step of the next round.
-    pub fn describe_round(&self, schedule: Schedule, ensemble: &RoundState) -> Vec<String> {
-        let mut descriptions = Vec::new();
-        let inputs = self.inputs(schedule, ensemble);
-        for ((id, member), inputs) in (1..).map(ServerId).zip(&ensemble.members).zip(inputs) {
-            self.run_server_round(
-                id,
-                member,
-                inputs,
-                Some(&mut |what| descriptions.push(what)),
-            );
-        }
-        descriptions
+    pub fn describe_round(&self, ensemble: &RoundState) -> impl Iterator<Item = String> {
+        self.inputs(ensemble).flat_map(|(id, member, inputs)| {
+            let events = RoundRunner::run(self.model, id, member, inputs).events;
+            events.into_iter().map(move |event| event.describe(id))
+        })
     }
 
-    /// Runs one round at one server: it starts if required, its saves become durable, it handles
-    /// its inputs and the messages of the previous round, and its due timers fire.
-    fn run_server_round<'a>(
-        &'a self,
-        id: ServerId,
-        member: &Member,
-        inputs: Inputs,
-        log: Option<&'a mut (dyn FnMut(String) + 'a)>,
-    ) -> ServerRound {
-        let mut run = RoundRunner {
-            environment: self.model,
-            id,
-            process: member.process.process.clone(),
-            timers: member.timers,
-            sent: SmallVec::new(),
-            steps: 0,
-            log,
-        };
-        let all = self.all_timers();
-        run.timers.advance(&all);
-        if inputs.start
-            && let Some(step) = self.model.start(id, &run.process.disk)
-        {
-            run.take(|| format!("server {id} starts"), step);
-        }
-        for _ in 0..run.process.unsaved.len() {
-            let save = run.process.unsaved.remove(0);
-            self.model.report(&mut run.process, save);
-            run.input(|| format!("server {id}: a save is durable"), Msg::Saved(1));
-        }
-        if let Some(links) = inputs.links {
-            let describe = || format!("server {id} detects that its reachable peers are {links:?}");
-            run.input(describe, Msg::Links(links));
-        }
-        if let Some(leader) = inputs.elected {
-            let describe = || format!("server {id} learns that server {leader} is elected");
-            run.input(describe, Msg::Elected(leader));
-        }
-        if inputs.write {
-            let describe = || format!("a client sends a write to leader {id}");
-            run.input(describe, Msg::Propose(WRITE));
-        }
-        for envelope in member.inbox.iter() {
-            run.deliver(envelope);
-        }
-        for timer in all {
-            if run.timers.get(timer) == 1 {
-                run.timers.put(timer, 0);
-                run.fire(timer);
-            }
-        }
-        let RoundRunner {
-            process,
-            timers,
-            sent,
-            steps,
-            ..
-        } = run;
-        ServerRound {
-            after: self.model.intern_process(process),
-            timers,
-            sent: self.model.intern_envelopes(sent),
-            steps,
-        }
+    fn server_round(&self, id: ServerId, member: &Member, inputs: Inputs) -> &'static ServerRound {
+        let rest = fingerprint(&(id, member.timers, member.inbox.address(), inputs));
+        let key = (member.process.address() as u64, rest);
+        self.cache.server_rounds.get(key, || {
+            let runner = RoundRunner::run(self.model, id, member, inputs);
+            Box::leak(Box::new(ServerRound {
+                after: self.model.intern_process(runner.process),
+                timers: runner.timers,
+                sent: self.model.intern_envelopes(runner.sent),
+                steps: runner.events.len() as u16,
+            }))
+        })
     }
 
-    fn all_timers(&self) -> SmallVec<[Timer; 8]> {
-        let peers = (1..=self.model.size()).map(|id| Timer::Peer(ServerId(id)));
-        [Timer::Heartbeat, Timer::Finalize, Timer::Establish]
-            .into_iter()
-            .chain(peers)
-            .collect()
-    }
-
-    /// Returns the inputs of each server for the next round.
-    fn inputs(&self, schedule: Schedule, ensemble: &RoundState) -> SmallVec<[Inputs; 3]> {
-        let elected = match self.model.zab.config.elections {
-            Elections::Held => None,
-            Elections::External => self.elect(ensemble),
-        };
+    /// Returns each server with its inputs for the next round.
+    fn inputs<'e>(
+        &self,
+        ensemble: &'e RoundState,
+    ) -> impl Iterator<Item = (ServerId, &'e Member, Inputs)> {
+        let elected = elect(self.model, &ensemble.up().collect::<SmallVec<[_; 5]>>());
         let writer = ensemble
             .up()
             .filter(|(_, state)| state.next_zxid().is_some())
             .max_by_key(|(_, state)| state.epoch())
             .filter(|(_, state)| !has_write(state))
             .map(|(id, _)| id);
-        let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
-        ensemble
-            .servers()
-            .map(|(id, process)| {
-                let looking = |state: &State<Writes>| matches!(state.role(), Role::Looking(_));
-                Inputs {
-                    start: process.state.is_none() && schedule.restart,
-                    elected: elected.filter(|_| process.state.as_ref().is_some_and(looking)),
-                    write: writer == Some(id),
-                    links: process.state.as_ref().and_then(|state| {
-                        let links = schedule.graph.links(id, up);
-                        let is_new = self.model.setting.links && state.links() != Some(links);
-                        is_new.then_some(links)
-                    }),
-                }
-            })
-            .collect()
+        let up = ensemble.those(|_, _| true);
+        let members = (1..).map(ServerId).zip(&ensemble.members);
+        members.map(move |(id, member)| {
+            let state = member.process.state.as_ref();
+            let links = self
+                .model
+                .setting
+                .links
+                .then(|| self.schedule.graph().links(id, up));
+            let inputs = Inputs {
+                start: state.is_none() && self.schedule != Schedule::Down,
+                elected: elected.filter(|_| state.is_some_and(is_looking)),
+                write: writer == Some(id),
+                links: links.filter(|_| state.is_some_and(|state| state.links() != links)),
+            };
+            (id, member, inputs)
+        })
     }
+}
 
-    /// Returns the server that an undisturbed election would choose. That is a current leader,
-    /// preferably an established one. Otherwise, if a quorum is LOOKING, it is the LOOKING voter
-    /// with the most recent history.
-    pub fn elect(&self, ensemble: &RoundState) -> Option<ServerId> {
-        let leads = |established: bool| {
-            let leaders = ensemble.up().filter(|(_, state)| match state.role() {
-                Role::Leading(leader) => leader.established() == established,
-                Role::Looking(_) | Role::Following(_) => false,
-            });
-            leaders
-                .max_by_key(|(id, state)| (state.epoch(), *id))
-                .map(|(id, _)| id)
-        };
-        let looking = || {
-            ensemble
-                .up()
-                .filter(|(_, state)| matches!(state.role(), Role::Looking(_)))
-        };
-        let together: ServerSet = looking().map(|(id, _)| id).collect();
-        let best = || {
-            let voters =
-                looking().filter(|(id, state)| self.model.zab.voter_config(state).votes(*id));
-            let best = voters.max_by_key(|(id, state)| (state.summary(), *id));
-            best.filter(|(_, state)| self.model.zab.voter_config(state).is_quorum(&together))
-                .map(|(id, _)| id)
-        };
-        leads(true).or_else(|| leads(false)).or_else(best)
+/// Returns the server that a fair election oracle chooses among the running servers `up`, or `None`
+/// if the model has no oracle.
+///
+/// The oracle chooses like an undisturbed election. It names a current leader, preferably an
+/// established one. Otherwise, if a quorum is LOOKING, it names the LOOKING voter with the most
+/// recent history.
+pub fn elect(model: &Environment, up: &[(ServerId, &State<Writes>)]) -> Option<ServerId> {
+    if model.zab.config.elections == Elections::Held {
+        return None;
     }
+    let leaders = up.iter().filter(|(_, state)| state.is_leading());
+    let leader = leaders.max_by_key(|(id, state)| (is_established(state), state.epoch(), *id));
+    if let Some((leader, _)) = leader {
+        return Some(*leader);
+    }
+    let looking = up.iter().filter(|(_, state)| is_looking(state));
+    let together: ServerSet = looking.clone().map(|(id, _)| *id).collect();
+    let voters = looking.filter(|(id, state)| model.zab.voter_config(state).votes(*id));
+    let (best, state) = voters.max_by_key(|(id, state)| (state.summary(), *id))?;
+    model
+        .zab
+        .voter_config(state)
+        .is_quorum(&together)
+        .then_some(*best)
+}
+
+fn is_looking(state: &State<Writes>) -> bool {
+    matches!(state.role(), Role::Looking(_))
+}
+
+/// Returns whether a server is an established leader.
+pub fn is_established(state: &State<Writes>) -> bool {
+    matches!(state.role(), Role::Leading(leader) if leader.established())
+}
+
+/// Returns whether server `id` serves clients under `leader`, whose state is `leads`, in its epoch.
+pub fn serves_with(
+    state: &State<Writes>,
+    id: ServerId,
+    leader: ServerId,
+    leads: &State<Writes>,
+) -> bool {
+    state.serving() && state.leader(id) == Some(leader) && state.epoch() == leads.epoch()
 }
 
 /// Returns whether a server's history contains the scheduler's write.
 pub fn has_write(state: &State<Writes>) -> bool {
-    let history = &state.storage().history;
-    let mut entries = history.entries().iter();
-    entries.any(|entry| entry.txn == WRITE)
-}
-
-/// Returns the servers in the order in which their messages arrive.
-fn senders(ids: impl Iterator<Item = ServerId>, schedule: Schedule) -> SmallVec<[ServerId; 4]> {
-    let mut senders: SmallVec<[ServerId; 4]> = ids.collect();
-    if schedule.descending {
-        senders.reverse();
-    }
-    senders
+    let entries = state.storage().history.entries();
+    entries.iter().any(|entry| entry.txn == WRITE)
 }
 
 /// The state of one server during a round.
 struct RoundRunner<'a> {
-    environment: &'a Environment,
+    model: &'a Environment,
     id: ServerId,
     process: Process,
     timers: Timers,
     sent: SmallVec<[Envelope; 8]>,
-    steps: u16,
-    log: Option<&'a mut (dyn FnMut(String) + 'a)>,
+    /// The steps that the server has taken.
+    events: SmallVec<[Event; 8]>,
 }
 
-impl RoundRunner<'_> {
-    fn take(&mut self, describe: impl FnOnce() -> String, step: Step) {
-        if let Some(log) = &mut self.log {
-            log(describe());
+impl<'a> RoundRunner<'a> {
+    /// Runs one round at one server: it starts if required, its saves become durable, it handles
+    /// its inputs and the messages of the previous round, and its due timers fire.
+    fn run(model: &'a Environment, id: ServerId, member: &Member, inputs: Inputs) -> Self {
+        let mut runner = Self {
+            model,
+            id,
+            process: member.process.process.clone(),
+            timers: member.timers,
+            sent: SmallVec::new(),
+            events: SmallVec::new(),
+        };
+        let own_timers = [Timer::Heartbeat, Timer::Finalize, Timer::Establish];
+        let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(id)));
+        let all_timers: SmallVec<[Timer; 8]> = own_timers.into_iter().chain(peer_timers).collect();
+        runner.timers.advance(&all_timers);
+        if inputs.start {
+            runner.take(Event::Start);
         }
-        self.steps += 1;
+        for _ in 0..runner.process.unsaved.len() {
+            let save = runner.process.unsaved.remove(0);
+            model.report(&mut runner.process, save);
+            runner.take(Event::Saved);
+        }
+        let events = (inputs.links.map(Event::Links).into_iter())
+            .chain(inputs.elected.map(Event::Elected))
+            .chain(inputs.write.then_some(Event::Write))
+            .chain(member.inbox.iter().copied().map(Event::Deliver));
+        for event in events {
+            runner.take(event);
+        }
+        for timer in all_timers {
+            if runner.timers.get(timer) == 1 {
+                runner.timers.put(timer, 0);
+                runner.take(Event::Fire(timer));
+            }
+        }
+        runner
+    }
+
+    /// Runs the handler for an event. Nothing happens if the server is down and does not start.
+    fn take(&mut self, event: Event) {
+        let (model, id, process) = (self.model, self.id, &self.process);
+        let receive = |src: ServerId, msg| {
+            let handled = model.handle(id, process, |zab, me, state, out| {
+                zab.on_msg(me, state, src.into(), msg, out)
+            });
+            handled.map(|(step, _)| step)
+        };
+        let step = match event {
+            Event::Start => model.start(id, &process.disk),
+            Event::Saved => receive(id, Msg::Saved(1)),
+            Event::Links(links) => receive(id, Msg::Links(links)),
+            Event::Elected(leader) => receive(id, Msg::Elected(leader)),
+            Event::Write => receive(id, Msg::Propose(WRITE)),
+            Event::Deliver(envelope) => receive(envelope.src, Msg::Peer(envelope.message.clone())),
+            Event::Fire(timer) => {
+                let handled = model.handle(id, process, |zab, me, state, out| {
+                    zab.on_timeout(me, state, &timer, out)
+                });
+                handled.map(|(step, _)| step)
+            }
+        };
+        let Some(mut step) = step else { return };
+        if model.setting.election_alone {
+            step.sent
+                .retain(|sent| matches!(sent.message, Message::Notification(_)));
+        }
+        self.events.push(event);
         self.timers.follow(&step);
         self.process = step.process;
-        let alone = self.environment.setting.election_alone;
-        let kept = step
-            .sent
-            .into_iter()
-            .filter(|e| !alone || matches!(e.message, Message::Notification(_)));
-        self.sent.extend(kept);
+        self.sent.extend(step.sent);
     }
+}
 
-    fn input(&mut self, describe: impl FnOnce() -> String, msg: Msg<Writes>) {
-        let step = self
-            .environment
-            .handle(self.id, &self.process, |zab, id, state, out| {
-                zab.on_msg(id, state, id, msg, out);
-            });
-        if let Some((step, _)) = step {
-            self.take(describe, step);
-        }
-    }
-
-    fn deliver(&mut self, envelope: &Interned<Envelope>) {
-        let Envelope { src, dst, message } = envelope.get();
-        let step = self
-            .environment
-            .handle(self.id, &self.process, |zab, id, state, out| {
-                zab.on_msg(id, state, (*src).into(), Msg::Peer(message.clone()), out);
-            });
-        if let Some((step, _)) = step {
-            let what = || message.to_string();
-            let describe = || format!("server {dst} receives {} from server {src}", what());
-            self.take(describe, step);
-        }
-    }
-
-    fn fire(&mut self, timer: Timer) {
-        let step = self
-            .environment
-            .handle(self.id, &self.process, |zab, id, state, out| {
-                zab.on_timeout(id, state, &timer, out);
-            });
-        if let Some((step, _)) = step {
-            let id = self.id;
-            self.take(|| format!("server {id}: {timer:?} fires"), step);
+impl Event {
+    fn describe(self, id: ServerId) -> String {
+        match self {
+            Self::Start => format!("server {id} starts"),
+            Self::Saved => format!("server {id}: a save is durable"),
+            Self::Links(links) => {
+                format!("server {id} detects that its reachable peers are {links:?}")
+            }
+            Self::Elected(leader) => format!("server {id} learns that server {leader} is elected"),
+            Self::Write => format!("a client sends a write to leader {id}"),
+            Self::Deliver(envelope) => {
+                let Envelope { src, message, .. } = envelope.get();
+                format!("server {id} receives {message} from server {src}")
+            }
+            Self::Fire(timer) => format!("server {id}: {timer:?} fires"),
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Tests of the fair scheduler and of convergence within small bounds.
 
-use super::converge;
-use super::convergence::{ConvergenceModel, Length, SCHEDULES, within};
-use super::scheduler::{RoundState, Scheduler};
+use super::convergence::ConvergenceModel;
+use super::scheduler::{Length, RoundState, Schedule};
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::graph::LinkGraph;
+use crate::zab::model::Environment;
 use crate::zab::state::{Process, World, Writes};
 use crate::zab::timers::Timers;
-use search::engine::{self, End, Limits, Progress};
+use search::engine::{self, Limits, Progress};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use types::quorum::ServerSet;
@@ -20,7 +20,7 @@ const LIMITS: Limits = Limits::none_in_tests(2);
 
 fn checked(model: &str, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
     let spec = catalogue::find(model).expect("a model of the catalogue");
-    converge::model(spec, bounds, variant)
+    ConvergenceModel::new(spec, bounds, variant)
 }
 
 /// A change in these numbers means that the protocol, the scheduler or the environment changed.
@@ -36,18 +36,23 @@ fn every_state_converges_within_the_recorded_rounds() {
     ];
     for (model, bounds, most) in recorded {
         let checked = checked(model, bounds, Mutant::Unmodified);
-        let look = |world: &World, depth| checked.scheduler().measure(world, depth);
-        let progress = Progress::default();
-        let outcome = engine::search_and_visit(&checked.model, LIMITS, &progress, &look);
-        assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
-        assert_eq!(checked.model.missing_timer.get(), None);
-        let found = checked.take_measurements();
-        let rounds = found.iter().map(|found| found.worst.rounds).max();
+        let outcome = checked.check(LIMITS, false);
+        assert!(outcome.is_complete, "{model} {bounds}");
+        assert_eq!(outcome.failure, None);
+        let found = outcome.recoveries();
+        let rounds = found.iter().map(|found| found.slowest.length.rounds).max();
         assert_eq!(rounds, Some(most), "{model} {bounds}");
-        let all: usize = found[0].histogram.iter().sum();
-        assert_eq!(all, outcome.distinct, "every state is measured");
+        let search =
+            engine::search_and_visit(&checked.model, LIMITS, &Progress::default(), &|_, _| {});
         assert_eq!(
-            found[4].worst.rounds, 0,
+            found[0].states(),
+            search.distinct,
+            "every state is measured"
+        );
+        let very_late = found.last().expect("there are schedules").slowest;
+        assert_eq!(
+            (very_late.schedule, very_late.length.rounds),
+            (Schedule::VeryLate, 0),
             "old messages must not disturb a converged ensemble"
         );
     }
@@ -56,32 +61,17 @@ fn every_state_converges_within_the_recorded_rounds() {
 #[test]
 fn each_round_shortens_the_remaining_run_by_one() {
     let checked = checked("ensemble", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
-    let schedule = SCHEDULES[0];
+    let runs = checked.under(Schedule::Restart);
     let world = stateright::Model::init_states(&checked.model).remove(0);
-    let mut ensemble = checked.scheduler().start_from(&world);
-    let whole = checked
-        .scheduler()
-        .walk(schedule, ensemble.clone())
-        .expect("it converges")
-        .0;
+    let mut ensemble = runs.scheduler.start_from(&world);
+    let (whole, _) = runs.walk(ensemble.clone()).expect("it converges");
     for gone in 0..whole.rounds {
-        let is_converged = checked
-            .scheduler()
-            .is_converged(LinkGraph::COMPLETE, &ensemble);
-        assert!(!is_converged, "after {gone} rounds");
-        let left = checked
-            .scheduler()
-            .walk(schedule, ensemble.clone())
-            .expect("it converges")
-            .0;
+        assert!(!runs.is_converged(&ensemble), "after {gone} rounds");
+        let (left, _) = runs.walk(ensemble.clone()).expect("it converges");
         assert_eq!(left.rounds, whole.rounds - gone);
-        ensemble = checked.scheduler().round(schedule, &ensemble).0;
+        ensemble = runs.scheduler.round(&ensemble).0;
     }
-    assert!(
-        checked
-            .scheduler()
-            .is_converged(LinkGraph::COMPLETE, &ensemble)
-    );
+    assert!(runs.is_converged(&ensemble));
 }
 
 #[test]
@@ -89,7 +79,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
     let checked = checked("election", Bounds::new(3, 0, 0, 0), Mutant::VotesCycle);
     let stuck = Mutex::new(Vec::new());
     let look = |world: &World, _| {
-        if !checked.scheduler().converges(world) {
+        if !explore::checked::Checked::violated(&checked.model, world).is_empty() {
             stuck
                 .lock()
                 .expect("no thread panics with this lock")
@@ -113,14 +103,9 @@ fn votes_cycle_only_where_the_epochs_differ() {
 }
 
 /// Returns the converged ensemble with one more write that only the leader has.
-fn with_a_write_at(
-    scheduler: Scheduler<'_>,
-    ensemble: &RoundState,
-    leader: ServerId,
-) -> RoundState {
+fn with_a_write_at(model: &Environment, ensemble: &RoundState, leader: ServerId) -> RoundState {
     let mut ensemble = ensemble.clone();
     let member = &mut ensemble.members[usize::from(leader.0) - 1];
-    let model = scheduler.model;
     let process = &member.process.get().process;
     let written = model.handle(leader, process, |zab, id, state, out| {
         zab.on_msg(id, state, id, Msg::Propose(1), out);
@@ -147,18 +132,18 @@ fn graphs_of_five() -> impl Iterator<Item = LinkGraph> {
 /// with a leader. The error names a graph that does not converge.
 fn lead_five(variant: Mutant) -> Result<(u16, usize), String> {
     let checked = checked("links", Bounds::new(5, 0, 0, 0), variant);
-    let scheduler = checked.scheduler();
+    let within = |graph| checked.under(Schedule::Links(graph));
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let all: ServerSet = world.ids().collect();
     let (mut worst, mut led) = (Length::default(), 0);
     for hub in world.ids() {
         let star = LinkGraph::mutual(5, |one, other| one == hub || other == hub);
-        let walk = scheduler.walk(within(star), scheduler.start_from(&world));
+        let walk = within(star).walk(within(star).scheduler.start_from(&world));
         let (_, ensemble) = walk.ok_or_else(|| format!("no leader is elected when {star}"))?;
-        let ensemble = with_a_write_at(scheduler, ensemble, hub);
+        let ensemble = with_a_write_at(&checked.model, ensemble, hub);
         for graph in graphs_of_five() {
             let what = || format!("after server {hub} has led, where {graph}");
-            let walk = scheduler.walk(within(graph), ensemble.clone());
+            let walk = within(graph).walk(ensemble.clone());
             let (length, end) = walk.ok_or_else(what)?;
             let has_leader = end.up().any(|(_, state)| state.is_leading());
             let can_lead = |id| graph.links(id, all).len() >= 2;
@@ -224,12 +209,12 @@ fn converges_after_power_loss(
     after: &Storage<Writes>,
 ) -> bool {
     let checked = checked("zab", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
-    let scheduler = checked.scheduler();
+    let runs = checked.under(Schedule::Restart);
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let torn = torn::between(variant, before, after);
     assert!(!torn.is_empty());
     torn.into_iter().all(|left| {
-        let mut ensemble = scheduler.start_from(&world);
+        let mut ensemble = runs.scheduler.start_from(&world);
         for (member, disk) in ensemble
             .members
             .iter_mut()
@@ -242,7 +227,7 @@ fn converges_after_power_loss(
                 state: None,
             });
         }
-        scheduler.walk(SCHEDULES[0], ensemble).is_some()
+        runs.walk(ensemble).is_some()
     })
 }
 

@@ -1,7 +1,7 @@
 //! Builds the models in which the mutants of the Zab actor are searched.
 
 use crate::bugs::{self, case::Case};
-use crate::liveness::{converge, convergence};
+use crate::liveness::convergence;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::{Environment, Setting};
@@ -59,7 +59,7 @@ impl Case {
     pub fn unmodified(&self) -> Environment {
         let spec = catalogue::find(self.model).expect("the model of a case exists");
         if convergence::IDS.contains(&self.invariant) {
-            return converge::model(spec, self.bounds, Mutant::Unmodified).model;
+            return convergence::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified).model;
         }
         spec.unmodified(self.bounds)
     }

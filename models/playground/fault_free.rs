@@ -6,15 +6,14 @@
 
 use super::run::{Delivery, Frame, Run};
 use super::step::Step;
-use crate::liveness::convergence::ConvergenceCache;
-use crate::liveness::scheduler::Scheduler;
+use crate::liveness::scheduler;
 use crate::zab::model::Action;
 use crate::zab::properties::EvaluationCache;
 use crate::zab::state::Writes;
 use stateright::Model as _;
 use std::collections::BTreeSet;
 use types::ServerId;
-use zab::{Elections, Role, State};
+use zab::{Role, State};
 
 /// The maximum number of steps. An ensemble that needs more has no connected quorum.
 const MAX_STEPS: usize = 400;
@@ -84,15 +83,8 @@ fn failure_timeout(frame: &Frame) -> Option<Step> {
 
 /// Returns the next decision of a fair election oracle, if the model uses an oracle.
 fn oracle_decision(run: &Run, frame: &Frame) -> Option<Step> {
-    if run.model.zab.config.elections == Elections::Held {
-        return None;
-    }
-    let cache = ConvergenceCache::default();
-    let scheduler = Scheduler {
-        model: &run.model,
-        cache: &cache,
-    };
-    let leader = scheduler.elect(&scheduler.start_from(&frame.world))?;
+    let running: Vec<_> = running_servers(frame).collect();
+    let leader = scheduler::elect(&run.model, &running)?;
     let mut looking =
         running_servers(frame).filter(|(_, state)| matches!(state.role(), Role::Looking(_)));
     let server = looking.find_map(|(id, _)| (!frame.is_disconnected(id, leader)).then_some(id))?;

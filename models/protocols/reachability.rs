@@ -7,9 +7,10 @@
 
 use super::environment::{Action, Budget, Ensemble, World};
 use super::protocol::Protocol;
-use search::engine::fingerprint;
+use search::engine::{Limits, Progress, fingerprint};
+use search::fair::{self, Branching, Class, LivenessGoal, Step};
 use search::memo::Memo;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 /// A cache that records for each state and goal whether the goal is reachable.
 #[derive(Default)]
@@ -28,8 +29,9 @@ pub fn all_done<P: Protocol>(model: &Ensemble<P>, world: &World<P>) -> bool {
 /// cycle.
 pub type Shape<P> = fn(&World<P>) -> Option<World<P>>;
 
-/// The number of states after which the search for a cycle stops.
-const MAX_CYCLE_SEARCH_STATES: usize = 100_000;
+/// There can be infinitely many normal forms, so the search for a cycle restarts with these growing
+/// limits on states.
+const CYCLE_SEARCH_LIMITS: [usize; 3] = [1_000, 10_000, 100_000];
 
 impl<P: Protocol> Ensemble<P> {
     /// Returns whether a fault-free path leads from `world` to a state that satisfies `goal`.
@@ -79,44 +81,21 @@ impl<P: Protocol> Ensemble<P> {
     /// Returns a fault-free path from `world` to a state with the same normal form, which is a
     /// livelock.
     pub fn comes_back(&self, world: &World<P>, shape: Shape<P>) -> Option<Vec<Action<P>>> {
-        // Always allow one more timeout, so that the budget does not distinguish states.
-        let fault_free = |world: &World<P>| {
-            let mut world = self.without_faults(world);
-            world.left.timeouts = 1;
-            world
+        let mut graph = FaultFree { model: self, shape };
+        let start = shape(&graph.with_one_timeout(world))?;
+        let cycle = CYCLE_SEARCH_LIMITS
+            .into_iter()
+            .find_map(|limit| graph.cycle(&start, limit))?;
+        // Take the same steps from `world`, so that the path shows the real ballots or terms.
+        let mut world = graph.with_one_timeout(world);
+        let replay = |form: World<P>| {
+            let (action, next) = graph
+                .successors(&world)
+                .find(|(_, next)| shape(next).as_ref() == Some(&form))?;
+            world = next;
+            Some(action)
         };
-        let shape_of = |world: &World<P>| shape(world).map(|shape| fingerprint(&shape));
-        let start = fault_free(world);
-        let goal = shape_of(&start)?;
-        let mut known = HashSet::from([goal]);
-        let mut found: Vec<Reached<P>> = vec![(start, None)];
-        let mut next_index = 0;
-        while next_index < found.len() && found.len() < MAX_CYCLE_SEARCH_STATES {
-            let (world, _) = found[next_index].clone();
-            for action in self.candidate_actions(&world) {
-                let next = self.act(&world, &action).map(|next| fault_free(&next));
-                let Some(next) = next else { continue };
-                let Some(shape) = shape_of(&next) else {
-                    continue;
-                };
-                let step = Some((action, next_index));
-                if shape == goal {
-                    found.push((next, step));
-                    let path = path_to_last(&found);
-                    // A cycle without a timeout only redelivers messages, which is not a livelock.
-                    if path.iter().any(|step| matches!(step, Action::Timeout(..))) {
-                        return Some(path);
-                    }
-                    found.pop();
-                    continue;
-                }
-                if known.insert(shape) {
-                    found.push((next, step));
-                }
-            }
-            next_index += 1;
-        }
-        None
+        cycle.into_iter().map(replay).collect()
     }
 
     fn without_faults(&self, world: &World<P>) -> World<P> {
@@ -137,16 +116,59 @@ impl<P: Protocol> Ensemble<P> {
     }
 }
 
-/// A state, with the action that led to it and the index of its predecessor.
-type Reached<P> = (World<P>, Option<(Action<P>, usize)>);
+/// The graph of the normal forms that a protocol reaches without faults.
+struct FaultFree<'a, P: Protocol> {
+    model: &'a Ensemble<P>,
+    shape: Shape<P>,
+}
 
-fn path_to_last<P: Protocol>(found: &[Reached<P>]) -> Vec<Action<P>> {
-    let mut path = Vec::new();
-    let mut index = found.len() - 1;
-    while let Some((action, before)) = &found[index].1 {
-        path.push(action.clone());
-        index = *before;
+impl<P: Protocol> FaultFree<'_, P> {
+    /// Returns the states of a fair cycle through `start`, if there is one within `limit` states.
+    fn cycle(&mut self, start: &World<P>, limit: usize) -> Option<Vec<World<P>>> {
+        let limits = Limits {
+            max_states: Some(limit),
+            ..Limits::none(1)
+        };
+        let explored = fair::explore(self, [start.clone()], limits, &Progress::default());
+        let has_left: Vec<_> = explored.states.iter().map(|state| state != start).collect();
+        let goal = LivenessGoal::EventuallyAlways(&has_left);
+        let cycle = explored.graph.violation(&explored.first, goal)?.cycle;
+        let states = cycle
+            .iter()
+            .map(|taken| explored.states[taken.to as usize].clone());
+        (!cycle.is_empty()).then(|| states.collect())
     }
-    path.reverse();
-    path
+
+    /// Always allows one more timeout, so that the budget does not distinguish states.
+    fn with_one_timeout(&self, world: &World<P>) -> World<P> {
+        let mut world = self.model.without_faults(world);
+        world.left.timeouts = 1;
+        world
+    }
+
+    fn successors(&self, world: &World<P>) -> impl Iterator<Item = (Action<P>, World<P>)> {
+        let actions = self.model.candidate_actions(world).into_iter();
+        actions.filter_map(|action| {
+            let next = self.with_one_timeout(&self.model.act(world, &action)?);
+            Some((action, next))
+        })
+    }
+}
+
+impl<P: Protocol> Branching for FaultFree<'_, P> {
+    type State = World<P>;
+
+    /// Only timeouts are fair. A cycle without a timeout only redelivers messages, which is not a
+    /// livelock.
+    fn steps(&self, world: &World<P>) -> Vec<Step<World<P>>> {
+        let step = |(action, next)| {
+            let class = Class::new(0).filter(|_| matches!(action, Action::Timeout(..)));
+            Some(Step {
+                to: (self.shape)(&next)?,
+                class: class.map(Class::strong),
+                is_progress: false,
+            })
+        };
+        self.successors(world).filter_map(step).collect()
+    }
 }

@@ -116,12 +116,8 @@ impl Graph {
 
     /// Returns the indices of the outgoing edges of a state.
     fn edges(&self, state: u32) -> std::ops::Range<usize> {
-        let state = state as usize;
-        let first = match state {
-            0 => 0,
-            _ => self.ends[state - 1],
-        };
-        first..self.ends[state]
+        let before = state.checked_sub(1);
+        before.map_or(0, |before| self.ends[before as usize])..self.ends[state as usize]
     }
 
     fn class_at(&self, edge: usize) -> Classes {
@@ -132,7 +128,7 @@ impl Graph {
     }
 
     /// Returns the classes that are enabled in a state.
-    fn possible(&self, state: u32) -> Classes {
+    fn enabled(&self, state: u32) -> Classes {
         self.edges(state)
             .fold(0, |all, edge| all | self.class_at(edge))
     }

@@ -15,6 +15,7 @@ use super::state::{Client, Ghost, Waiting, World};
 use super::transition::Input;
 use super::{Action, Model};
 use search::intern::fingerprint;
+use search::schedule;
 use std::collections::BTreeSet;
 use types::ServerId;
 use znode::SessionId;
@@ -121,17 +122,14 @@ impl Model {
         (waits, stays)
     }
 
-    /// Runs rounds until the state stops changing. Returns `None` if that takes too many rounds.
-    fn run_to_quiescence(&self, mut state: World) -> Option<World> {
-        for _ in 0..MAX_ROUNDS {
+    /// Runs rounds until the state stops changing. Returns `None` if it keeps changing.
+    fn run_to_quiescence(&self, state: World) -> Option<World> {
+        let run = schedule::follow(state, MAX_ROUNDS, |state| {
             let mut next = state.clone();
             self.round(&mut next);
-            if next == state {
-                return Some(state);
-            }
-            state = next;
-        }
-        None
+            Some(next)
+        });
+        (run.cycle_start? + 1 == run.rounds.len()).then_some(run.last)
     }
 
     fn round(&self, state: &mut World) {
@@ -181,13 +179,12 @@ impl Model {
         };
         if self.is_possible(state, &next) {
             self.send(state, number);
-        } else if client.connection.is_none() && !client.ended && self.returns(number) {
+        } else if client.connection.is_none()
+            && !client.ended
+            && self.scenario().clients[number].returns
+        {
             self.connect(state, number, server);
         }
-    }
-
-    fn returns(&self, client: usize) -> bool {
-        self.scenario().clients[client].returns
     }
 
     /// Describes a connected client that still waits for a response.

@@ -5,7 +5,6 @@ mod induction;
 mod reductions;
 mod together;
 
-use crate::liveness::converge;
 use crate::liveness::convergence;
 use crate::mutants::{self, cases};
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
@@ -332,7 +331,7 @@ fn every_invariant_has_a_mutant_or_a_bug() {
 fn the_default_bounds_would_have_caught_every_mutant_and_every_bug() {
     for (name, case) in cases::all() {
         let spec = catalogue::find(case.model).expect("a case names a model");
-        let for_convergence = converge::DEFAULT.iter();
+        let for_convergence = convergence::DEFAULT.iter();
         let mut for_convergence = for_convergence.filter(|(model, _)| *model == case.model);
         assert!(
             if convergence::IDS.contains(&case.invariant) {

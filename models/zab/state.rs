@@ -259,6 +259,21 @@ impl World {
         self.node(id).process
     }
 
+    /// Returns a node for replacement. The caller must update the fingerprint.
+    pub fn node_mut(&mut self, id: ServerId) -> &mut Interned<Node> {
+        &mut self.nodes[usize::from(id.0) - 1]
+    }
+
+    /// Returns the state of a server, or `None` if it is down.
+    pub fn state(&self, id: ServerId) -> Option<&'static State<Writes>> {
+        self.server(id).get().state.as_ref()
+    }
+
+    /// Returns the role of a server, or `None` if it is down.
+    pub fn role(&self, id: ServerId) -> Option<&'static zab::Role<Writes>> {
+        self.state(id).map(State::role)
+    }
+
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.nodes.len() as u8).map(ServerId)
     }

@@ -7,10 +7,9 @@
 //!
 //! Spec: `spec/13-liveness.md`.
 
-use super::{Event, Live, LiveCache, LiveState, Nodes, PROMISES, Transition};
-use crate::unbounded::model::role;
+use super::graph::{Event, Live, Nodes, Stage, Target, Transition};
+use crate::unbounded::action::RoleLoss;
 use crate::unbounded::quotient;
-use crate::zab::model;
 use crate::zab::state::Node;
 use crate::zab::symmetry::Renamed;
 use search::intern::{Interned, mix};
@@ -23,195 +22,150 @@ use zab::{Role, State};
 /// The id of the leader after renaming.
 const FIRST: ServerId = ServerId(1);
 
-/// The possible states of one server when the faults end. Each entry holds how the server lost its
-/// role (`None` if it kept the role) and the resulting node.
-type Endings = SmallVec<[(Option<Option<model::Action>>, Interned<Node>); 4]>;
+/// The state of one server when the faults end, and how it lost its role (`None` if it kept it).
+type Ending = (Interned<Node>, Option<RoleLoss>);
 
 impl Live<'_> {
     /// Returns a transition for each choice of the future leader and each combination of lost
     /// roles.
-    pub fn last_faults(&self, cache: &LiveCache, nodes: &Nodes) -> Vec<Transition> {
-        let world = self.world(nodes);
+    pub fn last_faults(&self, nodes: &Nodes) -> Vec<Transition> {
+        let (model, world) = (self.model, self.world(nodes));
         let mut steps = Vec::new();
-        self.model
-            .environment
-            .actions_of_servers(&world, &mut steps);
+        model.environment.actions_of_servers(&world, &mut steps);
         let without_role = |id| {
-            let mut choices = Endings::new();
-            for lost in self.model.role_losses(&world, &steps, id) {
-                let after = self.model.without_role(&cache.memory, &world, lost);
-                let node = self.node(id, after.server(id));
-                if !choices.iter().any(|(_, known)| *known == node) {
-                    choices.push((Some(lost), node));
+            let mut endings: Vec<Ending> = Vec::new();
+            for lost in model.role_losses(&world, &steps, id) {
+                let node = self.node(id, model.without_role(&self.cache, &world, lost).server(id));
+                if endings.iter().all(|(known, _)| *known != node) {
+                    endings.push((node, Some(lost)));
                 }
             }
-            choices
+            endings
         };
-        let lost: SmallVec<[Endings; 3]> = world.ids().map(without_role).collect();
-        let mut endings = Vec::new();
+        let without_role: Vec<_> = world.ids().map(without_role).collect();
+        let mut transitions = Vec::new();
         for leader in world.ids() {
-            let keeps = |id: ServerId| match role(&world, id) {
-                Some(Role::Leading(_)) => id == leader,
-                Some(Role::Following(follower)) => follower.leader == leader,
-                Some(Role::Looking(_)) | None => false,
-            };
-            let mut all: Vec<SmallVec<[_; 3]>> = vec![SmallVec::new()];
-            for (id, lost) in world.ids().zip(&lost) {
-                let retained = keeps(id).then(|| (None, self.node(id, world.server(id))));
-                let choices: Endings = retained.into_iter().chain(lost.iter().copied()).collect();
-                let with = |before: &SmallVec<[_; 3]>, choice| {
-                    let mut all = before.clone();
-                    all.push(choice);
-                    all
-                };
-                all = all
-                    .iter()
-                    .flat_map(|before| choices.iter().map(|choice| with(before, *choice)))
-                    .collect();
+            let choices = world.ids().zip(&without_role).map(|(id, lost)| {
+                let can_keep = world.state(id).and_then(|state| state.leader(id)) == Some(leader);
+                let kept = can_keep.then(|| (self.node(id, world.server(id)), None));
+                kept.into_iter().chain(lost.iter().copied())
+            });
+            for endings in combinations(choices) {
+                let nodes = self.after_last_faults(leader, &endings);
+                let lost = endings.iter().filter_map(|(_, lost)| (*lost)?).collect();
+                let (name, nodes) = self.renamed(leader, nodes);
+                transitions
+                    .push(Event::Last { leader, lost }.leads_to(Stage::Elected(name), nodes));
             }
-            endings.extend(all.into_iter().map(|choices| {
-                let nodes = self.after_last_faults(leader, &choices);
-                let (leader_then, nodes) = self.renamed(cache, leader, nodes);
-                let lost = choices.iter().filter_map(|(lost, _)| (*lost)?);
-                let lost = lost.collect();
-                Transition::unfair(
-                    Event::Last { leader, lost },
-                    LiveState::Elected {
-                        leader: leader_then,
-                        nodes,
-                    },
-                )
-            }));
         }
-        endings
+        transitions
     }
 
     /// Returns the servers after the last faults. A leader that keeps its role has disconnected the
     /// followers that left. If all of them left, it has not noticed yet, because it would otherwise
     /// have stepped down.
-    fn after_last_faults(
-        &self,
-        leader: ServerId,
-        choices: &[(Option<Option<model::Action>>, Interned<Node>)],
-    ) -> Nodes {
-        let mut nodes: Nodes = choices.iter().map(|(_, node)| *node).collect();
-        let is_kept = |id: &ServerId| choices[usize::from(id.0) - 1].0.is_none();
-        let ids = (1..=nodes.len() as u8).map(ServerId);
-        let with_it: ServerSet = ids.filter(|id| *id != leader && is_kept(id)).collect();
-        if is_kept(&leader) && !with_it.is_empty() {
-            let slot = usize::from(leader.0) - 1;
-            let mut process = nodes[slot].process.process.clone();
-            if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
-                leader.active = with_it;
-            }
-            let process = self.model.environment.intern_process(process);
-            nodes[slot] = self.node(leader, process);
+    fn after_last_faults(&self, leader: ServerId, endings: &[Ending]) -> Nodes {
+        let nodes: Nodes = endings.iter().map(|(node, _)| *node).collect();
+        let kept = endings.iter().filter(|(_, lost)| lost.is_none());
+        let mut followers: ServerSet = kept.map(|(node, _)| node.id).collect();
+        if !followers.remove(leader) || followers.is_empty() {
+            return nodes;
         }
-        nodes
+        let mut process = nodes[usize::from(leader.0) - 1].process.process.clone();
+        if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
+            leader.active = followers;
+        }
+        let process = self.model.environment.intern_process(process);
+        self.with(&nodes, leader, process)
     }
 
     /// Renames the servers so that the leader is server 1, if renaming is enabled. Chooses the ids
     /// of the other servers canonically.
-    fn renamed(&self, cache: &LiveCache, leader: ServerId, nodes: Nodes) -> (ServerId, Nodes) {
+    fn renamed(&self, leader: ServerId, nodes: Nodes) -> (ServerId, Nodes) {
         let order =
             |nodes: &Nodes| -> SmallVec<[_; 3]> { nodes.iter().map(|node| node.order()).collect() };
-        let images = self.images(cache, leader, &nodes);
-        match images.min_by_key(order).filter(|_| self.renames) {
-            Some(image) => (FIRST, image),
-            None => (leader, nodes),
+        match self.images(leader, &nodes).min_by_key(order) {
+            Some(image) if self.renames => (FIRST, image),
+            _ => (leader, nodes),
         }
     }
 
     /// Returns the state under each permutation that maps the leader to server 1.
-    pub fn images(
-        &self,
-        cache: &LiveCache,
-        leader: ServerId,
-        nodes: &Nodes,
-    ) -> impl Iterator<Item = Nodes> {
-        let renamings = &self.model.environment.renamings;
-        let names =
-            (0..renamings.len()).filter(move |index| renamings.name(*index, leader) == FIRST);
-        names.map(move |index| {
+    pub fn images(&self, leader: ServerId, nodes: &Nodes) -> impl Iterator<Item = Nodes> {
+        let environment = &self.model.environment;
+        let renamings = &environment.renamings;
+        let image = move |index: usize| {
+            let names = |id| renamings.name(index, id);
             let mut image = nodes.clone();
             for node in nodes {
-                let slot = usize::from(renamings.name(index, node.id).0) - 1;
-                let key = mix(node.number().into(), index as u64);
-                let rename = || self.image(*node, index);
-                image[slot] = cache.renamed.get(key, rename);
+                let (id, key) = (names(node.id), mix(node.number().into(), index as u64));
+                image[usize::from(id.0) - 1] = self.changed_nodes.get(key, || {
+                    self.node(
+                        id,
+                        environment.intern_process(node.process.process.renamed(&names)),
+                    )
+                });
             }
             image
-        })
-    }
-
-    fn image(&self, node: Interned<Node>, index: usize) -> Interned<Node> {
-        let environment = &self.model.environment;
-        let names = |id| environment.renamings.name(index, id);
-        let process = environment.intern_process(node.process.process.renamed(&names));
-        self.node(names(node.id), process)
+        };
+        (0..renamings.len())
+            .filter(move |index| renamings.name(*index, leader) == FIRST)
+            .map(image)
     }
 
     /// Returns a transition for each order in which the LOOKING servers may have promised epochs
     /// above all known epochs, combined with each choice of at most one permanently faulty server.
-    pub fn promises(&self, cache: &LiveCache, leader: ServerId, nodes: &Nodes) -> Vec<Transition> {
-        let world = self.world(nodes);
-        let parts = &cache.memory.parts;
-        let latest = quotient::epochs(parts, &world, PROMISES).ilog2();
-        let looks = |id: &ServerId| matches!(role(&world, *id), Some(Role::Looking(_)));
+    pub fn promises(&self, leader: ServerId, nodes: &Nodes) -> Vec<Transition> {
+        let (environment, world) = (&self.model.environment, self.world(nodes));
+        let latest = self.latest_epoch(&world);
+        let looks = |id: &ServerId| matches!(world.role(*id), Some(Role::Looking(_)));
         let looking: SmallVec<[ServerId; 3]> = world.ids().filter(looks).collect();
-        let others = world.ids().filter(|id| *id != leader).map(Some);
-        let faulty_choices: SmallVec<[_; 4]> = [None].into_iter().chain(others).collect();
-        let mut all = Vec::new();
-        for later in orders(looking.len()) {
-            let mut nodes = nodes.clone();
-            let mut by: SmallVec<[_; 3]> = SmallVec::new();
-            for (id, later) in looking.iter().zip(later).filter(|(_, later)| *later > 0) {
-                let node = &mut nodes[usize::from(id.0) - 1];
-                *node = quotient::with_accepted_epoch(
-                    &self.model.environment,
-                    *node,
-                    Epoch(latest + later),
-                );
+        let mut transitions = Vec::new();
+        for ranks in orders(looking.len()) {
+            let (mut next, mut by) = (world.clone(), SmallVec::new());
+            for (id, rank) in looking.iter().zip(ranks).filter(|(_, rank)| *rank > 0) {
+                let node = next.node_mut(*id);
+                *node = quotient::with_accepted_epoch(environment, *node, Epoch(latest + rank));
                 by.push(*id);
             }
-            let (next, _) = self.canonical(&cache.memory, &nodes);
-            all.extend(faulty_choices.iter().map(|faulty| {
-                let event = Event::Promised {
-                    by: by.clone(),
-                    faulty: *faulty,
-                };
-                let to = LiveState::Suffix {
-                    leader,
-                    faulty: *faulty,
-                    nodes: next.clone(),
-                };
-                Transition::unfair(event, to)
-            }));
+            let (nodes, _) = self.canonical(&next.nodes);
+            let others = world.ids().filter(|id| *id != leader).map(Some);
+            for faulty in [None].into_iter().chain(others) {
+                let (by, stage) = (by.clone(), Stage::Suffix(Target { leader, faulty }));
+                transitions.push(Event::Promised { by, faulty }.leads_to(stage, nodes.clone()));
+            }
         }
-        all
+        transitions
     }
 }
 
 /// Returns every relative order of promises by `count` servers. The value 0 means no new promise.
 /// Other values are ranks without gaps, and servers can share a rank.
 fn orders(count: usize) -> Vec<SmallVec<[u32; 3]>> {
-    let mut all: Vec<SmallVec<[u32; 3]>> = vec![SmallVec::new()];
-    for _ in 0..count {
-        let with = |before: &SmallVec<[u32; 3]>, later| {
-            let mut all = before.clone();
-            all.push(later);
-            all
-        };
-        all = all
-            .iter()
-            .flat_map(|before| (0..=count as u32).map(|later| with(before, later)))
-            .collect();
-    }
+    let mut all = combinations(std::iter::repeat_n(0..=count as u32, count));
     all.retain(|order| {
-        let highest = order.iter().max().copied().unwrap_or_default();
-        (1..=highest).all(|later| order.contains(&later))
+        order
+            .iter()
+            .all(|rank| *rank <= 1 || order.contains(&(rank - 1)))
     });
     all
+}
+
+/// Returns every way to take one element from each of the `choices`, in lexicographic order.
+fn combinations<T: Copy>(
+    choices: impl Iterator<Item: Iterator<Item = T> + Clone>,
+) -> Vec<SmallVec<[T; 3]>> {
+    choices.fold(vec![SmallVec::new()], |prefixes, elements| {
+        let mut all = Vec::new();
+        for prefix in prefixes {
+            all.extend(
+                elements
+                    .clone()
+                    .map(|last| prefix.iter().copied().chain([last]).collect()),
+            );
+        }
+        all
+    })
 }
 
 #[cfg(test)]

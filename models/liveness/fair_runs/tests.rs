@@ -1,15 +1,15 @@
 //! Tests that the protocol is live, that non-live mutants are caught, and that the check starts
 //! from all relevant states.
 
-use super::report::SERVES;
-use super::{Live, LiveCache, LiveState, Nodes, Report, check};
+use super::check::{SERVES, check, violations};
+use super::graph::{Live, LiveState, Nodes, Stage, Target};
+use crate::liveness::outcome::{Outcome, Runs};
 use crate::unbounded::Unbounded;
 use crate::unbounded::bounds::Bounds;
 use crate::unbounded::model::spec;
 use crate::zab::bounds as budgets;
 use crate::zab::state::World;
 use search::engine::{self, Expand, Limits, Progress};
-use search::fair::Branching;
 use std::collections::HashSet;
 use std::sync::Mutex;
 use types::ServerId;
@@ -24,7 +24,7 @@ fn model(variant: Mutant) -> Unbounded {
     Unbounded::for_liveness(Bounds::new(3, 0), variant)
 }
 
-fn report(variant: Mutant, max_states: Option<usize>) -> Report {
+fn report(variant: Mutant, max_states: Option<usize>) -> Outcome {
     let limits = Limits {
         max_states,
         ..LIMITS
@@ -43,12 +43,29 @@ where
     found.into_inner().expect("no thread panics")
 }
 
+/// Asserts that a complete search found no violation. Returns the numbers of start states, of
+/// fault-free states and of steps.
+fn sizes(outcome: Outcome) -> [usize; 3] {
+    assert!(outcome.is_complete);
+    assert_eq!(outcome.failure, None);
+    let Runs::AllFair {
+        start_states,
+        suffix_states,
+        steps,
+        ..
+    } = outcome.runs
+    else {
+        panic!("the check covers all fair runs");
+    };
+    [start_states, suffix_states, steps]
+}
+
 #[test]
 fn unmodified_protocol_is_live() {
-    let report = report(Mutant::Unmodified, None);
-    assert!(report.is_complete);
-    assert!(report.violation.is_none());
-    assert_eq!(report.faults, 1_082);
+    assert_eq!(
+        sizes(report(Mutant::Unmodified, None)),
+        [1_082, 190_316, 645_931]
+    );
 }
 
 #[test]
@@ -60,21 +77,24 @@ fn catches_mutants_that_are_not_live() {
         Mutant::LeaderPromisesNothing,
         Mutant::HalfIsQuorum,
     ] {
-        let report = report(variant, Some(300));
-        let (property, run) = report.violation.unwrap_or_else(|| panic!("{variant:?}"));
-        assert_eq!(property, SERVES, "{variant:?}");
-        let why = run
-            .trace
-            .explanation
-            .expect("a counterexample has an explanation");
-        let is_lasso = why.contains("forever") || why.contains("no fair step is enabled");
-        assert!(is_lasso, "{variant:?}: {why}");
-        assert_eq!(run.diagram.rows.len(), run.trace.steps.len() + 1);
+        let Outcome {
+            failure,
+            trace,
+            diagram,
+            ..
+        } = report(variant, Some(300));
+        assert_eq!(
+            failure,
+            Some(format!("{SERVES} is violated")),
+            "{variant:?}"
+        );
+        let is_lasso = trace.contains("forever") || trace.contains("no fair step is enabled");
+        assert!(is_lasso && diagram.is_some(), "{variant:?}: {trace}");
     }
 }
 
 /// Checks liveness with the real election and at most one epoch per state during the faults.
-fn with_elections(variant: Mutant, max_states: Option<usize>) -> Report {
+fn with_elections(variant: Mutant, max_states: Option<usize>) -> Outcome {
     let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), variant);
     check(
         &model,
@@ -87,10 +107,8 @@ fn with_elections(variant: Mutant, max_states: Option<usize>) -> Report {
 
 #[test]
 fn unmodified_protocol_is_live_with_the_real_election() {
-    let report = with_elections(Mutant::Unmodified, None);
-    assert!(report.is_complete);
-    assert!(report.violation.is_none());
-    assert_eq!(report.faults, 119_410);
+    let outcome = with_elections(Mutant::Unmodified, None);
+    assert_eq!(sizes(outcome), [119_410, 175_863, 1_559_794]);
 }
 
 /// Covers ZOOKEEPER-1419, ZOOKEEPER-1514, ZOOKEEPER-3769 and ZOOKEEPER-975.
@@ -102,13 +120,13 @@ fn catches_elections_that_never_end() {
         (Mutant::MalformedVoteHaltsElection, false),
         (Mutant::AnyNotificationSupports, true),
     ] {
-        let report = with_elections(variant, Some(150_000));
-        let (_, run) = report.violation.unwrap_or_else(|| panic!("{variant:?}"));
-        let why = run
-            .trace
-            .explanation
-            .expect("a counterexample has an explanation");
-        assert_eq!(why.contains("forever"), goes_round, "{variant:?}: {why}");
+        let Outcome { failure, trace, .. } = with_elections(variant, Some(150_000));
+        assert!(failure.is_some(), "{variant:?}");
+        assert_eq!(
+            trace.contains("forever"),
+            goes_round,
+            "{variant:?}: {trace}"
+        );
     }
 }
 
@@ -122,14 +140,15 @@ fn renaming_servers_changes_no_verdict() {
         let model = model(variant);
         let worlds = all(&model);
         let asked = [true, false].map(|renames| {
-            let live = Live::new(&model, renames);
-            let explored = live.explore(worlds.iter().take(200), LIMITS);
-            let violation = live.find_violations(&explored);
-            let found = violation.map(|(_, lasso, _)| lasso.is_none());
-            (found, explored.states.len())
+            let explored = Live::new(&model, renames).explore(&worlds[..200], LIMITS);
+            let violated: Vec<_> = violations(&explored)
+                .map(|(property, _)| property)
+                .collect();
+            (violated, explored.states.len())
         });
         let [(renamed, few), (plain, many)] = asked;
-        assert_eq!((renamed, plain[0]), (plain, holds), "{variant:?}");
+        assert_eq!(renamed, plain, "{variant:?}");
+        assert_eq!(!plain.contains(&SERVES), holds, "{variant:?}");
         assert!(few < many, "{few} of {many}");
     }
 }
@@ -139,11 +158,9 @@ fn renaming_servers_changes_no_verdict() {
 #[test]
 fn suffix_starts_from_every_reachable_disk_state() {
     let model = model(Mutant::Unmodified);
-    let live = Live::new(&model, true);
-    let explored = live.explore(all(&model).iter(), LIMITS);
+    let mut live = Live::new(&model, true);
+    let explored = live.explore(&all(&model), LIMITS);
     let known: HashSet<u64> = explored.states.iter().map(engine::fingerprint).collect();
-    let mut cache = LiveCache::default();
-    Live::grow_caches(&mut cache);
     let mut compared = 0;
     for world in all(&spec(model.bounds).unmodified(budgets::Bounds::new(3, 0, 2, 0))) {
         let disks = || world.ids().map(|id| &world.server(id).get().process.disk);
@@ -161,16 +178,15 @@ fn suffix_starts_from_every_reachable_disk_state() {
             live.node(id, model.environment.intern_process(step.process))
         };
         let nodes: Nodes = world.ids().zip(disks()).map(started).collect();
-        let (nodes, _) = live.canonical(&cache.memory, &nodes);
+        let (nodes, _) = live.canonical(&nodes);
         for leader in world.ids() {
-            let mut images = live.images(&cache, leader, &nodes);
-            let is_known = |nodes| {
-                known.contains(&engine::fingerprint(&LiveState::Suffix {
-                    leader: ServerId(1),
-                    faulty: None,
-                    nodes,
-                }))
-            };
+            let mut images = live.images(leader, &nodes);
+            let stage = Stage::Suffix(Target {
+                leader: ServerId(1),
+                faulty: None,
+            });
+            let is_known =
+                |nodes| known.contains(&engine::fingerprint(&LiveState { stage, nodes }));
             assert!(images.any(is_known), "{world:?}");
             compared += 1;
         }

@@ -89,7 +89,8 @@ impl<M: Expand> Path<M> {
         })
     }
 
-    fn last(&self) -> &M::State {
+    /// Returns the last state of the path.
+    pub fn last(&self) -> &M::State {
         self.steps.last().map_or(&self.init, |step| &step.state)
     }
 

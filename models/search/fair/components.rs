@@ -1,170 +1,126 @@
-//! Finds the strongly connected components that contain a fair cycle, with an iterative form of
-//! Tarjan's algorithm.
+//! Finds the strongly connected components that contain a fair cycle.
 
 use super::{Classes, Graph, LivenessGoal};
 
-/// The components of the subgraph in which a violating run may stay.
-pub struct Components {
+/// The components of the subgraph in which a run that violates `goal` may stay.
+pub struct Components<'a> {
+    pub graph: &'a Graph,
+    pub goal: LivenessGoal<'a>,
     /// The component number of each state, starting at 1. It is 0 for a state outside the subgraph.
     pub of: Vec<u32>,
     /// For each component, whether it contains a fair violating run. Index 0 is unused.
-    pub traps: Vec<bool>,
+    traps: Vec<bool>,
 }
 
-impl Components {
+impl<'a> Components<'a> {
+    /// Decomposes the graph and marks the components that contain a fair run that violates `goal`.
+    pub fn new(graph: &'a Graph, goal: LivenessGoal<'a>) -> Self {
+        let mut components = Self {
+            graph,
+            goal,
+            of: vec![0; graph.states()],
+            traps: vec![false],
+        };
+        let states = 0..graph.states() as u32;
+        let mut rest: Vec<u32> = states.filter(|state| goal.may_stay(*state)).collect();
+        while !rest.is_empty() {
+            rest = components.decompose(&rest);
+        }
+        components
+    }
+
+    /// Returns whether a fair violating run can visit `state` infinitely often.
     pub fn is_trap(&self, state: u32) -> bool {
         let component = self.of.get(state as usize);
         component.is_some_and(|component| self.traps[*component as usize])
     }
 
-    /// Returns the number of components.
-    pub fn count(&self) -> usize {
-        self.traps.len() - 1
-    }
-}
-
-/// A frame of the depth-first search: a state and the index of its next edge.
-struct Visit {
-    state: u32,
-    edge: usize,
-}
-
-/// The fairness constraints of one component.
-pub struct FairnessConstraints {
-    /// The classes that a fair run in the component must take: those that are enabled in all of its
-    /// states, and strongly fair classes that are enabled in any.
-    pub required: Classes,
-    /// The strongly fair classes.
-    strong: Classes,
-    /// The classes that have an edge within the component.
-    taken: Classes,
-}
-
-impl Graph {
-    /// Decomposes the graph and marks the components that contain a fair run that violates `goal`.
-    pub fn components(&self, goal: LivenessGoal) -> Components {
-        let states = self.states() as u32;
-        let mut found = Components {
-            of: vec![0; self.states()],
-            traps: vec![false],
-        };
-        let mut rest: Vec<u32> = (0..states).filter(|state| goal.may_stay(*state)).collect();
-        while !rest.is_empty() {
-            rest = self.decompose(goal, &rest, &mut found);
-        }
-        found
-    }
-
-    /// Finds the components among `states`, and returns the states that must be decomposed again.
-    /// If a component enables a strongly fair class but never takes it, a fair cycle may still
-    /// exist among its states that do not enable the class.
-    fn decompose(&self, goal: LivenessGoal, states: &[u32], found: &mut Components) -> Vec<u32> {
-        let mut is_asked = vec![false; self.states()];
+    /// Finds the components among `states` with an iterative form of the path-based algorithm
+    /// (Gabow, 2000). Returns the states that must be decomposed again.
+    fn decompose(&mut self, states: &[u32]) -> Vec<u32> {
+        const UNVISITED: u32 = u32::MAX;
+        const EXCLUDED: u32 = u32::MAX - 1;
+        let (graph, goal) = (self.graph, self.goal);
+        // `open` has the visited states that are not in a component yet, and `position` has the
+        // index of each of them in `open`. A component may start at each index in `roots`.
+        let (mut open, mut roots) = (Vec::new(), Vec::new());
+        let mut position = vec![EXCLUDED; graph.states()];
         for state in states {
-            is_asked[*state as usize] = true;
-            found.of[*state as usize] = 0;
+            position[*state as usize] = UNVISITED;
         }
-        let mut again = Vec::new();
-        // Tarjan's visit index (starting at 1) and low link of each state.
-        let (mut order, mut low) = (vec![0u32; self.states()], vec![0u32; self.states()]);
-        let (mut visits, mut open, mut count) = (Vec::new(), Vec::new(), 0);
-        let mut enter = |state: u32, order: &mut [u32], low: &mut [u32], open: &mut Vec<u32>| {
-            count += 1;
-            (order[state as usize], low[state as usize]) = (count, count);
-            open.push(state);
-            Visit {
-                state,
-                edge: self.edges(state).start,
-            }
-        };
+        let (mut path, mut again) = (Vec::new(), Vec::new());
         for first in states {
-            if order[*first as usize] != 0 {
-                continue;
-            }
-            visits.push(enter(*first, &mut order, &mut low, &mut open));
-            while let Some(Visit { state, edge }) = visits.last_mut() {
-                let from = *state as usize;
-                if *edge < self.edges(*state).end {
-                    let (to, tag) = (self.to[*edge], self.tags[*edge]);
-                    *edge += 1;
-                    if !self.is_explored(to) || !is_asked[to as usize] || !goal.allows(tag) {
-                        continue;
+            let mut next = Some(*first);
+            loop {
+                match next.and_then(|state| Some((state, *position.get(state as usize)?))) {
+                    None | Some((_, EXCLUDED)) => {}
+                    Some((state, UNVISITED)) => {
+                        position[state as usize] = open.len() as u32;
+                        roots.push(open.len() as u32);
+                        open.push(state);
+                        path.push((state, graph.edges(state)));
                     }
-                    if order[to as usize] == 0 {
-                        visits.push(enter(to, &mut order, &mut low, &mut open));
-                    } else if found.of[to as usize] == 0 {
-                        low[from] = low[from].min(order[to as usize]);
-                    }
+                    // The edge closes a cycle, so the states on that cycle share a component.
+                    Some((_, index)) => while roots.pop_if(|root| *root > index).is_some() {},
+                }
+                let Some((state, edges)) = path.last_mut() else {
+                    break;
+                };
+                let edge = edges.find(|edge| goal.allows(graph.tags[*edge]));
+                next = edge.map(|edge| graph.to[edge]);
+                if next.is_some() {
                     continue;
                 }
-                let (state, lowest) = (*state, low[from]);
-                visits.pop();
-                if let Some(before) = visits.last() {
-                    let before = before.state as usize;
-                    low[before] = low[before].min(lowest);
-                }
-                if lowest == order[from] {
-                    let begins = open.iter().rposition(|known| *known == state);
-                    let members = open.split_off(begins.expect("it was entered"));
-                    self.classify(goal, &members, found, &mut again);
+                let index = position[*state as usize];
+                path.pop();
+                if roots.pop_if(|root| *root == index).is_some() {
+                    let members = open.split_off(index as usize);
+                    for member in &members {
+                        position[*member as usize] = EXCLUDED;
+                    }
+                    self.classify(&members, &mut again);
                 }
             }
         }
         again
     }
 
-    /// Records a component and whether it contains a fair violating run. If only strongly fair
-    /// classes prevent that, the states that do not enable them are added to `again`.
-    fn classify(
-        &self,
-        goal: LivenessGoal,
-        members: &[u32],
-        found: &mut Components,
-        again: &mut Vec<u32>,
-    ) {
-        let number = found.traps.len() as u32;
+    /// Records a component and whether it contains a fair violating run.
+    ///
+    /// If the component enables a strongly fair class but never takes it, a fair cycle may still
+    /// exist among its states that do not enable the class. Those states are added to `again`.
+    fn classify(&mut self, members: &[u32], again: &mut Vec<u32>) {
+        let (graph, number) = (self.graph, self.traps.len() as u32);
         for member in members {
-            found.of[*member as usize] = number;
+            self.of[*member as usize] = number;
         }
-        let mut is_trap = members.iter().any(|state| goal.violates(*state));
-        if is_trap {
-            let constraints = self.constraints(goal, &found.of, members);
-            let missing = constraints.required & !constraints.taken;
-            is_trap = missing == 0;
-            if !is_trap && missing & !constraints.strong == 0 {
-                let rest = members.iter().copied();
-                again.extend(rest.filter(|state| self.possible(*state) & missing == 0));
-            }
+        if !members.iter().any(|state| self.goal.violates(*state)) {
+            return self.traps.push(false);
         }
-        found.traps.push(is_trap);
+        let edges = members.iter().flat_map(|state| graph.edges(*state));
+        let inner = edges.filter(|edge| self.stays(number, *edge));
+        let taken = inner.fold(0, |all, edge| all | graph.class_at(edge));
+        let missing = self.required(members) & !taken;
+        self.traps.push(missing == 0);
+        if missing != 0 && missing & !graph.strong == 0 {
+            let rest = members.iter().copied();
+            again.extend(rest.filter(|state| graph.enabled(*state) & missing == 0));
+        }
     }
 
-    /// Computes the fairness constraints of the component that consists of `members`.
-    pub fn constraints(
-        &self,
-        goal: LivenessGoal,
-        of: &[u32],
-        members: &[u32],
-    ) -> FairnessConstraints {
-        let possible = members.iter().map(|state| self.possible(*state));
-        let (always, ever) = possible.fold((Classes::MAX, 0), |(always, ever), here| {
+    /// Returns the classes that a fair run through all `members` must take: those that are enabled
+    /// in all of them, and the strongly fair classes that are enabled in any.
+    pub fn required(&self, members: &[u32]) -> Classes {
+        let enabled = members.iter().map(|state| self.graph.enabled(*state));
+        let (always, ever) = enabled.fold((Classes::MAX, 0), |(always, ever), here| {
             (always & here, ever | here)
         });
-        let edges = members.iter().flat_map(|state| {
-            let within = of[*state as usize];
-            let edges = self.edges(*state);
-            edges.filter(move |edge| self.stays(goal, of, within, *edge))
-        });
-        FairnessConstraints {
-            required: always | (ever & self.strong),
-            strong: self.strong,
-            taken: edges.fold(0, |all, edge| all | self.class_at(edge)),
-        }
+        always | (ever & self.graph.strong)
     }
 
     /// Returns whether an edge stays within `component` and may be part of a violating cycle.
-    pub fn stays(&self, goal: LivenessGoal, of: &[u32], component: u32, edge: usize) -> bool {
-        let to = of.get(self.to[edge] as usize);
-        to == Some(&component) && goal.allows(self.tags[edge])
+    pub fn stays(&self, component: u32, edge: usize) -> bool {
+        let to = self.of.get(self.graph.to[edge] as usize);
+        to == Some(&component) && self.goal.allows(self.graph.tags[edge])
     }
 }

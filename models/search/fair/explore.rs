@@ -15,15 +15,14 @@ use std::time::Instant;
 pub trait Branching: Sync {
     /// The states of the model.
     type State: Eq + Hash + Send + Sync;
-    /// Caches that the model keeps during the search to compute steps faster.
-    type Memory: Default + Sync;
 
-    /// Grows the caches. The search calls it before each batch, when no other thread uses them.
-    fn grow_caches(_: &mut Self::Memory) {}
+    /// Grows the model's caches. The search calls it before each batch, when no other thread uses
+    /// them.
+    fn grow_caches(&mut self) {}
 
     /// Returns all steps of a state in a deterministic order, including steps back to the same
     /// state.
-    fn steps(&self, memory: &Self::Memory, state: &Self::State) -> Vec<Step<Self::State>>;
+    fn steps(&self, state: &Self::State) -> Vec<Step<Self::State>>;
 }
 
 /// The reachable states and the edges between them.
@@ -48,13 +47,12 @@ const BATCH_STATES: usize = 1 << 13;
 
 /// Builds the graph of all states that are reachable from `first`, within the limits.
 pub fn explore<B: Branching>(
-    model: &B,
+    model: &mut B,
     first: impl IntoIterator<Item = B::State>,
     limits: Limits,
     progress: &Progress,
 ) -> Explored<B::State> {
     let started = Instant::now();
-    let mut memory = B::Memory::default();
     let (mut states, mut table) = (Vec::new(), HashTable::new());
     let mut number_of = |states: &mut Vec<B::State>, state: B::State| {
         let hash = fingerprint(&state);
@@ -77,39 +75,32 @@ pub fn explore<B: Branching>(
     first.dedup();
     let mut graph = Graph::default();
     while graph.states() < states.len() {
-        let over = progress.stop.load(Relaxed)
+        let is_over = progress.stop.load(Relaxed)
             || limits.max_states.is_some_and(|max| states.len() >= max)
             || limits.max_time.is_some_and(|max| started.elapsed() >= max)
             || limits
                 .max_memory
-                .is_some_and(|max| memory::used().is_some_and(|used| used >= max));
-        if over {
+                .is_some_and(|max| memory::used() >= Some(max));
+        if is_over {
             break;
         }
-        B::grow_caches(&mut memory);
+        model.grow_caches();
         let batch = &states[graph.states()..states.len().min(graph.states() + BATCH_STATES)];
-        let share = batch.len().div_ceil(limits.threads.max(1));
-        let expand = |states: &[B::State]| -> Vec<_> {
-            let steps = states.iter().map(|state| model.steps(&memory, state));
-            steps.collect()
-        };
+        let shares = batch.chunks(batch.len().div_ceil(limits.threads.max(1)));
+        let expand = |share: &[B::State]| share.iter().map(|state| model.steps(state)).collect();
         let found: Vec<Vec<_>> = std::thread::scope(|scope| {
-            let threads: Vec<_> = batch
-                .chunks(share)
-                .map(|states| scope.spawn(|| expand(states)))
-                .collect();
-            let joined = threads.into_iter().map(|thread| thread.join());
-            joined
+            let threads: Vec<_> = shares.map(|share| scope.spawn(|| expand(share))).collect();
+            let results = threads.into_iter().map(|thread| thread.join());
+            results
                 .map(|found| found.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
                 .collect()
         });
         for steps in found.into_iter().flatten() {
-            let numbered = steps.into_iter().map(|step| Step {
+            graph.add(steps.into_iter().map(|step| Step {
                 to: number_of(&mut states, step.to),
                 class: step.class,
                 is_progress: step.is_progress,
-            });
-            graph.add(numbered);
+            }));
         }
         progress.distinct.store(states.len(), Relaxed);
         progress.generated.store(graph.steps(), Relaxed);

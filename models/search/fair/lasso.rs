@@ -1,7 +1,7 @@
 //! Constructs a lasso, which represents an infinite run as a path followed by a cycle.
 
 use super::components::Components;
-use super::{Classes, Graph, LivenessGoal};
+use super::{Graph, LivenessGoal};
 use std::collections::VecDeque;
 
 /// A fair run that violates a liveness property.
@@ -25,74 +25,46 @@ pub struct Taken {
     pub to: u32,
 }
 
-/// The conditions that a cycle must still meet to be fair and to violate the property.
-struct CycleObligations {
-    /// The classes of which the cycle must still take a step.
-    taken: Classes,
-    /// The classes for which the cycle must still visit a state that disables them.
-    left: Classes,
-    /// Whether the cycle must still visit a state that violates the predicate.
-    against: bool,
-}
-
-impl CycleObligations {
-    fn is_done(&self) -> bool {
-        self.taken == 0 && self.left == 0 && !self.against
-    }
-}
-
 impl Graph {
-    /// Searches for a fair run from one of the `first` states that violates `goal`. Returns the
-    /// lasso with the shortest path to its cycle, if any, and the number of components that were
-    /// checked.
-    pub fn against(&self, first: &[u32], goal: LivenessGoal) -> (Option<Lasso>, usize) {
-        let components = self.components(goal);
-        let count = components.count();
-        let is_there = |_: usize, state| components.is_trap(state);
-        let reached = first
-            .iter()
-            .find(|state| components.is_trap(**state))
-            .map(|state| (*state, Vec::new()))
-            .or_else(|| self.nearest(first, |_| true, is_there));
-        let lasso = reached.map(|(first, stem)| {
-            let last = stem.last().map_or(first, |taken: &Taken| taken.to);
-            Lasso {
-                first,
-                stem,
-                cycle: self.cycle(&components, goal, last),
-            }
-        });
-        (lasso, count)
+    /// Searches for a fair run from one of the `first` states that violates `goal`. Returns the lasso
+    /// with the shortest path to its cycle.
+    pub fn violation(&self, first: &[u32], goal: LivenessGoal) -> Option<Lasso> {
+        let components = Components::new(self, goal);
+        let (first, stem) = match first.iter().find(|state| components.is_trap(**state)) {
+            Some(state) => (*state, Vec::new()),
+            None => self.nearest(first, |_| true, |_, state| components.is_trap(state))?,
+        };
+        let cycle = self.cycle(&components, stem.last().map_or(first, |taken| taken.to));
+        Some(Lasso { first, stem, cycle })
     }
 
     /// Returns a fair violating cycle that starts and ends at `first`.
-    fn cycle(&self, components: &Components, goal: LivenessGoal, first: u32) -> Vec<Taken> {
-        let of = &components.of;
+    fn cycle(&self, components: &Components, first: u32) -> Vec<Taken> {
+        let Components { goal, of, .. } = components;
         let within = of[first as usize];
         let members: Vec<u32> = (0..of.len() as u32)
             .filter(|state| of[*state as usize] == within)
             .collect();
-        let taken = self.constraints(goal, of, &members).required;
-        let mut required = CycleObligations {
-            taken,
-            left: self.possible(first) & !taken,
-            against: !goal.violates(first),
-        };
-        let stays = |edge| self.stays(goal, of, within, edge);
+        // The cycle must take a step of each required class, disable each other class in some state, and
+        // visit a state that violates the predicate.
+        let mut to_take = components.required(&members);
+        let mut to_disable = self.enabled(first) & !to_take;
+        let mut has_violated = goal.violates(first);
+        let stays = |edge| components.stays(within, edge);
         let (mut cycle, mut last) = (Vec::new(), first);
-        while !required.is_done() {
+        while to_take != 0 || to_disable != 0 || !has_violated {
             let helps = |edge: usize, state: u32| {
-                self.class_at(edge) & required.taken != 0
-                    || required.left & !self.possible(state) != 0
-                    || (required.against && goal.violates(state))
+                self.class_at(edge) & to_take != 0
+                    || to_disable & !self.enabled(state) != 0
+                    || (!has_violated && goal.violates(state))
             };
             let (_, steps) = self
                 .nearest(&[last], stays, helps)
                 .expect("a component with a fair cycle can meet every condition");
             for taken in steps {
-                required.taken &= !self.class_at(self.edges(last).start + taken.number);
-                required.left &= self.possible(taken.to);
-                required.against &= !goal.violates(taken.to);
+                to_take &= !self.class_at(self.edges(last).start + taken.number);
+                to_disable &= self.enabled(taken.to);
+                has_violated |= goal.violates(taken.to);
                 last = taken.to;
                 cycle.push(taken);
             }

@@ -26,7 +26,7 @@ fn graph(states: &[&[(u32, Option<u8>)]]) -> Graph {
 
 /// Returns the states on the path and on the cycle of the violating run from state 0.
 fn against(graph: &Graph, goal: LivenessGoal) -> Option<(Vec<u32>, Vec<u32>)> {
-    let (lasso, _) = graph.against(&[0], goal);
+    let lasso = graph.violation(&[0], goal);
     let states = |steps: &[Taken]| steps.iter().map(|taken| taken.to).collect();
     lasso.map(|lasso| (states(&lasso.stem), states(&lasso.cycle)))
 }
@@ -169,17 +169,13 @@ fn progress_satisfies_the_goal_and_unexplored_states_are_not_dead_ends() {
     ahead.add([step(1, false)]);
     ahead.add([step(0, true)]);
     let never = [false; 3];
-    let lasso = ahead.against(&[0], LivenessGoal::InfinitelyOften(&never)).0;
+    let lasso = ahead.violation(&[0], LivenessGoal::InfinitelyOften(&never));
     assert_eq!(lasso, None);
-    let lasso = ahead
-        .against(&[0], LivenessGoal::EventuallyAlways(&never))
-        .0;
+    let lasso = ahead.violation(&[0], LivenessGoal::EventuallyAlways(&never));
     assert!(lasso.is_some(), "progress does not satisfy this property");
     let mut cut_off = Graph::default();
     cut_off.add([step(1, false)]);
-    let lasso: Option<Lasso> = cut_off
-        .against(&[0], LivenessGoal::EventuallyAlways(&never))
-        .0;
+    let lasso: Option<Lasso> = cut_off.violation(&[0], LivenessGoal::EventuallyAlways(&never));
     assert_eq!(lasso, None, "state 1 is unexplored, not a dead end");
 }
 
