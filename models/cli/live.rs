@@ -160,7 +160,7 @@ impl Options {
 /// Removes the known weaknesses that do not concern progress.
 fn progress_only(mut plan: Plan) -> Plan {
     plan.claims
-        .retain(|claimed| claimed.property.term == PropertyKind::Progress);
+        .retain(|claimed| claimed.property.category == PropertyKind::Progress);
     plan
 }
 

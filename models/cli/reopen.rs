@@ -48,7 +48,7 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
     } = flags.bounds;
     bounds::not_of_unbounded(alive)?;
     if let Some(kind) = protocols::find(&trace.model) {
-        let given = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
+        let given = bounds::of_protocol(&kind.info, bounds, others.as_ref())?;
         let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::UNMODIFIED);
         return Ok(kind.reopen(
             given.ok_or_else(no_bounds)?,

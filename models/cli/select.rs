@@ -44,11 +44,11 @@ impl Plan {
     /// Plans the searches for one of the other protocols. With `--claim`, searches only for that
     /// weakness. With explicit bounds, checks only the invariants. Otherwise does both.
     fn of_protocol(
-        kind: &dyn Kind,
+        kind: &Kind,
         bounds: Option<Bounds>,
         others: Option<protocols::bounds::Options>,
     ) -> Result<Self> {
-        let bounds = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
+        let bounds = bounds::of_protocol(&kind.info, bounds, others.as_ref())?;
         let claim = others.and_then(|options| options.claim);
         let mut claims = match (&claim, bounds) {
             (None, Some(_)) => Vec::new(),
@@ -57,7 +57,7 @@ impl Plan {
         if let Some(id) = &claim {
             claims.retain(|claimed| claimed.property.id == id);
             if claims.is_empty() {
-                return Err(Error::usage(kind.no_claim(id)));
+                return Err(kind.no_claim(id).into());
             }
         }
         let runs = match claim {
@@ -159,7 +159,7 @@ pub fn to_open(
     bounds::not_of_unbounded(alive)?;
     if let Some(kind) = protocols::find(model) {
         let bounds = bounds::not_of_service(bounds, options)?;
-        let bounds = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
+        let bounds = bounds::of_protocol(&kind.info, bounds, others.as_ref())?;
         let claim = others.and_then(|options| options.claim);
         return Ok(kind.open(bounds, mutant, claim.as_deref())?);
     }
@@ -265,7 +265,7 @@ pub fn find(name: &str) -> Result<&'static Spec> {
 /// Returns the names of all models.
 pub fn models() -> impl Iterator<Item = &'static str> {
     let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
-    let others = protocols::ALL.iter().map(|kind| kind.info().name);
+    let others = protocols::ALL.iter().map(|kind| kind.info.name);
     of_zab.chain([unbounded::NAME, service::NAME]).chain(others)
 }
 

@@ -7,6 +7,7 @@
 use std::fmt::Write as _;
 
 /// A sequence diagram of a path through the states of a model.
+#[derive(Default)]
 pub struct Diagram {
     /// The heading.
     pub title: String,
@@ -21,6 +22,7 @@ pub struct Diagram {
 }
 
 /// One step, and the state of each lane after it.
+#[derive(Default)]
 pub struct Row {
     /// The step number, with 0 for the initial state. The diagram shows a gap for skipped numbers.
     pub number: u64,
@@ -43,6 +45,14 @@ pub struct LaneState {
     pub kind: LaneRole,
     /// The text beside the lane. It is drawn only in the row where it changes.
     pub label: String,
+}
+
+impl LaneState {
+    /// Creates the state of a lane.
+    pub fn new(kind: LaneRole, label: impl Into<String>) -> Self {
+        let label = label.into();
+        Self { kind, label }
+    }
 }
 
 /// The role of a server or client, which determines the line style of its lane.

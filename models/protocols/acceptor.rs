@@ -3,6 +3,7 @@
 //!
 //! Spec: `spec/consensus.md`.
 
+use display::svg::LaneRole;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::fmt;
@@ -27,11 +28,34 @@ pub struct Vote {
 }
 
 /// The state of an acceptor. It must be durable before the acceptor responds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Acceptor {
     /// The newest ballot that the acceptor has promised.
     pub promised: Option<Ballot>,
     pub accepted: Option<Vote>,
+}
+
+/// The durable state of a proposer or an acceptor in scheme two and Paxos.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+pub enum Disk {
+    /// The round of the proposer's last ballot.
+    Round(u8),
+    Acceptor(Acceptor),
+}
+
+impl Ballot {
+    pub fn new(round: u8, proposer: Id) -> Self {
+        Self { round, proposer }
+    }
+}
+
+impl Disk {
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Round(round) => format!("round {round}"),
+            Self::Acceptor(acceptor) => acceptor.describe().1,
+        }
+    }
 }
 
 impl Acceptor {
@@ -52,6 +76,17 @@ impl Acceptor {
         }
         allowed
     }
+
+    pub fn describe(&self) -> (LaneRole, String) {
+        let promised = match self.promised {
+            None => "nothing promised".to_owned(),
+            Some(ballot) => format!("promised {ballot}"),
+        };
+        match self.accepted {
+            None => (LaneRole::Idle, format!("{promised}, nothing accepted")),
+            Some(vote) => (LaneRole::Follows, format!("{promised}, accepted {vote}")),
+        }
+    }
 }
 
 impl fmt::Display for Ballot {
@@ -69,18 +104,5 @@ impl fmt::Display for Value {
 impl fmt::Display for Vote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in ballot {}", self.value, self.ballot)
-    }
-}
-
-impl fmt::Display for Acceptor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.promised {
-            None => write!(f, "nothing promised")?,
-            Some(ballot) => write!(f, "promised {ballot}")?,
-        }
-        match self.accepted {
-            None => write!(f, ", nothing accepted"),
-            Some(vote) => write!(f, ", accepted {vote}"),
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! The bounds of a search: the number of servers in each role, and a budget for each kind of event.
 
 use clap::Args;
+use stateright::actor::Id;
 use std::fmt;
 
 /// The command-line options that apply only to the protocols in this crate.
@@ -132,6 +133,11 @@ impl Bounds {
         usize::from(self.servers + self.proposers + self.acceptors)
     }
 
+    /// Returns the ids of all servers. Proposers come before acceptors.
+    pub fn ids(&self) -> Vec<Id> {
+        (0..self.size()).map(Id::from).collect()
+    }
+
     /// Returns all bounds that result from decrementing one budget.
     pub fn smaller(&self) -> Vec<Self> {
         let less = |value: u8, with: fn(Self, u8) -> Self| Some(with(*self, value.checked_sub(1)?));
@@ -163,10 +169,8 @@ impl Bounds {
 
     /// Formats the bounds as command-line options.
     pub fn flags(&self) -> String {
-        let mut flags = Vec::new();
-        for (name, value) in self.named() {
-            flags.push(format!("--{name} {value}"));
-        }
+        let flag = |(name, value)| format!("--{name} {value}");
+        let mut flags: Vec<_> = self.named().map(flag).collect();
         // These two options have a default other than 0.
         for (name, value) in [("writes", self.writes), ("timeouts", self.timeouts)] {
             if value == 0 {
@@ -182,10 +186,8 @@ impl Bounds {
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut words: Vec<_> = self
-            .named()
-            .map(|(name, value)| format!("{name} {value}"))
-            .collect();
+        let word = |(name, value)| format!("{name} {value}");
+        let mut words: Vec<_> = self.named().map(word).collect();
         if self.timely {
             words.push("timely".to_owned());
         }

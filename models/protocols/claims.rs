@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 use std::fmt::Write as _;
 
 /// The description of an invariant or a claim.
+#[derive(Clone, Copy)]
 pub struct Property {
     /// The name of the property on the command line and in reports.
     pub id: &'static str,
     /// The category under which `check compare` lists the property.
-    pub term: PropertyKind,
+    pub category: PropertyKind,
     /// A one-sentence explanation.
     pub prose: &'static str,
 }
@@ -46,15 +47,9 @@ pub struct Found<'a> {
 pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
     let mut all = Vec::new();
     for claimed in claims {
-        let title = format!(
-            "{} in {}",
-            claimed.property.id,
-            claimed.case.configuration()
-        );
-        let (outcome, trace) = claimed
-            .case
-            .exploration()
-            .find_violation(&title, limits, true);
+        let Claimed { property, case } = claimed;
+        let title = format!("{} in {}", property.id, case.configuration());
+        let (outcome, trace) = case.exploration().find_violation(&title, limits, true);
         all.push(Found {
             claimed,
             outcome,
@@ -87,20 +82,17 @@ pub fn table(all: &[Found<'_>]) -> String {
     if all.is_empty() {
         return String::new();
     }
-    let mut table = table::table_of(&[
+    let header = [
         "known weakness",
         "model and bounds",
         "steps",
         "states",
         "verdict",
-    ]);
-    let mut prose = String::new();
+    ];
+    let mut table = table::table_of(&header);
+    let mut explanations = String::new();
     for found in all {
-        let Property {
-            id,
-            prose: explanation,
-            ..
-        } = found.claimed.property;
+        let Property { id, prose, .. } = found.claimed.property;
         let steps = found.outcome.discoveries.first();
         table.add_row([
             id,
@@ -109,10 +101,10 @@ pub fn table(all: &[Found<'_>]) -> String {
             &table::grouped(steps.map_or(found.outcome.distinct, |found| found.states)),
             found.verdict(),
         ]);
-        let _ = writeln!(prose, "{}", wrapped(&format!("{id}: "), 4, explanation));
+        let _ = writeln!(explanations, "{}", wrapped(&format!("{id}: "), 4, prose));
     }
     table::align_right(&mut table, 2..4);
-    format!("\n{}\n\n{prose}", table.trim_fmt())
+    format!("\n{}\n\n{explanations}", table.trim_fmt())
 }
 
 /// Returns the verdict, which passes if all `planned` claims were found.
@@ -132,19 +124,14 @@ pub fn conclusion(all: &[Found<'_>], planned: usize) -> Conclusion {
 /// Returns the results as a JSON array.
 pub fn json(all: &[Found<'_>]) -> Value {
     let rows = all.iter().map(|found| {
-        let Property { id, term, prose } = found.claimed.property;
-        let steps = found
-            .outcome
-            .discoveries
-            .first()
-            .map(|found| found.depth - 1);
+        let Claimed { property, case } = found.claimed;
         json!({
-            "id": id,
-            "term": format!("{term:?}").to_lowercase(),
-            "prose": prose,
-            "configuration": found.claimed.case.configuration(),
+            "id": property.id,
+            "term": format!("{:?}", property.category).to_lowercase(),
+            "prose": property.prose,
+            "configuration": case.configuration(),
             "verdict": found.verdict(),
-            "steps": steps,
+            "steps": found.outcome.discoveries.first().map(|found| found.depth - 1),
             "trace": found.trace.as_ref().map(|trace| &trace.trace),
         })
     });

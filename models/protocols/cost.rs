@@ -3,12 +3,12 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::bounds::Bounds;
 use super::environment::{Action, Ensemble, Envelope, World, client};
 use super::protocol::Protocol;
+use serde::Serialize;
 
 /// The cost of a command.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Cost {
     /// The number of messages between servers, until no message is in flight.
     pub messages: usize,
@@ -20,90 +20,67 @@ pub struct Cost {
 
 /// Returns the cost of the first command and, for a protocol with a log, of the second.
 pub fn measure<P: Protocol>() -> (Cost, Option<Cost>) {
-    let first = P::INFO.bounds[0];
-    let bounds = match first.servers {
-        0 => Bounds::roles(first.proposers, first.acceptors),
-        servers => Bounds::servers(servers),
-    };
-    let model = Ensemble::<P>::unmodified(bounds.timeouts(u8::MAX));
-    let mut world = model.without_requests();
-    let (one, two) = (model.protocol.requests(1), model.protocol.requests(2));
-    let cost_of_first = drive(&model, &mut world, &one, 1);
-    let next = P::LOG.then(|| drive(&model, &mut world, &two[one.len()..], 2));
-    (cost_of_first, next)
+    // The client's requests are not in the initial state, because `drive` sends them.
+    let bounds = P::INFO.bounds[0].writes(0).timeouts(u8::MAX);
+    let model = Ensemble::<P>::unchecked(bounds);
+    let mut world = model.first();
+    let first = drive(&model, &mut world, 1);
+    (first, P::LOG.then(|| drive(&model, &mut world, 2)))
 }
 
-/// Sends requests and delivers all messages until `writes` commands are done and none is in flight.
-/// A timer fires only when nothing else can happen, which is how a leader is elected.
-fn drive<P: Protocol>(
-    model: &Ensemble<P>,
-    world: &mut World<P>,
-    requests: &[(stateright::actor::Id, P::Msg)],
-    writes: u8,
-) -> Cost {
-    let request = |(dst, message): &(_, P::Msg)| Envelope {
-        src: client(),
-        dst: *dst,
-        message: message.clone(),
-    };
-    let mut cost = Cost::default();
-    let mut waiting: Vec<_> = world.network.clone();
-    waiting.retain(|envelope| envelope.dst != client());
-    waiting.extend(requests.iter().map(request));
-    let mut rounds = 0;
+/// Requests the command with this number, and delivers all messages until the command is done and
+/// none is in flight. A timer fires only when nothing else can happen, which is how a leader is
+/// elected.
+fn drive<P: Protocol>(model: &Ensemble<P>, world: &mut World<P>, command: u8) -> Cost {
+    let (src, mut requests) = (client(), Vec::new());
+    let earlier = model.protocol.requests(command - 1).len();
+    for (dst, message) in model.protocol.requests(command).split_off(earlier) {
+        requests.push(Action::Deliver(Envelope { src, dst, message }));
+    }
+    let (mut cost, mut rounds) = (Cost::default(), 0);
+    let mut waiting = requests.clone();
     loop {
+        for delivery in std::mem::take(&mut waiting) {
+            waiting.append(&mut take(model, world, &delivery, &mut cost));
+        }
+        if cost.delays == 0 && world.is_done(command) {
+            cost.delays = rounds;
+        }
         rounds += 1;
-        let mut sent = Vec::new();
-        for envelope in std::mem::take(&mut waiting) {
-            take(
-                model,
-                world,
-                &Action::Deliver(envelope),
-                &mut cost,
-                &mut sent,
-            );
-        }
-        if cost.delays == 0 && P::done(world, writes) {
-            cost.delays = rounds - 1;
-        }
-        waiting = sent;
         if !waiting.is_empty() {
             continue;
         }
-        if P::done(world, writes) {
+        if world.is_done(command) {
             return cost;
         }
-        let timer = world.ids().find_map(|id| {
-            let timer = world.node(id).timers.first()?;
-            Some(Action::Timeout(id, timer.clone()))
-        });
+        let timer = |id| Some(Action::Timeout(id, world.node(id).timers.first()?.clone()));
+        let timer = world.ids().find_map(timer);
         let timer = timer.expect("every protocol makes progress without faults");
-        take(model, world, &timer, &mut cost, &mut waiting);
+        waiting = take(model, world, &timer, &mut cost);
         // The election does not count toward the command's delays. The client repeats its requests,
         // and the rounds are counted from zero again.
-        waiting.extend(requests.iter().map(request));
+        waiting.extend_from_slice(&requests);
         rounds = 0;
     }
 }
 
-/// Takes a step, adds its cost to `cost`, and appends its new messages to `sent`.
+/// Takes a step and adds its cost to `cost`. Returns the deliveries of its new messages to servers.
 fn take<P: Protocol>(
     model: &Ensemble<P>,
     world: &mut World<P>,
     action: &Action<P>,
     cost: &mut Cost,
-    sent: &mut Vec<Envelope<P::Msg>>,
-) {
-    let Some(next) = model.step(world, action) else {
-        return;
-    };
-    let is_new = |envelope: &&Envelope<P::Msg>| {
-        envelope.dst != client() && world.network.binary_search(envelope).is_err()
-    };
-    let new: Vec<_> = next.network.iter().filter(is_new).cloned().collect();
-    cost.messages += new.len();
-    let disks = world.nodes.iter().zip(&next.nodes);
-    cost.saves += disks.filter(|(old, new)| old.disk != new.disk).count();
-    sent.extend(new);
-    *world = next;
+) -> Vec<Action<P>> {
+    let mut deliveries = Vec::new();
+    if let Some(next) = model.step(world, action) {
+        for envelope in next.sent_since(world).filter(|sent| sent.dst != client()) {
+            deliveries.push(Action::Deliver(envelope.clone()));
+        }
+        cost.messages += deliveries.len();
+        for id in world.ids() {
+            cost.saves += usize::from(world.node(id).disk != next.node(id).disk);
+        }
+        *world = next;
+    }
+    deliveries
 }

@@ -8,10 +8,10 @@
 
 use super::bounds::Bounds;
 use super::protocol::Protocol;
-use super::reachability::ReachabilityCache;
+use search::memo::Memo;
 use stateright::actor::{Command, Id, Out};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+
 use std::sync::Arc;
 
 /// A message with its sender and its receiver.
@@ -28,7 +28,8 @@ pub struct Node<P: Protocol> {
     pub disk: Option<P::Storage>,
     /// The volatile state, or `None` if the server is down.
     pub state: Option<P::State>,
-    pub timers: BTreeSet<P::Timer>,
+    /// The running timers, sorted.
+    pub timers: Vec<P::Timer>,
 }
 
 /// The remaining number of timeouts and faults.
@@ -72,24 +73,18 @@ pub enum Action<P: Protocol> {
     Rejoin(Id),
 }
 
-/// The effect of one handler call.
-struct Effect<P: Protocol> {
-    /// The new state, or `None` if the state is unchanged.
-    state: Option<P::State>,
-    out: Out<P>,
-}
-
 /// The model of a protocol within bounds.
 pub struct Ensemble<P: Protocol> {
     pub protocol: P,
     pub bounds: Bounds,
-    /// The rule that a mutant disables, if any.
-    pub broken: Option<P::Rule>,
+    /// The name of the mutant, or `None` for the unmodified protocol.
+    pub mutant: Option<&'static str>,
     /// The ids of the invariants and claims to check.
     pub ids: Vec<&'static str>,
     /// Whether to search for witnesses.
     pub witnesses: bool,
-    pub reachability: ReachabilityCache,
+    /// A cache that records for each state and goal whether the goal is reachable.
+    pub reachability: Memo<bool>,
 }
 
 /// Returns the id of the client, which is not a member of the ensemble.
@@ -97,10 +92,16 @@ pub fn client() -> Id {
     Id::from(u32::MAX as usize)
 }
 
+/// Inserts an item into a sorted list, unless the list already contains it.
+pub fn insert_sorted<T: Ord>(list: &mut Vec<T>, item: T) {
+    if let Err(index) = list.binary_search(&item) {
+        list.insert(index, item);
+    }
+}
+
 impl<P: Protocol> World<P> {
-    /// Returns a server for modification.
-    fn node_mut(&mut self, id: Id) -> &mut Node<P> {
-        Arc::make_mut(&mut self.nodes[usize::from(id)])
+    pub fn ids(&self) -> impl Iterator<Item = Id> + use<P> {
+        (0..self.nodes.len()).map(Id::from)
     }
 
     pub fn node(&self, id: Id) -> &Node<P> {
@@ -113,7 +114,7 @@ impl<P: Protocol> World<P> {
     }
 
     pub fn is_up(&self, id: Id) -> bool {
-        self.node(id).state.is_some()
+        self.state(id).is_some()
     }
 
     /// Iterates over the running servers and their volatile states.
@@ -121,16 +122,14 @@ impl<P: Protocol> World<P> {
         self.ids().filter_map(|id| Some((id, self.state(id)?)))
     }
 
-    /// Returns the number of servers that are down.
-    pub fn down(&self) -> usize {
-        self.nodes
-            .iter()
-            .filter(|node| node.state.is_none())
-            .count()
+    /// Returns the number of running servers whose state meets a condition.
+    pub fn count(&self, condition: impl Fn(&P::State) -> bool) -> usize {
+        self.up().filter(|(_, state)| condition(state)).count()
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = Id> + use<P> {
-        (0..self.nodes.len()).map(Id::from)
+    /// Returns the number of servers that are down.
+    pub fn down(&self) -> usize {
+        self.nodes.len() - self.up().count()
     }
 
     /// Iterates over the responses that were sent to the client.
@@ -139,35 +138,57 @@ impl<P: Protocol> World<P> {
         to_client.map(|envelope| &envelope.message)
     }
 
-    pub fn send(&mut self, envelope: Envelope<P::Msg>) {
-        if let Err(index) = self.network.binary_search(&envelope) {
-            self.network.insert(index, envelope);
+    /// Returns whether the client has received responses for `writes` commands. For a protocol
+    /// without a log, one response is enough.
+    pub fn is_done(&self, writes: u8) -> bool {
+        self.responses().count() >= if P::LOG { writes.into() } else { 1 }
+    }
+
+    /// Iterates over the messages in the network that are not in the network of `before`.
+    pub fn sent_since(&self, before: &Self) -> impl Iterator<Item = &Envelope<P::Msg>> {
+        let all = self.network.iter();
+        all.filter(|envelope| before.network.binary_search(envelope).is_err())
+    }
+
+    fn node_mut(&mut self, id: Id) -> &mut Node<P> {
+        Arc::make_mut(&mut self.nodes[usize::from(id)])
+    }
+
+    /// Applies the result of a handler that ran on the server `src`.
+    fn apply(&mut self, src: Id, state: Cow<'_, P::State>, out: Out<P>) {
+        if let Cow::Owned(state) = state {
+            let node = self.node(src);
+            self.nodes[usize::from(src)] = Arc::new(Node {
+                disk: node.disk.clone(),
+                state: Some(state),
+                timers: node.timers.clone(),
+            });
+        }
+        for command in out {
+            match command {
+                Command::Send(dst, message) => {
+                    insert_sorted(&mut self.network, Envelope { src, dst, message })
+                }
+                Command::Save(storage) => self.node_mut(src).disk = Some(storage),
+                Command::SetTimer(timer, _) => insert_sorted(&mut self.node_mut(src).timers, timer),
+                Command::CancelTimer(timer) => self.cancel(src, &timer),
+                Command::ChooseRandom(..) => unreachable!("the protocols use no random choices"),
+            }
         }
     }
 
-    /// Returns whether no partition separates `src` from `dst`.
-    fn reaches(&self, src: Id, dst: Id) -> bool {
-        self.isolated != Some(src) && self.isolated != Some(dst)
+    fn cancel(&mut self, id: Id, timer: &P::Timer) {
+        self.node_mut(id).timers.retain(|other| other != timer);
     }
 }
 
 impl<P: Protocol> Ensemble<P> {
     /// Returns the initial state: all servers are up, and the client's requests are in flight.
     pub fn first(&self) -> World<P> {
-        let mut world = self.without_requests();
-        for (dst, message) in self.protocol.requests(self.bounds.writes) {
-            let src = client();
-            world.send(Envelope { src, dst, message });
-        }
-        world
-    }
-
-    /// Returns a state in which all servers are up and there are no requests.
-    pub fn without_requests(&self) -> World<P> {
         let down = Arc::new(Node {
             disk: None,
             state: None,
-            timers: BTreeSet::new(),
+            timers: Vec::new(),
         });
         let mut world = World {
             nodes: vec![down; self.bounds.size()],
@@ -179,11 +200,15 @@ impl<P: Protocol> Ensemble<P> {
         for id in world.ids() {
             self.start(&mut world, id);
         }
+        let src = client();
+        for (dst, message) in self.protocol.requests(self.bounds.writes) {
+            insert_sorted(&mut world.network, Envelope { src, dst, message });
+        }
         world
     }
 
     /// Returns the initial budget.
-    fn budget(&self) -> Budget {
+    pub fn budget(&self) -> Budget {
         Budget {
             timeouts: self.bounds.timeouts,
             crashes: self.bounds.crashes,
@@ -192,23 +217,34 @@ impl<P: Protocol> Ensemble<P> {
         }
     }
 
+    /// Returns whether a server has crashed, and all servers are up again.
+    pub fn has_recovered(&self, world: &World<P>) -> bool {
+        world.down() == 0 && world.left.crashes < self.bounds.crashes
+    }
+
     /// Returns the candidate actions in a state. Some of them may have no effect.
     pub fn candidate_actions(&self, world: &World<P>) -> Vec<Action<P>> {
-        let left = world.left;
-        let mut actions: Vec<_> = self.deliveries(world).collect();
-        let quiet = !self.bounds.timely || self.is_quiet(world);
+        let (left, mut actions) = (world.left, Vec::new());
+        for envelope @ &Envelope { src, dst, .. } in &world.network {
+            let is_partitioned = world.isolated.is_some_and(|id| id == src || id == dst);
+            if dst != client() && world.is_up(dst) && !is_partitioned {
+                actions.push(Action::Deliver(envelope.clone()));
+            }
+        }
+        // In a synchronous network, timers wait until no message in flight has an effect.
+        let has_effect = |delivery| self.act(world, delivery).is_some();
+        let timers_wait = self.bounds.timely && actions.iter().any(has_effect);
         let untouched = P::SYMMETRIC && left == self.budget();
-        for id in world
-            .ids()
-            .take(if untouched { 1 } else { world.nodes.len() })
-        {
+        let servers = if untouched { 1 } else { world.nodes.len() };
+        for id in world.ids().take(servers) {
             if !world.is_up(id) {
                 actions.extend((!left.fault_free).then_some(Action::Restart(id)));
                 continue;
             }
-            if left.timeouts > 0 && quiet {
-                let timers = world.node(id).timers.iter().cloned();
-                actions.extend(timers.map(|timer| Action::Timeout(id, timer)));
+            if left.timeouts > 0 && !timers_wait {
+                for timer in &world.node(id).timers {
+                    actions.push(Action::Timeout(id, timer.clone()));
+                }
             }
             if left.crashes > 0 {
                 actions.push(Action::Crash(id));
@@ -222,167 +258,76 @@ impl<P: Protocol> Ensemble<P> {
         actions
     }
 
-    fn deliveries(&self, world: &World<P>) -> impl Iterator<Item = Action<P>> {
-        let arrives = |envelope: &&Envelope<P::Msg>| {
-            let Envelope { src, dst, .. } = **envelope;
-            dst != client() && world.is_up(dst) && world.reaches(src, dst)
-        };
-        let arriving = world.network.iter().filter(arrives);
-        arriving.map(|envelope| Action::Deliver(envelope.clone()))
-    }
-
-    /// Returns whether no message in flight would change the state.
-    fn is_quiet(&self, world: &World<P>) -> bool {
-        self.deliveries(world)
-            .all(|delivery| self.act(world, &delivery).is_none())
-    }
-
     /// Applies an action and removes obsolete messages. Returns `None` if the action has no effect.
     pub fn act(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
         let mut next = self.step(world, action)?;
-        self.drop_obsolete(&mut next);
-        let same = next.nodes == world.nodes && next.network == world.network;
-        if same && matches!(action, Action::Timeout(..)) {
-            return None; // The retransmissions are all obsolete, so the timeout uses no budget.
-        }
-        (next != *world).then_some(next)
-    }
-
-    /// Like [`Self::act`], but keeps obsolete messages.
-    pub fn step(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
-        let left = world.left;
-        let mut next = match action {
-            Action::Deliver(envelope) => self.deliver(world, envelope)?,
-            Action::Timeout(id, timer) => self.fire(world, *id, timer)?,
-            Action::Crash(id) => self.crash(world, *id),
-            Action::Restart(id) => {
-                let mut next = world.clone();
-                self.start(&mut next, *id);
-                next
-            }
-            Action::Isolate(id) => World {
-                isolated: Some(*id),
-                left: Budget {
-                    partitions: left.partitions - 1,
-                    ..left
-                },
-                ..world.clone()
-            },
-            Action::Rejoin(_) => World {
-                isolated: None,
-                ..world.clone()
-            },
-        };
-        self.protocol.update_ghost(&mut next);
-        (next != *world).then_some(next)
-    }
-
-    /// Delivers a message. Returns `None`, without cloning the world, if `run` returns `None`.
-    fn deliver(&self, world: &World<P>, envelope: &Envelope<P::Msg>) -> Option<World<P>> {
-        let Envelope { src, dst, message } = envelope;
-        let effect = self.run(world.node(*dst), |actor, state, out| {
-            actor.on_msg(*dst, state, *src, message.clone(), out);
-        })?;
-        let mut next = world.clone();
-        Self::apply_effect(&mut next, *dst, effect);
-        Some(next)
-    }
-
-    fn fire(&self, world: &World<P>, id: Id, timer: &P::Timer) -> Option<World<P>> {
-        let mut next = world.clone();
-        next.node_mut(id).timers.remove(timer);
-        let effect = self.run(world.node(id), |actor, state, out| {
-            actor.on_timeout(id, state, timer, out);
-        });
-        if let Some(effect) = effect {
-            Self::apply_effect(&mut next, id, effect);
-        }
-        if next.nodes == world.nodes && next.network == world.network {
-            return None;
-        }
-        next.left.timeouts -= 1;
-        Some(next)
-    }
-
-    /// Removes messages that can no longer have an effect. This merges states and loses no
-    /// behaviour.
-    fn drop_obsolete(&self, world: &mut World<P>) {
-        let nodes = &world.nodes;
-        world.network.retain(|envelope| {
-            let receiver = nodes.get(usize::from(envelope.dst));
+        // Removing messages that can no longer have an effect merges states and loses no behaviour.
+        next.network.retain(|envelope| {
+            let receiver = next.nodes.get(usize::from(envelope.dst));
             let state = receiver.and_then(|node| node.state.as_ref());
             !state.is_some_and(|state| self.protocol.is_obsolete(state, envelope))
         });
+        let same = next.nodes == world.nodes && next.network == world.network;
+        if same && matches!(action, Action::Timeout(..)) {
+            return None; // The timeout causes nothing new, so it uses no budget.
+        }
+        (next != *world).then_some(next)
     }
 
-    fn crash(&self, world: &World<P>, id: Id) -> World<P> {
-        let mut next = world.clone();
-        next.left.crashes -= 1;
-        let node = next.node_mut(id);
+    /// Applies an action and keeps obsolete messages. Returns `None` if the action is a message
+    /// that its receiver ignores, or needs a server that is down.
+    pub fn step(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
+        // Most deliveries are ignored, so the world is cloned only when it is modified.
+        let mut next = Cow::Borrowed(world);
+        match *action {
+            Action::Deliver(ref envelope @ Envelope { src, dst, .. }) => {
+                let before = world.state(dst)?;
+                let (mut state, mut out) = (Cow::Borrowed(before), Out::new());
+                let message = envelope.message.clone();
+                self.protocol
+                    .on_msg(dst, &mut state, src, message, &mut out);
+                if out.is_empty() && *state == *before {
+                    return None;
+                }
+                next.to_mut().apply(dst, state, out);
+            }
+            Action::Timeout(id, ref timer) => {
+                let (mut state, mut out) = (Cow::Borrowed(world.state(id)?), Out::new());
+                self.protocol.on_timeout(id, &mut state, timer, &mut out);
+                let next = next.to_mut();
+                next.left.timeouts -= 1;
+                next.cancel(id, timer);
+                next.apply(id, state, out);
+            }
+            Action::Crash(id) => self.crash(next.to_mut(), id),
+            Action::Restart(id) => self.start(next.to_mut(), id),
+            Action::Isolate(id) => {
+                next.to_mut().left.partitions -= 1;
+                next.to_mut().isolated = Some(id);
+            }
+            Action::Rejoin(_) => next.to_mut().isolated = None,
+        }
+        self.protocol.update_ghost(next.to_mut());
+        Some(next.into_owned())
+    }
+
+    fn crash(&self, world: &mut World<P>, id: Id) {
+        world.left.crashes -= 1;
+        let node = world.node_mut(id);
         node.state = None;
         node.timers.clear();
         if self.bounds.timely {
             // A synchronous network delivers every message before the next timeout. Drop the
             // crashed server's messages to other servers, so that a crash can interrupt a
             // broadcast.
-            next.network
-                .retain(|envelope| envelope.src != id || envelope.dst == client());
+            world.network.retain(|e| e.src != id || e.dst == client());
         }
-        next
     }
 
     /// Starts a server from its durable state.
     fn start(&self, world: &mut World<P>, id: Id) {
         let mut out = Out::new();
-        let disk = &world.node(id).disk;
-        let state = Some(self.protocol.on_start(id, disk, &mut out));
-        Self::apply_effect(world, id, Effect { state, out });
-    }
-
-    /// Runs a handler. Returns `None` if the server is down, or if the handler neither borrows its
-    /// state mutably nor outputs a command.
-    fn run(
-        &self,
-        node: &Node<P>,
-        handler: impl FnOnce(&P, &mut Cow<'_, P::State>, &mut Out<P>),
-    ) -> Option<Effect<P>> {
-        let mut out = Out::new();
-        let mut state = Cow::Borrowed(node.state.as_ref()?);
-        handler(&self.protocol, &mut state, &mut out);
-        match state {
-            Cow::Borrowed(_) if out.is_empty() => None,
-            Cow::Borrowed(_) => Some(Effect { state: None, out }),
-            Cow::Owned(state) => Some(Effect {
-                state: Some(state),
-                out,
-            }),
-        }
-    }
-
-    fn apply_effect(world: &mut World<P>, src: Id, effect: Effect<P>) {
-        let Effect { state, out } = effect;
-        if state.is_some() {
-            let node = world.node(src);
-            world.nodes[usize::from(src)] = Arc::new(Node {
-                disk: node.disk.clone(),
-                state,
-                timers: node.timers.clone(),
-            });
-        }
-        for command in out {
-            match command {
-                Command::Send(dst, message) => world.send(Envelope { src, dst, message }),
-                Command::Save(storage) => world.node_mut(src).disk = Some(storage),
-                Command::SetTimer(timer, _) => {
-                    world.node_mut(src).timers.insert(timer);
-                }
-                Command::CancelTimer(timer) => {
-                    world.node_mut(src).timers.remove(&timer);
-                }
-                Command::ChooseRandom(..) => {
-                    unreachable!("the protocols use no random choices")
-                }
-            }
-        }
+        let state = self.protocol.on_start(id, &world.node(id).disk, &mut out);
+        world.apply(id, Cow::Owned(state), out);
     }
 }

@@ -1,18 +1,17 @@
 //! Describes the states and steps of a protocol as text and as a sequence diagram.
 
-use super::environment::{Action, Ensemble, Envelope, World, client};
-use super::protocol::Protocol;
+use super::environment::{Action, Envelope, World, client, insert_sorted};
+use super::protocol::{Protocol, number};
 use display::messages::Messages;
 use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
-use explore::checked::Checked as _;
 use explore::checked::StateLine;
-use explore::trace;
+use search::engine::fingerprint;
 use serde_json::{Value, json};
 use stateright::actor::Id;
-use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 /// Returns the name of a server or of the client.
-pub fn name<P: Protocol>(protocol: &P, id: Id) -> String {
+fn name<P: Protocol>(protocol: &P, id: Id) -> String {
     if id == client() {
         "the client".to_owned()
     } else {
@@ -22,145 +21,128 @@ pub fn name<P: Protocol>(protocol: &P, id: Id) -> String {
 
 /// Describes an action in one line.
 pub fn describe_action<P: Protocol>(protocol: &P, action: &Action<P>) -> String {
-    let name = |id: &Id| name(protocol, *id);
-    match action {
-        Action::Deliver(Envelope { src, dst, message }) => {
-            let message = protocol.message(message);
-            format!("{} receives {message} from {}", name(dst), name(src))
+    let event = match action {
+        Action::Deliver(Envelope { src, message, .. }) => {
+            let (message, sender) = (P::message(message), name(protocol, *src));
+            &format!("receives {message} from {sender}")
         }
-        Action::Timeout(id, timer) => format!("{} {}", name(id), protocol.timeout(timer)),
-        Action::Crash(id) => format!("{} crashes", name(id)),
-        Action::Restart(id) => format!("{} starts", name(id)),
-        Action::Isolate(id) => format!("{} is partitioned from the others", name(id)),
-        Action::Rejoin(id) => format!("{} is reconnected", name(id)),
+        Action::Timeout(_, timer) => P::timeout(timer),
+        Action::Crash(_) => "crashes",
+        Action::Restart(_) => "starts",
+        Action::Isolate(_) => "is partitioned from the others",
+        Action::Rejoin(_) => "is reconnected",
+    };
+    format!("{} {event}", protocol.name_of(place(action).0))
+}
+
+/// Returns the server at which an action happens, and its symbol in a diagram.
+fn place<P: Protocol>(action: &Action<P>) -> (Id, Mark) {
+    match action {
+        Action::Deliver(envelope) => (envelope.dst, Mark::Step),
+        Action::Restart(id) | Action::Rejoin(id) => (*id, Mark::Step),
+        Action::Timeout(id, _) => (*id, Mark::Timeout),
+        Action::Crash(id) | Action::Isolate(id) => (*id, Mark::Fault),
     }
 }
 
 /// Encodes an action for a trace file.
 pub fn saved<P: Protocol>(action: &Action<P>) -> Value {
-    let number = |id: &Id| usize::from(*id) + 1;
     match action {
-        Action::Deliver(Envelope { src, dst, message }) => {
-            let from = (*src != client()).then(|| number(src));
-            let message = format!("{message:?}");
-            json!({ "deliver": { "from": from, "to": number(dst), "message": message } })
-        }
-        Action::Timeout(id, timer) => {
-            json!({ "timeout": { "server": number(id), "timer": format!("{timer:?}") } })
-        }
-        Action::Crash(id) => json!({ "crash": { "server": number(id) } }),
-        Action::Restart(id) => json!({ "restart": { "server": number(id) } }),
-        Action::Isolate(id) => json!({ "isolate": { "server": number(id) } }),
-        Action::Rejoin(id) => json!({ "rejoin": { "server": number(id) } }),
+        Action::Deliver(Envelope { src, dst, message }) => saved_delivery(*src, *dst, message),
+        Action::Timeout(id, timer) => saved_local("timeout", *id, Some(timer)),
+        Action::Crash(id) => saved_local("crash", *id, None),
+        Action::Restart(id) => saved_local("restart", *id, None),
+        Action::Isolate(id) => saved_local("isolate", *id, None),
+        Action::Rejoin(id) => saved_local("rejoin", *id, None),
+    }
+}
+
+fn saved_delivery(src: Id, dst: Id, message: &dyn Debug) -> Value {
+    let from = (src != client()).then(|| number(src));
+    json!({ "deliver": { "from": from, "to": number(dst), "message": format!("{message:?}") } })
+}
+
+fn saved_local(kind: &str, id: Id, timer: Option<&dyn Debug>) -> Value {
+    match timer {
+        Some(timer) => json!({ kind: { "server": number(id), "timer": format!("{timer:?}") } }),
+        None => json!({ kind: { "server": number(id) } }),
     }
 }
 
 /// Describes each server in one line, and marks those that differ from `before`.
-pub fn lines<P: Protocol>(
-    protocol: &P,
-    before: Option<&World<P>>,
-    world: &World<P>,
-) -> Vec<StateLine> {
-    let line = |id: Id| {
+pub fn lines<P: Protocol>(protocol: &P, before: &World<P>, world: &World<P>) -> Vec<StateLine> {
+    let mut lines = Vec::new();
+    for id in world.ids() {
         let node = world.node(id);
         let words = match (&node.state, &node.disk) {
-            (Some(state), _) => protocol.state(state),
-            (None, Some(disk)) => format!("down; on disk: {}", protocol.disk(disk)),
+            (Some(state), _) => P::state(state).1,
+            (None, Some(disk)) => format!("down; on disk: {}", P::disk(disk)),
             (None, None) => "down; nothing on disk".to_owned(),
         };
         let cut_off = |world: &World<P>| world.isolated == Some(id);
         let cut = if cut_off(world) { "; partitioned" } else { "" };
-        StateLine {
+        lines.push(StateLine {
             text: format!("{}  {words}{cut}", protocol.name_of(id)),
-            changed: before
-                .is_some_and(|before| before.node(id) != node || cut_off(before) != cut_off(world)),
-        }
-    };
-    world.ids().map(line).collect()
+            changed: before.node(id) != node || cut_off(before) != cut_off(world),
+        });
+    }
+    lines
 }
 
 /// Describes the messages that a step sent for the first time.
 pub fn sent<P: Protocol>(protocol: &P, before: &World<P>, after: &World<P>) -> Vec<String> {
-    let mut to: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    let new = after
-        .network
-        .iter()
-        .filter(|envelope| before.network.binary_search(envelope).is_err());
-    for Envelope { src, dst, message } in new {
-        to.entry((src, message))
-            .or_default()
-            .push(name(protocol, *dst));
+    let (mut messages, mut lines) = (Vec::new(), Vec::new());
+    for envelope in after.sent_since(before) {
+        insert_sorted(&mut messages, &envelope.message);
     }
-    let words = |((_, message), names): ((&Id, &P::Msg), Vec<String>)| {
-        format!("{} to {}", protocol.message(message), names.join(", "))
-    };
-    to.into_iter().map(words).collect()
+    for message in messages {
+        let mut receivers = Vec::new();
+        for envelope in after.sent_since(before).filter(|e| e.message == *message) {
+            receivers.push(name(protocol, envelope.dst));
+        }
+        lines.push(P::message(message) + " to " + &receivers.join(", "));
+    }
+    lines
 }
 
 /// Builds the sequence diagram of a path, with one lane per server and one for the client.
-pub fn diagram<P: Protocol>(
-    model: &Ensemble<P>,
-    path: &[(World<P>, Option<Action<P>>)],
-) -> Diagram {
-    let protocol = &model.protocol;
-    let mut rows = Vec::new();
-    let mut messages = Messages::default();
-    // The client's lane is the last.
+pub fn diagram<P: Protocol>(protocol: &P, path: &[(World<P>, Option<Action<P>>)]) -> Diagram {
+    let (mut diagram, mut messages) = (Diagram::default(), Messages::default());
+    for id in path[0].0.ids() {
+        diagram.lanes.push(protocol.name_of(id));
+    }
+    diagram.lanes.push("client".to_owned());
     let lane = |id: Id| usize::from(id).min(path[0].0.nodes.len());
-    for (row, (world, _)) in path.iter().enumerate() {
-        let taken = row
-            .checked_sub(1)
-            .and_then(|before| path[before].1.as_ref());
-        let lane_state = |id| match world.state(id) {
-            Some(state) => protocol.lane(state),
-            None => LaneState {
-                kind: LaneRole::Down,
-                label: "down".to_owned(),
-            },
+    let mut taken = None;
+    for (number, (world, next)) in path.iter().enumerate() {
+        let mut row = Row {
+            number: number as u64,
+            text: "initial state".to_owned(),
+            ..Row::default()
         };
-        let of_client = LaneState {
-            kind: LaneRole::Idle,
-            label: String::new(),
-        };
-        rows.push(Row {
-            number: row as u64,
-            clock: None,
-            text: taken.map_or_else(
-                || "initial state".to_owned(),
-                |action| describe_action(protocol, action),
-            ),
-            states: world.ids().map(lane_state).chain([of_client]).collect(),
-            marks: taken.map(mark).into_iter().collect(),
-            arrow: taken.and_then(|action| {
-                let Action::Deliver(envelope) = action else {
-                    return None;
-                };
-                messages.arrive(envelope, row)
-            }),
-        });
+        if let Some(action) = taken {
+            let (id, mark) = place(action);
+            row.text = describe_action(protocol, action);
+            row.marks.push((lane(id), mark));
+        }
+        if let Some(Action::Deliver(envelope)) = taken {
+            row.arrow = messages.arrive(&fingerprint(envelope), number);
+        }
+        for id in world.ids() {
+            row.states.push(match world.state(id) {
+                Some(state) => LaneState::new(P::state(state).0, P::label(state)),
+                None => LaneState::new(LaneRole::Down, "down"),
+            });
+        }
+        row.states.push(LaneState::new(LaneRole::Idle, ""));
+        diagram.rows.push(row);
         for envelope in &world.network {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
-            let words = || protocol.message(&envelope.message);
-            messages.record_in_flight(envelope.clone(), row, from, to, words);
+            let label = || P::message(&envelope.message);
+            messages.record_in_flight(fingerprint(envelope), number, from, to, label);
         }
+        taken = next.as_ref();
     }
-    let ids = path.first().into_iter().flat_map(|(world, _)| world.ids());
-    let names = ids.map(|id| protocol.name_of(id));
-    Diagram {
-        title: model.info().heading(),
-        lanes: names.chain(["client".to_owned()]).collect(),
-        rows,
-        undelivered: messages.undelivered(&[], ""),
-        violation: trace::violation(model, path),
-    }
-}
-
-fn mark<P: Protocol>(action: &Action<P>) -> (usize, Mark) {
-    let (id, mark) = match action {
-        Action::Deliver(envelope) => (envelope.dst, Mark::Step),
-        Action::Restart(id) | Action::Rejoin(id) => (*id, Mark::Step),
-        Action::Timeout(id, _) => (*id, Mark::Timeout),
-        Action::Crash(id) | Action::Isolate(id) => (*id, Mark::Fault),
-    };
-    (usize::from(id), mark)
+    diagram.undelivered = messages.undelivered(&[], "");
+    diagram
 }

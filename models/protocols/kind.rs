@@ -4,12 +4,11 @@ use super::bounds::Bounds;
 use super::claims::{Claimed, Property};
 use super::cost::{self, Cost};
 use super::environment::Ensemble;
-use super::protocol::{Mutant, Protocol, ProtocolInfo};
-use super::spawn::{self, Response};
+use super::protocol::{Protocol, ProtocolInfo};
+use super::spawn::Deployment;
 use display::unknown::unknown;
 use explore::erased::AnyModel;
 use explore::exploration::{Exploration, MutantCase};
-use std::marker::PhantomData;
 
 /// The reason why a command could not select or run a protocol.
 #[derive(Debug, thiserror::Error)]
@@ -29,199 +28,178 @@ pub enum Error {
     Timeout(&'static str, u64),
 }
 
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        error.to_string()
-    }
+/// A protocol with its types erased.
+pub struct Kind {
+    /// The name, description and default bounds.
+    pub info: ProtocolInfo,
+    /// The descriptions of the invariants.
+    pub invariants: Vec<Property>,
+    /// Returns the cost of the first command and, for a protocol with a log, of the second.
+    pub cost: fn() -> (Cost, Option<Cost>),
+    pub(crate) deploy: fn() -> postcard::Result<Deployment>,
+    claims: Vec<(Property, Case)>,
+    mutants: Vec<(&'static str, Case)>,
+    model: Constructor,
 }
 
-/// A protocol with its types erased.
-pub trait Kind: Sync {
-    /// Returns the name, description and default bounds.
-    fn info(&self) -> ProtocolInfo;
-    /// Returns the descriptions of the invariants.
-    fn invariants(&self) -> Vec<Property>;
+/// Calls [`Ensemble::new`] and erases the model's type, so that the search is compiled only once.
+type Constructor = fn(Bounds, Option<&'static str>, Vec<&'static str>, bool) -> AnyModel;
+
+/// A configuration in which one property must be violated.
+#[derive(Clone, Copy)]
+struct Case {
+    protocol: &'static str,
+    model: Constructor,
+    bounds: Bounds,
+    mutant: Option<&'static str>,
+    id: &'static str,
+}
+
+impl Kind {
+    pub(crate) fn of<P: Protocol>() -> Self {
+        let model: Constructor = |bounds, mutant, ids, witnesses| {
+            AnyModel::of(Ensemble::<P>::new(bounds, mutant, ids, witnesses))
+        };
+        let case = |bounds, mutant, id| Case {
+            protocol: P::INFO.name,
+            model,
+            bounds,
+            mutant,
+            id,
+        };
+        let (mut invariants, mut mutants, mut claims) = (Vec::new(), Vec::new(), Vec::new());
+        let property = |id, category, prose| Property {
+            id,
+            category,
+            prose,
+        };
+        for invariant in P::INVARIANTS {
+            invariants.push(property(invariant.id, invariant.category, invariant.prose));
+            for &(name, _, bounds) in invariant.mutants {
+                mutants.push((name, case(bounds, Some(name), invariant.id)));
+            }
+        }
+        for claim in P::CLAIMS {
+            let property = property(claim.id, claim.category, claim.prose);
+            claims.push((property, case(claim.bounds, None, claim.id)));
+        }
+        Self {
+            info: P::INFO,
+            invariants,
+            cost: cost::measure::<P>,
+            deploy: Deployment::of::<P>,
+            claims,
+            mutants,
+            model,
+        }
+    }
+
     /// Returns searches of the unmodified protocol with all invariants and witnesses: one for
     /// `bounds`, or one for each of the default bounds.
-    fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>>;
+    pub fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>> {
+        let chosen = bounds.map_or_else(|| self.info.bounds.to_vec(), |bounds| vec![bounds]);
+        let run = |bounds| Box::new((self.model)(bounds, None, self.invariant_ids(), true)) as _;
+        chosen.into_iter().map(run).collect()
+    }
+
     /// Returns a search for one claim, for the invariants that a mutant violates, or otherwise for
     /// all invariants.
     ///
     /// # Errors
     /// Fails if the mutant or the claim does not exist.
-    fn open(
+    pub fn open(
         &self,
         bounds: Option<Bounds>,
         mutant: Option<&str>,
         claim: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, Error>;
+    ) -> Result<Box<dyn Exploration>, Error> {
+        let mutant = self.mutant(mutant)?;
+        let cases: Vec<&Case> = if let Some(id) = claim {
+            let claim = self.claims.iter().find(|(known, _)| known.id == id);
+            vec![&claim.ok_or_else(|| self.no_claim(id))?.1]
+        } else if mutant.is_some() {
+            let cases = self.mutants.iter().map(|(_, case)| case);
+            cases.filter(|case| case.mutant == mutant).collect()
+        } else {
+            return Ok(self.runs(bounds).swap_remove(0));
+        };
+        let bounds = bounds.unwrap_or(cases[0].bounds);
+        let ids = cases.iter().map(|case| case.id).collect();
+        Ok(Box::new((self.model)(bounds, mutant, ids, false)))
+    }
+
     /// Returns the model in which a saved counterexample for the property `id` was found.
     ///
     /// # Errors
     /// Fails if the mutant or the property does not exist.
-    fn reopen(
-        &self,
-        bounds: Bounds,
-        mutant: Option<&str>,
-        id: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, Error>;
-    /// Returns each mutant's name with a configuration in which it violates an invariant.
-    fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)>;
-    /// Returns the cost of the first command and, for a protocol with a log, of the second.
-    fn cost(&self) -> (Cost, Option<Cost>);
-    /// Returns the known weaknesses, each within `bounds` or within its own default bounds.
-    fn claims(&self, bounds: Option<Bounds>) -> Vec<Claimed>;
-    /// Runs the actors over UDP and sends them one request.
-    ///
-    /// # Errors
-    /// Fails if no socket can be opened or no response arrives in time.
-    fn ask(&self) -> Result<Response, Error>;
-    /// Returns the error message for an unknown claim, which lists the known claims.
-    fn no_claim(&self, id: &str) -> String {
-        let claims = self.claims(None);
-        let known = claims.iter().map(|claimed| claimed.property.id);
-        unknown(&format!("claim about {}", self.info().name), id, known)
-    }
-}
-
-/// The implementation of [`Kind`] for the protocol `P`.
-pub struct Of<P>(PhantomData<fn() -> P>);
-
-impl<P> Of<P> {
-    /// The only value of this type.
-    pub const KIND: Self = Self(PhantomData);
-}
-
-/// Erases the type of a model, so that the search is compiled only once for all protocols.
-fn boxed<P: Protocol>(ensemble: Ensemble<P>) -> Box<dyn Exploration> {
-    Box::new(AnyModel::of(ensemble))
-}
-
-/// A configuration in which one property must be violated.
-struct Case<P: Protocol> {
-    bounds: Bounds,
-    broken: Option<P::Rule>,
-    id: &'static str,
-}
-
-impl<P: Protocol> Of<P> {
-    fn rule(&self, name: &str) -> Result<P::Rule, Error> {
-        let known = P::MUTANTS.iter().find(|mutant| mutant.name == name);
-        let known = known.map(|mutant| mutant.rule);
-        known.ok_or_else(|| {
-            let known = P::MUTANTS.iter().map(|mutant| mutant.name);
-            Error::UnknownName(unknown(&format!("mutant of {}", P::INFO.name), name, known))
-        })
-    }
-}
-
-impl<P: Protocol> Kind for Of<P> {
-    fn info(&self) -> ProtocolInfo {
-        P::INFO
-    }
-
-    fn invariants(&self) -> Vec<Property> {
-        let all = P::INVARIANTS.iter().map(|invariant| Property {
-            id: invariant.id,
-            term: invariant.term,
-            prose: invariant.prose,
-        });
-        all.collect()
-    }
-
-    fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>> {
-        let chosen = bounds.map_or_else(|| P::INFO.bounds.to_vec(), |bounds| vec![bounds]);
-        let unmodified = |bounds| boxed(Ensemble::<P>::unmodified(bounds));
-        chosen.into_iter().map(unmodified).collect()
-    }
-
-    fn open(
-        &self,
-        bounds: Option<Bounds>,
-        mutant: Option<&str>,
-        claim: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, Error> {
-        if let Some(id) = claim {
-            let claim = P::CLAIMS.iter().find(|claim| claim.id == id);
-            let claim = claim.ok_or_else(|| Error::UnknownName(self.no_claim(id)))?;
-            let broken = mutant.map(|name| self.rule(name)).transpose()?;
-            let bounds = bounds.unwrap_or(claim.bounds);
-            let ids = vec![claim.id];
-            return Ok(boxed(Ensemble::<P>::new(bounds, broken, ids, false)));
-        }
-        let Some(name) = mutant else {
-            let bounds = bounds.unwrap_or(P::INFO.bounds[0]);
-            return Ok(boxed(Ensemble::<P>::unmodified(bounds)));
-        };
-        let rule = self.rule(name)?;
-        let rows = P::MUTANTS.iter().filter(|mutant| mutant.rule == rule);
-        let ids: Vec<_> = rows.clone().map(|mutant| mutant.invariant).collect();
-        let first = rows.map(|mutant| mutant.bounds).next();
-        let bounds = bounds.or(first).unwrap_or(P::INFO.bounds[0]);
-        Ok(boxed(Ensemble::<P>::new(bounds, Some(rule), ids, false)))
-    }
-
-    fn reopen(
+    pub fn reopen(
         &self,
         bounds: Bounds,
         mutant: Option<&str>,
         id: Option<&str>,
     ) -> Result<Box<dyn Exploration>, Error> {
-        let broken = mutant.map(|name| self.rule(name)).transpose()?;
-        let mut ids = Ensemble::<P>::invariant_ids();
+        let mutant = self.mutant(mutant)?;
+        let mut ids = self.invariant_ids();
         if let Some(id) = id {
-            ids.extend(P::CLAIMS.iter().map(|claim| claim.id));
+            ids.extend(self.claims.iter().map(|(property, _)| property.id));
             ids.retain(|known| *known == id);
             if ids.is_empty() {
-                let model = P::INFO.name;
+                let model = self.info.name;
                 return Err(Error::UnknownName(format!(
                     "{model} has no invariant {id}: the file is corrupt or from another version"
                 )));
             }
         }
-        Ok(boxed(Ensemble::<P>::new(bounds, broken, ids, false)))
+        Ok(Box::new((self.model)(bounds, mutant, ids, false)))
     }
 
-    fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)> {
-        let row = |mutant: &Mutant<P::Rule>| {
-            let case = Case::<P> {
-                bounds: mutant.bounds,
-                broken: Some(mutant.rule),
-                id: mutant.invariant,
-            };
-            (mutant.name, Box::new(case) as Box<dyn MutantCase>)
-        };
-        P::MUTANTS.iter().map(row).collect()
+    /// Returns each mutant's name with a configuration in which it violates an invariant.
+    pub fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)> {
+        let row = |&(name, case): &(_, Case)| (name, case.within(case.bounds));
+        self.mutants.iter().map(row).collect()
     }
 
-    fn cost(&self) -> (Cost, Option<Cost>) {
-        cost::measure::<P>()
-    }
-
-    fn ask(&self) -> Result<Response, Error> {
-        spawn::ask::<P>()
-    }
-
-    fn claims(&self, bounds: Option<Bounds>) -> Vec<Claimed> {
-        let all = P::CLAIMS.iter().map(|claim| Claimed {
-            property: Property {
-                id: claim.id,
-                term: claim.term,
-                prose: claim.prose,
-            },
-            case: Box::new(Case::<P> {
-                bounds: bounds.unwrap_or(claim.bounds),
-                broken: None,
-                id: claim.id,
-            }),
+    /// Returns the known weaknesses, each within `bounds` or within its own default bounds.
+    pub fn claims(&self, bounds: Option<Bounds>) -> Vec<Claimed> {
+        let all = self.claims.iter().map(|&(property, case)| Claimed {
+            property,
+            case: case.within(bounds.unwrap_or(case.bounds)),
         });
         all.collect()
     }
+
+    /// Returns the error for an unknown claim, which lists the known claims.
+    pub fn no_claim(&self, id: &str) -> Error {
+        let known = self.claims.iter().map(|(property, _)| property.id);
+        let what = format!("claim about {}", self.info.name);
+        Error::UnknownName(unknown(&what, id, known))
+    }
+
+    /// Looks up the name of a mutant, if one is given.
+    fn mutant(&self, name: Option<&str>) -> Result<Option<&'static str>, Error> {
+        let Some(name) = name else { return Ok(None) };
+        let known = self.mutants.iter().map(|(name, _)| *name);
+        let what = format!("mutant of {}", self.info.name);
+        match known.clone().find(|known| *known == name) {
+            None => Err(Error::UnknownName(unknown(&what, name, known))),
+            mutant => Ok(mutant),
+        }
+    }
+
+    fn invariant_ids(&self) -> Vec<&'static str> {
+        self.invariants.iter().map(|property| property.id).collect()
+    }
 }
 
-impl<P: Protocol> MutantCase for Case<P> {
+impl Case {
+    fn within(self, bounds: Bounds) -> Box<dyn MutantCase> {
+        Box::new(Self { bounds, ..self })
+    }
+}
+
+impl MutantCase for Case {
     fn configuration(&self) -> String {
-        format!("{} {}", P::INFO.name, self.bounds)
+        format!("{} {}", self.protocol, self.bounds)
     }
 
     fn invariant(&self) -> &'static str {
@@ -229,18 +207,11 @@ impl<P: Protocol> MutantCase for Case<P> {
     }
 
     fn exploration(&self) -> Box<dyn Exploration> {
-        let Self { bounds, broken, id } = *self;
-        boxed(Ensemble::<P>::new(bounds, broken, vec![id], false))
+        Box::new((self.model)(self.bounds, self.mutant, vec![self.id], false))
     }
 
     fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let smaller = |bounds| {
-            Box::new(Self {
-                bounds,
-                broken: self.broken,
-                id: self.id,
-            }) as Box<dyn MutantCase>
-        };
-        self.bounds.smaller().into_iter().map(smaller).collect()
+        let smaller = self.bounds.smaller().into_iter();
+        smaller.map(|bounds| self.within(bounds)).collect()
     }
 }

@@ -17,6 +17,7 @@ pub mod kind;
 mod model;
 mod multi_paxos;
 mod paxos;
+mod prelude;
 mod primary_backup;
 pub mod protocol;
 mod raft;
@@ -31,21 +32,24 @@ mod three_phase;
 mod transaction;
 mod two_phase;
 
-use kind::{Kind, Of};
+use kind::Kind;
+use std::sync::LazyLock;
 
 /// All protocols, in the order in which the spec presents them.
-pub static ALL: &[&dyn Kind] = &[
-    &Of::<primary_backup::PrimaryBackup>::KIND,
-    &Of::<two_phase::TwoPhase>::KIND,
-    &Of::<three_phase::ThreePhase>::KIND,
-    &Of::<scheme_one::SchemeOne>::KIND,
-    &Of::<scheme_two::SchemeTwo>::KIND,
-    &Of::<paxos::Paxos>::KIND,
-    &Of::<multi_paxos::MultiPaxos>::KIND,
-    &Of::<raft::Raft>::KIND,
-];
+pub static ALL: LazyLock<[Kind; 8]> = LazyLock::new(|| {
+    [
+        Kind::of::<primary_backup::PrimaryBackup>(),
+        Kind::of::<two_phase::TwoPhase>(),
+        Kind::of::<three_phase::ThreePhase>(),
+        Kind::of::<scheme_one::SchemeOne>(),
+        Kind::of::<scheme_two::SchemeTwo>(),
+        Kind::of::<paxos::Paxos>(),
+        Kind::of::<multi_paxos::MultiPaxos>(),
+        Kind::of::<raft::Raft>(),
+    ]
+});
 
 /// Returns the protocol with this name.
-pub fn find(name: &str) -> Option<&'static dyn Kind> {
-    ALL.iter().copied().find(|kind| kind.info().name == name)
+pub fn find(name: &str) -> Option<&'static Kind> {
+    ALL.iter().find(|kind| kind.info.name == name)
 }

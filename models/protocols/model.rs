@@ -3,42 +3,41 @@
 use super::bounds::Bounds;
 use super::environment::{Action, Ensemble, World};
 use super::explain;
-use super::protocol::Protocol;
-use super::reachability::ReachabilityCache;
+use super::protocol::{Invariant, Protocol};
+
 use display::svg::Diagram;
-use explore::checked::StateLine;
-use explore::checked::{Checked, InvariantIds, ModelInfo};
+use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::properties::{self, IndexedProperties};
+use explore::trace;
 use search::engine::Expand;
+use search::memo::Memo;
 use serde_json::Value;
 use stateright::{Model, Property};
 
 impl<P: Protocol> Ensemble<P> {
-    /// Creates a model with the rule `broken` disabled, if given. The model checks the invariants
-    /// and claims in `ids`, and searches for their witnesses if `witnesses` is set.
+    /// Creates the model of the unmodified protocol that checks nothing.
+    pub fn unchecked(bounds: Bounds) -> Self {
+        Self::new(bounds, None, Vec::new(), false)
+    }
+
+    /// Creates a model of the named mutant, if given. The model checks the invariants and claims in
+    /// `ids`, and searches for their witnesses if `witnesses` is set.
     pub fn new(
         bounds: Bounds,
-        broken: Option<P::Rule>,
+        mutant: Option<&'static str>,
         ids: Vec<&'static str>,
         witnesses: bool,
     ) -> Self {
+        let mut mutants = P::INVARIANTS.iter().flat_map(|invariant| invariant.mutants);
+        let chosen = mutants.find(|(name, ..)| Some(*name) == mutant);
         Self {
-            protocol: P::new(&bounds, broken),
+            protocol: P::new(&bounds, chosen.map(|(_, rule, _)| *rule)),
             bounds,
-            broken,
+            mutant,
             ids,
             witnesses,
-            reachability: ReachabilityCache::default(),
+            reachability: Memo::default(),
         }
-    }
-
-    /// Creates the model of the unmodified protocol with all invariants and witnesses.
-    pub fn unmodified(bounds: Bounds) -> Self {
-        Self::new(bounds, None, Self::invariant_ids(), true)
-    }
-
-    pub fn invariant_ids() -> Vec<&'static str> {
-        P::INVARIANTS.iter().map(|invariant| invariant.id).collect()
     }
 
     /// Describes how a state violates the invariant or claim with this index, if it does.
@@ -49,12 +48,11 @@ impl<P: Protocol> Ensemble<P> {
         }
     }
 
-    /// Iterates over the indices and ids of the invariants and claims that this model checks.
-    fn asked(&self) -> impl Iterator<Item = (usize, &'static str)> {
-        let claims = P::CLAIMS.iter().map(|claim| claim.id);
-        let all = P::INVARIANTS.iter().map(|invariant| invariant.id);
-        let all = all.chain(claims).enumerate();
-        all.filter(|(_, id)| self.ids.contains(id))
+    /// Returns the index of the invariant or claim with this id.
+    fn index(id: &str) -> Option<usize> {
+        let invariant = P::INVARIANTS.iter().position(|known| known.id == id);
+        let claim = P::CLAIMS.iter().position(|known| known.id == id);
+        invariant.or(claim.map(|index| P::INVARIANTS.len() + index))
     }
 }
 
@@ -78,7 +76,7 @@ impl<P: Protocol> Model for Ensemble<P> {
     }
 
     fn actions(&self, world: &World<P>, actions: &mut Vec<Action<P>>) {
-        actions.extend(self.candidate_actions(world));
+        actions.append(&mut self.candidate_actions(world));
     }
 
     fn next_state(&self, world: &World<P>, action: Action<P>) -> Option<World<P>> {
@@ -87,7 +85,8 @@ impl<P: Protocol> Model for Ensemble<P> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = Vec::new();
-        for (number, id) in self.asked() {
+        for id in &self.ids {
+            let number = Self::index(id).expect("the protocol has this property");
             all.push(properties::invariant(id, number));
             if let (true, Some(invariant)) = (self.witnesses, P::INVARIANTS.get(number)) {
                 all.push(properties::witness(invariant.witness_id, number));
@@ -107,28 +106,24 @@ impl<P: Protocol> Expand for Ensemble<P> {
 
 impl<P: Protocol> Checked for Ensemble<P> {
     fn info(&self) -> ModelInfo {
-        let checked = P::INVARIANTS.iter();
-        let checked = checked.filter(|invariant| self.ids.contains(&invariant.id));
-        let named = checked.map(|invariant| InvariantIds {
-            id: invariant.id,
-            witness_id: invariant.witness_id,
-        });
         let (name, bounds) = (P::INFO.name, self.bounds);
-        let mut about =
-            ModelInfo::unmodified(name, bounds.to_string(), bounds.flags()).with_invariants(named);
-        let mut mutants = P::MUTANTS.iter();
-        if let Some(mutant) = mutants.find(|mutant| Some(mutant.rule) == self.broken) {
-            about = about.with_mutant(mutant.name, mutant.name.to_owned());
+        let mut info = ModelInfo::unmodified(name, bounds.to_string(), bounds.flags());
+        if let Some(mutant) = self.mutant {
+            info = info.with_mutant(mutant, mutant.to_owned());
         }
-        let claimed = P::CLAIMS.iter().find(|claim| self.ids.contains(&claim.id));
-        if let Some(claim) = claimed {
-            about.flags = format!("--claim {} {}", claim.id, about.flags);
+        for &id in &self.ids {
+            match P::INVARIANTS.iter().find(|invariant| invariant.id == id) {
+                Some(&Invariant { witness_id, .. }) => {
+                    info.invariants.push(InvariantIds { id, witness_id })
+                }
+                None => info.flags = format!("--claim {id} {}", info.flags),
+            }
         }
-        about
+        info
     }
 
     fn lines(&self, before: Option<&World<P>>, world: &World<P>) -> Vec<StateLine> {
-        explain::lines(&self.protocol, before, world)
+        explain::lines(&self.protocol, before.unwrap_or(world), world)
     }
 
     fn sent(&self, before: &World<P>, after: &World<P>) -> Vec<String> {
@@ -140,9 +135,9 @@ impl<P: Protocol> Checked for Ensemble<P> {
     }
 
     fn violated(&self, world: &World<P>) -> Vec<&'static str> {
-        let asked = self.asked();
-        let violated = asked.filter(|(number, _)| self.violation(*number, world).is_some());
-        violated.map(|(_, id)| id).collect()
+        let mut ids = self.ids.clone();
+        ids.retain(|id| self.explain(id, None, world).is_some());
+        ids
     }
 
     fn explain(
@@ -151,11 +146,14 @@ impl<P: Protocol> Checked for Ensemble<P> {
         _: Option<(&World<P>, &Action<P>)>,
         world: &World<P>,
     ) -> Option<String> {
-        let (number, _) = self.asked().find(|(_, id)| *id == property)?;
-        self.violation(number, world)
+        self.violation(Self::index(property)?, world)
     }
 
     fn diagram(&self, path: &[(World<P>, Option<Action<P>>)]) -> Diagram {
-        explain::diagram(self, path)
+        Diagram {
+            title: self.info().heading(),
+            violation: trace::violation(self, path),
+            ..explain::diagram(&self.protocol, path)
+        }
     }
 }

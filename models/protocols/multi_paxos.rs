@@ -12,18 +12,13 @@ mod properties;
 use super::acceptor::{Ballot, Value, Vote};
 use super::environment::client;
 use super::protocol::is_majority;
+use super::replicas::{ELECTION_TIMEOUT, HEARTBEAT, Replicas, Timer};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-/// The configuration of an ensemble of identical servers.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct MultiPaxos {
-    servers: Vec<Id>,
-    broken: Option<Rule>,
-}
+pub type MultiPaxos = Replicas<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -73,7 +68,7 @@ pub enum Msg {
 }
 
 /// The durable state of a server. The promise is at least as new as the server's own last ballot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Disk {
     promised: Option<Ballot>,
     votes: Votes,
@@ -96,18 +91,6 @@ enum Role {
     /// For each slot that is not yet chosen, the servers that have accepted it.
     Leader(BTreeMap<Slot, BTreeSet<Id>>),
 }
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Timer {
-    /// The server has had no contact with a leader.
-    Election,
-    /// The leader retransmits its messages.
-    Heartbeat,
-}
-
-/// The ghost state: for each slot and vote, the servers that have ever accepted it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Ghost(BTreeMap<Slot, BTreeMap<Vote, BTreeSet<Id>>>);
 
 impl Actor for MultiPaxos {
     type Msg = Msg;
@@ -165,10 +148,7 @@ impl MultiPaxos {
     /// Starts phase 1 with a new ballot for all slots.
     fn prepare(&self, id: Id, state: &mut State, out: &mut Out<Self>) {
         let round = state.disk.promised.map_or(0, |ballot| ballot.round) + 1;
-        let ballot = Ballot {
-            round,
-            proposer: id,
-        };
+        let ballot = Ballot::new(round, id);
         state.disk.promised = Some(ballot);
         state.role = Role::Preparing(BTreeSet::new(), Votes::new());
         self.save(state, out);
@@ -334,10 +314,6 @@ impl MultiPaxos {
         }
         out.save(disk);
     }
-
-    fn peers(&self, id: Id) -> impl Iterator<Item = &Id> {
-        self.servers.iter().filter(move |peer| **peer != id)
-    }
 }
 
 fn on_chosen(state: &mut State, slot: Slot, vote: Vote, out: &mut Out<MultiPaxos>) {
@@ -368,10 +344,3 @@ impl State {
 
 /// The value that fills a gap in the log.
 const NO_OP: Value = Value(0);
-
-/// The time that a server waits for a leader on a real network.
-const ELECTION_TIMEOUT: std::ops::Range<Duration> =
-    Duration::from_millis(150)..Duration::from_millis(300);
-
-/// The interval between a leader's heartbeats on a real network.
-const HEARTBEAT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::from_millis(60);

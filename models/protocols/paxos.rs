@@ -6,22 +6,16 @@
 mod duel;
 mod properties;
 
-use super::acceptor::{Acceptor, Ballot, Value, Vote};
+use super::acceptor::{Acceptor, Ballot, Disk, Value, Vote};
+use super::choice::{Choice, Retry, WAIT};
 use super::environment::client;
 use super::protocol::is_majority;
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-/// The configuration: the ids of the proposers and of the acceptors.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Paxos {
-    pub proposers: Vec<Id>,
-    pub acceptors: Vec<Id>,
-    pub broken: Option<Rule>,
-}
+pub type Paxos = Choice<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -80,23 +74,6 @@ pub enum Stage {
     Decided(Value),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Disk {
-    Round(u8),
-    Acceptor(Acceptor),
-}
-
-/// The ghost state: all votes that were ever accepted or proposed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Ghost {
-    votes: BTreeMap<Vote, BTreeSet<Id>>,
-    proposed: BTreeSet<Vote>,
-}
-
-/// The timer after which a proposer retries with a new ballot.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Retry;
-
 impl Actor for Paxos {
     type Msg = Msg;
     type Timer = Retry;
@@ -105,50 +82,38 @@ impl Actor for Paxos {
     type Random = ();
 
     fn on_start(&self, id: Id, disk: &Option<Disk>, out: &mut Out<Self>) -> State {
-        match disk {
-            Some(Disk::Acceptor(acceptor)) => State::Acceptor(*acceptor),
-            None if self.acceptors.contains(&id) => State::Acceptor(Acceptor::default()),
-            Some(Disk::Round(_)) | None => {
-                let round = match disk {
-                    Some(Disk::Round(round)) => *round,
-                    Some(Disk::Acceptor(_)) | None => 0,
-                };
-                let mut proposer = Proposer {
-                    round,
-                    value: None,
-                    stage: Stage::Idle,
-                };
-                if self.broken == Some(Rule::WaitsForRequest) {
-                    self.on_request(id, &mut proposer, Value(0), out);
-                }
-                State::Proposer(proposer)
-            }
+        let round = match disk {
+            Some(Disk::Acceptor(acceptor)) => return State::Acceptor(*acceptor),
+            None if self.acceptors.contains(&id) => return State::Acceptor(Acceptor::default()),
+            Some(Disk::Round(round)) => *round,
+            None => 0,
+        };
+        let mut proposer = Proposer {
+            round,
+            value: None,
+            stage: Stage::Idle,
+        };
+        if self.broken == Some(Rule::WaitsForRequest) {
+            self.on_request(id, &mut proposer, Value(0), out);
         }
+        State::Proposer(proposer)
     }
 
     fn on_msg(&self, id: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
-        match (state.to_mut(), msg) {
-            (State::Proposer(proposer), Msg::Request(value)) => {
-                self.on_request(id, proposer, value, out);
-            }
-            (State::Acceptor(acceptor), Msg::Prepare(ballot)) => {
-                on_prepare(acceptor, src, ballot, out);
-            }
-            (State::Proposer(proposer), Msg::Promise(ballot, accepted)) => {
-                self.on_promise(id, proposer, src, ballot, accepted, out);
-            }
-            (State::Acceptor(acceptor), Msg::Accept(vote)) => {
-                self.on_accept(acceptor, src, vote, out);
-            }
-            (State::Proposer(proposer), Msg::Accepted(vote)) => {
-                self.on_accepted(proposer, src, vote, out);
-            }
-            // No correct server sends these messages to this role.
-            (State::Proposer(_), Msg::Prepare(_) | Msg::Accept(_) | Msg::Decided(_))
-            | (
-                State::Acceptor(_),
-                Msg::Request(_) | Msg::Promise(..) | Msg::Accepted(_) | Msg::Decided(_),
-            ) => {}
+        match state.to_mut() {
+            State::Proposer(proposer) => match msg {
+                Msg::Request(value) => self.on_request(id, proposer, value, out),
+                Msg::Promise(ballot, vote) => self.on_promise(id, proposer, src, ballot, vote, out),
+                Msg::Accepted(vote) => self.on_accepted(proposer, src, vote, out),
+                // No correct server sends these messages to a proposer.
+                Msg::Prepare(_) | Msg::Accept(_) | Msg::Decided(_) => {}
+            },
+            State::Acceptor(acceptor) => match msg {
+                Msg::Prepare(ballot) => on_prepare(acceptor, src, ballot, out),
+                Msg::Accept(vote) => self.on_accept(acceptor, src, vote, out),
+                // No correct server sends these messages to an acceptor.
+                Msg::Request(_) | Msg::Promise(..) | Msg::Accepted(_) | Msg::Decided(_) => {}
+            },
         }
     }
 
@@ -174,7 +139,8 @@ impl Paxos {
         if self.broken != Some(Rule::SavesRounds) {
             out.save(Disk::Round(proposer.round));
         }
-        out.broadcast(&self.acceptors, &Msg::Prepare(proposer.ballot(id)));
+        let ballot = Ballot::new(proposer.round, id);
+        out.broadcast(&self.acceptors, &Msg::Prepare(ballot));
         out.set_timer(Retry, WAIT);
     }
 
@@ -187,11 +153,10 @@ impl Paxos {
         accepted: Option<Vote>,
         out: &mut Out<Self>,
     ) {
-        let current = proposer.ballot(id);
         let (Stage::Preparing(promises), Some(own)) = (&mut proposer.stage, proposer.value) else {
             return;
         };
-        if ballot != current {
+        if ballot != Ballot::new(proposer.round, id) {
             return; // The promise is for an abandoned ballot.
         }
         promises.insert(src, accepted);
@@ -252,13 +217,3 @@ fn on_prepare(acceptor: &mut Acceptor, src: Id, ballot: Ballot, out: &mut Out<Pa
         out.send(src, Msg::Promise(ballot, acceptor.accepted));
     }
 }
-
-impl Proposer {
-    fn ballot(&self, proposer: Id) -> Ballot {
-        let round = self.round;
-        Ballot { round, proposer }
-    }
-}
-
-/// The time after which a proposer retries on a real network.
-const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(300);

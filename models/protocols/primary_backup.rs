@@ -61,7 +61,7 @@ pub struct State {
 }
 
 /// The timer after which the primary retransmits unacknowledged entries.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resend;
 
 impl Actor for PrimaryBackup {
@@ -83,14 +83,11 @@ impl Actor for PrimaryBackup {
     }
 
     fn on_msg(&self, id: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
+        let state = state.to_mut();
         match msg {
-            Msg::Request(command) if id == self.primary() => {
-                self.on_request(state.to_mut(), command, out);
-            }
-            Msg::Replicate(before, command) => {
-                self.on_replicate(state.to_mut(), src, before, command, out);
-            }
-            Msg::Stored(length) => self.on_stored(state.to_mut(), src, length, out),
+            Msg::Request(command) if id == self.primary() => self.on_request(state, command, out),
+            Msg::Replicate(before, command) => self.on_replicate(state, src, before, command, out),
+            Msg::Stored(length) => self.on_stored(state, src, length, out),
             // A backup ignores requests, and only the client receives `Done`.
             Msg::Request(_) | Msg::Done(_) => {}
         }

@@ -3,38 +3,53 @@
 
 use super::bounds::Bounds;
 use super::environment::{Ensemble, Envelope, World};
-use display::svg::LaneState;
+use display::svg::LaneRole;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stateright::actor::{Actor, Id};
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// Describes the servers, states and messages of an actor in traces.
-pub trait Describe: Actor {
+/// The configuration of an ensemble, which assigns a role to each server.
+pub trait Roles {
+    /// The rules that a mutant can disable.
+    type Rule: Copy + 'static;
+
+    /// Creates the configuration, with the rule `broken` disabled if given.
+    fn new(bounds: &Bounds, broken: Option<Self::Rule>) -> Self;
     /// Returns the name of a server, such as "proposer 1".
     fn name_of(&self, id: Id) -> String;
-    /// Describes the volatile state of a server in a few words.
-    fn state(&self, state: &Self::State) -> String;
+}
+
+/// Describes the states and messages of an actor in traces.
+pub trait Describe: Actor {
+    /// Describes the volatile state of a server in a few words, and returns the style of its lane
+    /// in a sequence diagram.
+    fn state(state: &Self::State) -> (LaneRole, String);
     /// Describes the durable state of a server.
-    fn disk(&self, disk: &Self::Storage) -> String;
+    fn disk(disk: &Self::Storage) -> String;
     /// Describes a message.
-    fn message(&self, message: &Self::Msg) -> String;
+    fn message(message: &Self::Msg) -> String;
     /// Describes a timeout as a phrase that follows the server's name.
-    fn timeout(&self, timer: &Self::Timer) -> &'static str;
-    /// Returns the colour and label of a server's lane in a sequence diagram.
-    fn lane(&self, state: &Self::State) -> LaneState;
+    fn timeout(timer: &Self::Timer) -> &'static str;
+
+    /// Returns the label of a server's lane, which may be shorter than the description of its
+    /// state.
+    fn label(state: &Self::State) -> String {
+        Self::state(state).1
+    }
 }
 
 /// An actor that the checker can explore and describe. One value configures all servers.
 pub trait Protocol:
     Actor<
         Msg: Ord + Send + Sync + Serialize + DeserializeOwned,
-        Timer: Ord + Send + Sync,
+        Timer: Ord + Send + Sync + Serialize + DeserializeOwned,
         State: Eq + Send + Sync,
-        Storage: Eq + Send + Sync + Serialize + DeserializeOwned,
-        Random: Send + Sync,
-    > + Describe
+        Storage: Eq + Send + Sync + Serialize,
+        Random = (),
+    > + Roles
+    + Describe
     + Clone
     + Debug
     + Eq
@@ -43,8 +58,6 @@ pub trait Protocol:
     + Sync
     + 'static
 {
-    /// The rules that a mutant can disable.
-    type Rule: Copy + Debug + PartialEq + Send + Sync + 'static;
     /// The ghost state: history that the invariants need but no server or message keeps.
     type Ghost: Clone + Debug + Default + Eq + Hash + Send + Sync;
 
@@ -59,11 +72,6 @@ pub trait Protocol:
     const INVARIANTS: &'static [Invariant<Self>];
     /// The known weaknesses, which the search must find.
     const CLAIMS: &'static [Claim<Self>];
-    /// The mutants, each with an invariant that it must violate.
-    const MUTANTS: &'static [Mutant<Self::Rule>];
-
-    /// Creates the configuration of an ensemble, with the rule `broken` disabled if given.
-    fn new(bounds: &Bounds, broken: Option<Self::Rule>) -> Self;
 
     /// Returns the client's requests for `writes` commands. A command may be sent to several
     /// servers.
@@ -77,13 +85,6 @@ pub trait Protocol:
 
     /// Updates the ghost state after a step.
     fn update_ghost(&self, _world: &mut World<Self>) {}
-
-    /// Returns whether the client has received responses for `writes` commands. For a protocol
-    /// without a log, one response is enough.
-    fn done(world: &World<Self>, writes: u8) -> bool {
-        let count = if Self::LOG { usize::from(writes) } else { 1 };
-        world.responses().take(count).count() == count
-    }
 }
 
 /// The description of a protocol.
@@ -99,7 +100,7 @@ pub struct ProtocolInfo {
 }
 
 /// The category of a property, by which `check compare` compares protocols.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PropertyKind {
     /// No two servers decide differently.
     Agreement,
@@ -118,7 +119,7 @@ pub struct Invariant<P: Protocol> {
     /// The name of the invariant.
     pub id: &'static str,
     /// The category of the invariant.
-    pub term: PropertyKind,
+    pub category: PropertyKind,
     /// A one-sentence explanation.
     pub prose: &'static str,
     /// Describes how a state violates the invariant, or returns `None` if the invariant holds.
@@ -128,6 +129,8 @@ pub struct Invariant<P: Protocol> {
     /// Returns whether the invariant's premise holds in a state, which shows that it is not
     /// vacuous.
     pub witness: fn(&Ensemble<P>, &World<P>) -> bool,
+    /// The mutants that must violate the invariant.
+    pub mutants: &'static [Mutant<P::Rule>],
 }
 
 /// A known weakness of a protocol. The check fails if no state shows it.
@@ -135,7 +138,7 @@ pub struct Claim<P: Protocol> {
     /// The name of the claim.
     pub id: &'static str,
     /// The category of the property that the protocol lacks.
-    pub term: PropertyKind,
+    pub category: PropertyKind,
     /// A one-sentence explanation.
     pub prose: &'static str,
     /// Bounds within which the weakness appears.
@@ -144,34 +147,28 @@ pub struct Claim<P: Protocol> {
     pub found: fn(&Ensemble<P>, &World<P>) -> Option<String>,
 }
 
-/// A protocol with one rule disabled, and an invariant that it must violate.
-pub struct Mutant<R> {
-    /// The name of the mutant on the command line.
-    pub name: &'static str,
-    /// The disabled rule.
-    pub rule: R,
-    /// Bounds within which the violation appears.
-    pub bounds: Bounds,
-    /// The id of the violated invariant.
-    pub invariant: &'static str,
-}
-
-/// Creates a row for a table of mutants.
-pub const fn mutant<R>(
-    name: &'static str,
-    rule: R,
-    bounds: Bounds,
-    invariant: &'static str,
-) -> Mutant<R> {
-    Mutant {
-        name,
-        rule,
-        bounds,
-        invariant,
-    }
-}
+/// A protocol with one rule disabled: its name on the command line, the rule, and bounds within
+/// which the violation appears.
+pub type Mutant<Rule> = (&'static str, Rule, Bounds);
 
 /// Returns whether `count` is more than half of `size`.
 pub fn is_majority(count: usize, size: usize) -> bool {
     count * 2 > size
+}
+
+/// Iterates over each pair of consecutive items.
+pub fn neighbours<I: Iterator + Clone>(items: I) -> impl Iterator<Item = (I::Item, I::Item)> {
+    items.clone().zip(items.skip(1))
+}
+
+/// Returns the number of a server in traces, which starts at 1.
+pub fn number(id: Id) -> usize {
+    usize::from(id) + 1
+}
+
+/// Separates items by commas. Returns `if_empty` if there are none.
+pub fn list(items: impl Iterator<Item: ToString>, if_empty: &str) -> String {
+    let texts = items.map(|item| item.to_string());
+    let joined = texts.reduce(|all, text| all + ", " + &text);
+    joined.unwrap_or_else(|| if_empty.to_owned())
 }

@@ -13,18 +13,13 @@ mod split_votes;
 
 use super::environment::client;
 use super::protocol::is_majority;
+use super::replicas::{ELECTION_TIMEOUT, HEARTBEAT, Replicas, Timer};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-/// The configuration of an ensemble of identical servers.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Raft {
-    servers: Vec<Id>,
-    broken: Option<Rule>,
-}
+pub type Raft = Replicas<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -62,9 +57,7 @@ pub struct Term(u8);
 pub struct Command(u8);
 
 /// A number of log entries.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Length(usize);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -75,9 +68,7 @@ pub struct Entry {
 }
 
 /// The end of a log prefix: its last term and its length. The order is Raft's "up to date" order.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
     term: Term,
     length: Length,
@@ -100,7 +91,7 @@ pub enum Msg {
 }
 
 /// The state that is durable before the server sends any message that depends on it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Disk {
     term: Term,
     /// The candidate for which the server has voted in this term.
@@ -122,37 +113,6 @@ enum Role {
     Candidate(BTreeSet<Id>),
     /// The log length that each follower has acknowledged (`matchIndex`).
     Leader(BTreeMap<Id, Length>),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Timer {
-    /// The server has had no contact with a leader.
-    Election,
-    /// The leader retransmits its messages.
-    Heartbeat,
-}
-
-/// The ghost state that the invariants need.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Ghost {
-    /// For each server, the last term in which it voted and the candidates that it voted for.
-    votes: BTreeMap<Id, Votes>,
-    leaders: BTreeMap<Term, BTreeSet<Id>>,
-    /// Each entry that any server has committed, with the term in which it was first committed.
-    committed: BTreeMap<IndexedEntry, Term>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Votes {
-    term: Term,
-    candidates: BTreeSet<Id>,
-}
-
-/// An entry with its index in the log, starting at 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct IndexedEntry {
-    length: Length,
-    entry: Entry,
 }
 
 impl Actor for Raft {
@@ -178,10 +138,10 @@ impl Actor for Raft {
             Msg::RequestVote(term, last) => self.on_request_vote(state, src, term, last, out),
             Msg::Vote(term) => self.on_vote(id, state, src, term, out),
             Msg::Append(term, before, entry) => {
-                self.on_append(state, src, term, before, entry, out);
+                self.on_append(state, src, term, before, entry, out)
             }
             Msg::Appended(term, length) => self.on_appended(id, state, src, term, length, out),
-            Msg::Committed(term, position) => self.on_committed(state, term, position, out),
+            Msg::Committed(term, end) => self.on_committed(state, term, end, out),
             Msg::Done(_) => {} // Only the client receives this message.
         }
     }
@@ -273,10 +233,8 @@ impl Raft {
         for peer in self.peers(id) {
             let copied = copies.get(peer).map_or(0, |length| length.0);
             for (index, entry) in state.disk.log.iter().enumerate().skip(copied) {
-                out.send(
-                    *peer,
-                    Msg::Append(term, state.position(Length(index)), *entry),
-                );
+                let before = state.position(Length(index));
+                out.send(*peer, Msg::Append(term, before, *entry));
             }
             out.send(*peer, Msg::Committed(term, state.position(state.committed)));
         }
@@ -324,7 +282,7 @@ impl Raft {
         if term != state.disk.term {
             return; // The acknowledgement is for an earlier term.
         }
-        let known = copies.entry(src).or_default();
+        let known = copies.entry(src).or_insert(length);
         *known = length.max(*known);
         let own = Length(state.disk.log.len());
         let mut lengths: Vec<_> = copies.values().copied().chain([own]).collect();
@@ -345,19 +303,13 @@ impl Raft {
         }
     }
 
-    fn on_committed(
-        &self,
-        state: &mut State,
-        term: Term,
-        position: LogPosition,
-        out: &mut Out<Self>,
-    ) {
+    fn on_committed(&self, state: &mut State, term: Term, end: LogPosition, out: &mut Out<Self>) {
         if !self.follows(state, term, out) {
             return;
         }
         // If two logs have the same term at an index, they are identical up to that index.
-        if state.has(position) || self.broken == Some(Rule::CommitsInCommon) {
-            state.committed = state.committed.max(position.length);
+        if state.has(end) || self.broken == Some(Rule::CommitsInCommon) {
+            state.committed = state.committed.max(end.length);
         }
     }
 
@@ -394,19 +346,13 @@ impl Raft {
         }
         out.save(disk);
     }
-
-    fn peers(&self, id: Id) -> impl Iterator<Item = &Id> {
-        self.servers.iter().filter(move |peer| **peer != id)
-    }
 }
 
 impl State {
     /// Returns the end of the log prefix with this length.
     fn position(&self, length: Length) -> LogPosition {
-        let last = length
-            .0
-            .checked_sub(1)
-            .and_then(|index| self.disk.log.get(index));
+        let index = length.0.checked_sub(1);
+        let last = index.and_then(|index| self.disk.log.get(index));
         let term = last.map_or(Term(0), |entry| entry.term);
         LogPosition { term, length }
     }
@@ -421,10 +367,3 @@ impl State {
 }
 
 const NO_OP: Command = Command(0);
-
-/// The election timeout on a real network. It is random, so that split votes are rare.
-const ELECTION_TIMEOUT: std::ops::Range<Duration> =
-    Duration::from_millis(150)..Duration::from_millis(300);
-
-/// The interval between a leader's heartbeats on a real network.
-const HEARTBEAT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::from_millis(60);

@@ -9,19 +9,16 @@ use super::environment::{Action, Budget, Ensemble, World};
 use super::protocol::Protocol;
 use search::engine::{Limits, Progress, fingerprint};
 use search::fair::{self, Branching, Class, LivenessGoal, Step};
-use search::memo::Memo;
 use std::collections::HashMap;
 
-/// A cache that records for each state and goal whether the goal is reachable.
-#[derive(Default)]
-pub struct ReachabilityCache(Memo<bool>);
+use std::collections::{HashMap, HashSet};
 
 /// A predicate for the states that a path should reach.
 pub type Goal<P> = fn(&Ensemble<P>, &World<P>) -> bool;
 
 /// The goal that all client requests have completed.
 pub fn all_done<P: Protocol>(model: &Ensemble<P>, world: &World<P>) -> bool {
-    P::done(world, model.bounds.writes)
+    world.is_done(model.bounds.writes)
 }
 
 /// A function that normalizes ballots or terms and drops obsolete messages. Two states with the
@@ -37,26 +34,23 @@ impl<P: Protocol> Ensemble<P> {
     /// Returns whether a fault-free path leads from `world` to a state that satisfies `goal`.
     pub fn leads_to(&self, world: &World<P>, goal: Goal<P>) -> bool {
         let key = |hash: u64| (hash, goal as usize as u64);
+        let remember = |hash, is_reachable| self.reachability.get(key(hash), || is_reachable);
         let start = self.without_faults(world);
         let first = fingerprint(&start);
         let mut parents = HashMap::from([(first, first)]);
         let mut waiting = vec![(first, start)];
         while let Some((mut hash, world)) = waiting.pop() {
-            let known = self.reachability.0.find(key(hash));
+            let known = self.reachability.find(key(hash));
             if known == Some(false) {
                 continue;
             }
             if known == Some(true) || goal(self, &world) {
                 // The goal is reachable from every state on the path to this one.
-                loop {
-                    if self.reachability.0.find(key(hash)).is_none() {
-                        self.reachability.0.insert(key(hash), true);
-                    }
-                    match parents[&hash] {
-                        parent if parent == hash => return true,
-                        parent => hash = parent,
-                    }
+                while hash != first {
+                    remember(hash, true);
+                    hash = parents[&hash];
                 }
+                return remember(first, true);
             }
             // The last state on the stack is explored first, so deliveries come before timeouts.
             for action in self.candidate_actions(&world).into_iter().rev() {
@@ -71,9 +65,7 @@ impl<P: Protocol> Ensemble<P> {
             }
         }
         for hash in parents.into_keys() {
-            if self.reachability.0.find(key(hash)).is_none() {
-                self.reachability.0.insert(key(hash), false);
-            }
+            remember(hash, false);
         }
         false
     }

@@ -1,16 +1,60 @@
-//! Requests and progress properties that Multi-Paxos and Raft share.
+//! The roles, timers, requests and progress properties that Multi-Paxos and Raft share.
 
+use super::bounds::Bounds;
 use super::environment::{Ensemble, World};
-use super::protocol::{Protocol, is_majority};
+use super::protocol::{Protocol, Roles, is_majority, number};
 use super::reachability::all_done;
+use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
+use std::ops::Range;
+use std::time::Duration;
+
+/// The configuration of an ensemble of identical servers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Replicas<Rule> {
+    pub servers: Vec<Id>,
+    pub broken: Option<Rule>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    /// The server has had no contact with a leader.
+    Election,
+    /// The leader retransmits its messages.
+    Heartbeat,
+}
+
+/// The election timeout on a real network. It is random, so that candidates rarely collide.
+pub const ELECTION_TIMEOUT: Range<Duration> =
+    Duration::from_millis(150)..Duration::from_millis(300);
+
+/// The interval between a leader's heartbeats on a real network.
+pub const HEARTBEAT: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(60);
+
+impl<Rule: Copy + 'static> Roles for Replicas<Rule> {
+    type Rule = Rule;
+
+    fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
+        let servers = bounds.ids();
+        Self { servers, broken }
+    }
+
+    fn name_of(&self, id: Id) -> String {
+        format!("server {}", number(id))
+    }
+}
+
+impl<Rule> Replicas<Rule> {
+    /// Iterates over all servers other than `id`.
+    pub fn peers(&self, id: Id) -> impl Iterator<Item = &Id> {
+        self.servers.iter().filter(move |peer| **peer != id)
+    }
+}
 
 /// Returns each request for every server, because the client does not know the leader.
-pub fn requests<M: Clone>(servers: &[Id], writes: u8, request: fn(u8) -> M) -> Vec<(Id, M)> {
-    (1..=writes)
-        .map(request)
-        .flat_map(|request| servers.iter().map(move |id| (*id, request.clone())))
-        .collect()
+pub fn requests<M>(servers: &[Id], writes: u8, request: fn(u8) -> M) -> Vec<(Id, M)> {
+    let to_all = |number| servers.iter().map(move |id| (*id, request(number)));
+    (1..=writes).flat_map(to_all).collect()
 }
 
 /// Returns whether a majority of the servers is up.

@@ -6,19 +6,13 @@
 mod properties;
 
 use super::acceptor::Value;
+use super::choice::{Choice, Retry, WAIT};
 use super::environment::client;
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::time::Duration;
 
-/// The configuration: the ids of the proposers and of the single acceptor.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SchemeOne {
-    proposers: Vec<Id>,
-    acceptor: Id,
-    broken: Option<Rule>,
-}
+pub type SchemeOne = Choice<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,15 +63,11 @@ pub enum Proposer {
 }
 
 /// The state of the acceptor, all of which is durable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Acceptor {
     holder: Option<Id>,
     value: Option<Value>,
 }
-
-/// The timer after which a proposer retransmits.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Retry;
 
 impl Actor for SchemeOne {
     type Msg = Msg;
@@ -87,7 +77,7 @@ impl Actor for SchemeOne {
     type Random = ();
 
     fn on_start(&self, id: Id, disk: &Option<Acceptor>, out: &mut Out<Self>) -> State {
-        if id == self.acceptor {
+        if id == self.acceptor() {
             return State::Acceptor(disk.unwrap_or_default());
         }
         let mut proposer = Proposer::Idle;
@@ -98,45 +88,38 @@ impl Actor for SchemeOne {
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
-        match (state.to_mut(), msg) {
-            (State::Proposer(proposer), Msg::Request(value)) => {
-                self.on_request(proposer, value, out);
-            }
-            (State::Acceptor(acceptor), Msg::Prepare) => self.on_prepare(acceptor, src, out),
-            (State::Proposer(proposer), Msg::Granted(value)) => {
-                self.on_granted(proposer, value, out);
-            }
-            (State::Acceptor(acceptor), Msg::Accept(value)) => {
-                self.on_accept(acceptor, src, value, out);
-            }
-            (State::Proposer(proposer), Msg::Accepted(value)) => {
-                if *proposer == Proposer::Holding(value) {
-                    self.decide(proposer, value, out);
+        match state.to_mut() {
+            State::Proposer(proposer) => match msg {
+                Msg::Request(value) => self.on_request(proposer, value, out),
+                Msg::Granted(value) => self.on_granted(proposer, value, out),
+                Msg::Accepted(value) => {
+                    if *proposer == Proposer::Holding(value) {
+                        self.decide(proposer, value, out);
+                    }
                 }
-            }
-            (State::Acceptor(acceptor), Msg::Release) => {
-                if acceptor.holder == Some(src) {
-                    acceptor.holder = None;
-                    out.save(*acceptor);
+                // No correct server sends these messages to a proposer.
+                Msg::Prepare | Msg::Accept(_) | Msg::Release | Msg::Decided(_) => {}
+            },
+            State::Acceptor(acceptor) => match msg {
+                Msg::Prepare => self.on_prepare(acceptor, src, out),
+                Msg::Accept(value) => self.on_accept(acceptor, src, value, out),
+                Msg::Release => {
+                    if acceptor.holder == Some(src) {
+                        acceptor.holder = None;
+                        out.save(*acceptor);
+                    }
                 }
-            }
-            // No correct server sends these messages to this role.
-            (
-                State::Proposer(_),
-                Msg::Prepare | Msg::Accept(_) | Msg::Release | Msg::Decided(_),
-            )
-            | (
-                State::Acceptor(_),
-                Msg::Request(_) | Msg::Granted(_) | Msg::Accepted(_) | Msg::Decided(_),
-            ) => {}
+                // No correct server sends these messages to the acceptor.
+                Msg::Request(_) | Msg::Granted(_) | Msg::Accepted(_) | Msg::Decided(_) => {}
+            },
         }
     }
 
     fn on_timeout(&self, _: Id, state: &mut Cow<'_, State>, _: &Retry, out: &mut Out<Self>) {
         match **state {
-            State::Proposer(Proposer::Asking(_)) => out.send(self.acceptor, Msg::Prepare),
+            State::Proposer(Proposer::Asking(_)) => out.send(self.acceptor(), Msg::Prepare),
             State::Proposer(Proposer::Holding(value)) => {
-                out.send(self.acceptor, Msg::Accept(value));
+                out.send(self.acceptor(), Msg::Accept(value));
             }
             State::Proposer(Proposer::Idle | Proposer::Decided(_)) | State::Acceptor(_) => return,
         }
@@ -148,7 +131,7 @@ impl SchemeOne {
     fn on_request(&self, proposer: &mut Proposer, value: Value, out: &mut Out<Self>) {
         if *proposer == Proposer::Idle {
             *proposer = Proposer::Asking(value);
-            out.send(self.acceptor, Msg::Prepare);
+            out.send(self.acceptor(), Msg::Prepare);
             out.set_timer(Retry, WAIT);
         }
     }
@@ -164,17 +147,13 @@ impl SchemeOne {
 
     fn on_granted(&self, proposer: &mut Proposer, value: Option<Value>, out: &mut Out<Self>) {
         match (*proposer, value) {
-            (Proposer::Asking(own), Some(_)) if self.broken == Some(Rule::AdoptsValue) => {
-                *proposer = Proposer::Holding(own);
-                out.send(self.acceptor, Msg::Accept(own));
-            }
-            (Proposer::Asking(own), None) => {
-                *proposer = Proposer::Holding(own);
-                out.send(self.acceptor, Msg::Accept(own));
-            }
-            (Proposer::Asking(_), Some(there)) => {
+            (Proposer::Asking(_), Some(there)) if self.broken != Some(Rule::AdoptsValue) => {
                 self.release(out);
                 self.decide(proposer, there, out);
+            }
+            (Proposer::Asking(own), _) => {
+                *proposer = Proposer::Holding(own);
+                out.send(self.acceptor(), Msg::Accept(own));
             }
             // A duplicate `Prepare` has acquired the lock, which the proposer no longer needs.
             (Proposer::Decided(_), _) => self.release(out),
@@ -188,16 +167,14 @@ impl SchemeOne {
 
     fn release(&self, out: &mut Out<Self>) {
         if self.broken != Some(Rule::Releases) {
-            out.send(self.acceptor, Msg::Release);
+            out.send(self.acceptor(), Msg::Release);
         }
     }
 
     fn on_accept(&self, acceptor: &mut Acceptor, src: Id, value: Value, out: &mut Out<Self>) {
         if acceptor.holder == Some(src) {
-            *acceptor = Acceptor {
-                holder: None,
-                value: Some(value),
-            };
+            acceptor.holder = None;
+            acceptor.value = Some(value);
             if self.broken != Some(Rule::SavesValue) {
                 out.save(*acceptor);
             }
@@ -213,6 +190,3 @@ impl SchemeOne {
         out.send(client(), Msg::Decided(value));
     }
 }
-
-/// The time after which a proposer retransmits on a real network.
-const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(300);

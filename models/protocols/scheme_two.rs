@@ -5,20 +5,14 @@
 
 mod properties;
 
-use super::acceptor::{Acceptor, Ballot, Value, Vote};
+use super::acceptor::{Acceptor, Ballot, Disk, Value, Vote};
+use super::choice::{Choice, Retry, WAIT};
 use super::environment::client;
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::time::Duration;
 
-/// The configuration: the ids of the proposers and of the single acceptor.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SchemeTwo {
-    proposers: Vec<Id>,
-    acceptor: Id,
-    broken: Option<Rule>,
-}
+pub type SchemeTwo = Choice<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -71,16 +65,6 @@ pub enum Stage {
     Decided(Value),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Disk {
-    Round(u8),
-    Acceptor(Acceptor),
-}
-
-/// The timer after which a proposer retries with a new ballot.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Retry;
-
 impl Actor for SchemeTwo {
     type Msg = Msg;
     type Timer = Retry;
@@ -89,54 +73,35 @@ impl Actor for SchemeTwo {
     type Random = ();
 
     fn on_start(&self, id: Id, disk: &Option<Disk>, out: &mut Out<Self>) -> State {
-        match disk {
-            Some(Disk::Acceptor(acceptor)) => State::Acceptor(*acceptor),
-            None if id == self.acceptor => State::Acceptor(Acceptor::default()),
-            Some(Disk::Round(round)) => State::Proposer(Proposer {
-                round: *round,
-                stage: Stage::Idle,
-            }),
-            None => {
-                let mut proposer = Proposer {
-                    round: 0,
-                    stage: Stage::Idle,
-                };
-                if self.broken == Some(Rule::WaitsForRequest) {
-                    self.prepare(id, &mut proposer, Value(0), out);
-                }
-                State::Proposer(proposer)
-            }
+        let round = match disk {
+            Some(Disk::Acceptor(acceptor)) => return State::Acceptor(*acceptor),
+            None if id == self.acceptor() => return State::Acceptor(Acceptor::default()),
+            Some(Disk::Round(round)) => *round,
+            None => 0,
+        };
+        let stage = Stage::Idle;
+        let mut proposer = Proposer { round, stage };
+        if self.broken == Some(Rule::WaitsForRequest) && round == 0 {
+            self.prepare(id, &mut proposer, Value(0), out);
         }
+        State::Proposer(proposer)
     }
 
     fn on_msg(&self, id: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
-        match (state.to_mut(), msg) {
-            (State::Proposer(proposer), Msg::Request(value)) => {
-                if proposer.stage == Stage::Idle {
-                    self.prepare(id, proposer, value, out);
-                }
-            }
-            (State::Acceptor(acceptor), Msg::Prepare(ballot)) => {
-                self.on_prepare(acceptor, src, ballot, out);
-            }
-            (State::Proposer(proposer), Msg::Granted(ballot, there)) => {
-                self.on_granted(proposer, ballot, there, out);
-            }
-            (State::Acceptor(acceptor), Msg::Accept(vote)) => {
-                self.on_accept(acceptor, src, vote, out);
-            }
-            (State::Proposer(proposer), Msg::Accepted(vote)) => {
-                let current = vote.ballot.round == proposer.round;
-                if current && proposer.stage == Stage::Proposing(vote.value) {
-                    decide(proposer, vote.value, out);
-                }
-            }
-            // No correct server sends these messages to this role.
-            (State::Proposer(_), Msg::Prepare(_) | Msg::Accept(_) | Msg::Decided(_))
-            | (
-                State::Acceptor(_),
-                Msg::Request(_) | Msg::Granted(..) | Msg::Accepted(_) | Msg::Decided(_),
-            ) => {}
+        match state.to_mut() {
+            State::Proposer(proposer) => match msg {
+                Msg::Request(value) => self.on_request(id, proposer, value, out),
+                Msg::Granted(ballot, there) => self.on_granted(proposer, ballot, there, out),
+                Msg::Accepted(vote) => on_accepted(proposer, vote, out),
+                // No correct server sends these messages to a proposer.
+                Msg::Prepare(_) | Msg::Accept(_) | Msg::Decided(_) => {}
+            },
+            State::Acceptor(acceptor) => match msg {
+                Msg::Prepare(ballot) => self.on_prepare(acceptor, src, ballot, out),
+                Msg::Accept(vote) => self.on_accept(acceptor, src, vote, out),
+                // No correct server sends these messages to the acceptor.
+                Msg::Request(_) | Msg::Granted(..) | Msg::Accepted(_) | Msg::Decided(_) => {}
+            },
         }
     }
 
@@ -150,16 +115,19 @@ impl Actor for SchemeTwo {
 }
 
 impl SchemeTwo {
+    fn on_request(&self, id: Id, proposer: &mut Proposer, value: Value, out: &mut Out<Self>) {
+        if proposer.stage == Stage::Idle {
+            self.prepare(id, proposer, value, out);
+        }
+    }
+
     /// Requests the lock with a new ballot.
     fn prepare(&self, id: Id, proposer: &mut Proposer, own: Value, out: &mut Out<Self>) {
         proposer.round += 1;
         proposer.stage = Stage::Asking(own);
         out.save(Disk::Round(proposer.round));
-        let ballot = Ballot {
-            round: proposer.round,
-            proposer: id,
-        };
-        out.send(self.acceptor, Msg::Prepare(ballot));
+        let ballot = Ballot::new(proposer.round, id);
+        out.send(self.acceptor(), Msg::Prepare(ballot));
         out.set_timer(Retry, WAIT);
     }
 
@@ -194,8 +162,7 @@ impl SchemeTwo {
             Some(value) if self.broken != Some(Rule::AdoptsValue) => decide(proposer, value, out),
             Some(_) | None => {
                 proposer.stage = Stage::Proposing(own);
-                let value = own;
-                out.send(self.acceptor, Msg::Accept(Vote { ballot, value }));
+                out.send(self.acceptor(), Msg::Accept(Vote { ballot, value: own }));
             }
         }
     }
@@ -213,11 +180,14 @@ impl SchemeTwo {
     }
 }
 
+fn on_accepted(proposer: &mut Proposer, vote: Vote, out: &mut Out<SchemeTwo>) {
+    if vote.ballot.round == proposer.round && proposer.stage == Stage::Proposing(vote.value) {
+        decide(proposer, vote.value, out);
+    }
+}
+
 fn decide(proposer: &mut Proposer, value: Value, out: &mut Out<SchemeTwo>) {
     proposer.stage = Stage::Decided(value);
     out.cancel_timer(Retry);
     out.send(client(), Msg::Decided(value));
 }
-
-/// The time after which a proposer retries on a real network.
-const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(300);

@@ -8,88 +8,19 @@ use super::kind::Error;
 use super::protocol::Protocol;
 use console::outln;
 use display::unknown::unknown;
+use postcard::{from_bytes, to_stdvec};
 use stateright::actor::{Actor, Command, Id, Out, spawn};
 use std::borrow::Cow;
-use std::env;
-use std::fmt;
-use std::fs;
-use std::io;
+use std::cell::RefCell;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
+use std::{env, fs, io, mem, thread};
 
-/// An adapter that translates between the model's server numbers and socket addresses.
-#[derive(Clone, Debug)]
-struct OnUdp<P> {
-    protocol: P,
-    servers: Vec<Id>,
-    client: Id,
-}
+/// The interval at which the client repeats its request.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-impl<P: Protocol> OnUdp<P> {
-    fn number(&self, socket: Id) -> Id {
-        let index = self.servers.iter().position(|server| *server == socket);
-        index.map_or_else(client, Id::from)
-    }
-
-    fn socket(&self, number: Id) -> Id {
-        let server = self.servers.get(usize::from(number));
-        server.copied().unwrap_or(self.client)
-    }
-
-    fn apply_effect(&self, inner: Out<P>, out: &mut Out<Self>) {
-        for command in inner {
-            match command {
-                Command::Send(dst, message) => out.send(self.socket(dst), message),
-                Command::Save(storage) => out.save(storage),
-                Command::SetTimer(timer, duration) => out.set_timer(timer, duration),
-                Command::CancelTimer(timer) => out.cancel_timer(timer),
-                Command::ChooseRandom(..) => {
-                    unreachable!("the protocols use no random choices")
-                }
-            }
-        }
-    }
-}
-
-impl<P: Protocol> Actor for OnUdp<P> {
-    type Msg = P::Msg;
-    type Timer = P::Timer;
-    type State = P::State;
-    type Storage = P::Storage;
-    type Random = P::Random;
-
-    fn on_start(&self, id: Id, disk: &Option<P::Storage>, out: &mut Out<Self>) -> P::State {
-        let mut inner = Out::new();
-        let state = self.protocol.on_start(self.number(id), disk, &mut inner);
-        self.apply_effect(inner, out);
-        state
-    }
-
-    fn on_msg(
-        &self,
-        id: Id,
-        state: &mut Cow<'_, P::State>,
-        src: Id,
-        message: P::Msg,
-        out: &mut Out<Self>,
-    ) {
-        let (id, src, mut inner) = (self.number(id), self.number(src), Out::new());
-        self.protocol.on_msg(id, state, src, message, &mut inner);
-        self.apply_effect(inner, out);
-    }
-
-    fn on_timeout(
-        &self,
-        id: Id,
-        state: &mut Cow<'_, P::State>,
-        timer: &P::Timer,
-        out: &mut Out<Self>,
-    ) {
-        let (id, mut inner) = (self.number(id), Out::new());
-        self.protocol.on_timeout(id, state, timer, &mut inner);
-        self.apply_effect(inner, out);
-    }
-}
+/// The time after which the client stops waiting.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Implements `check spawn`: runs the named protocol over UDP and prints the client's response.
 ///
@@ -98,138 +29,203 @@ impl<P: Protocol> Actor for OnUdp<P> {
 /// response arrives.
 pub fn run(name: &str) -> Result<(), Error> {
     let kind = super::find(name).ok_or_else(|| {
-        let known = super::ALL.iter().map(|kind| kind.info().name);
+        let known = super::ALL.iter().map(|kind| kind.info.name);
         Error::UnknownName(match name {
             "zab" => "zab runs as a server: keepright cluster".to_owned(),
             _ => unknown("protocol", name, known),
         })
     })?;
+    let deployment = (kind.deploy)()?;
     // The actors save their state in the working directory, so give them a temporary one.
     let folder = env::temp_dir().join(format!("keepright-spawn-{}", std::process::id()));
     let failed = |error| Error::Io(folder.display().to_string(), error);
     fs::create_dir_all(&folder).map_err(failed)?;
     env::set_current_dir(&folder).map_err(failed)?;
-    let response = kind.ask();
+    let result = deployment.ask(kind.info.name);
     env::set_current_dir(env::temp_dir()).map_err(failed)?;
     fs::remove_dir_all(&folder).map_err(failed)?;
-    outln!("{}", response?);
-    Ok(())
+    result
 }
 
-/// The result of sending one request to a protocol's actors over UDP.
-#[derive(Debug)]
-pub struct Response {
-    /// The name and address of each server.
-    pub servers: Vec<(String, SocketAddrV4)>,
-    /// The name of the server that responded, and a description of its response.
-    pub response_text: (String, String),
-    /// The time from the first request to the response.
-    pub after: Duration,
+/// The servers and the client of a protocol. Their messages, timers and disks are encoded as bytes,
+/// so that the code that runs them is compiled only once for all protocols.
+pub(crate) struct Deployment {
+    /// The name and the handler of each server.
+    servers: Vec<(String, Handler)>,
+    /// The client's requests, each with its receiver.
+    requests: Vec<(Id, Bytes)>,
+    /// Describes a response.
+    describe: fn(&[u8]) -> postcard::Result<String>,
 }
 
-impl fmt::Display for Response {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, address) in &self.servers {
-            writeln!(f, "{name:<14}{address}")?;
+type Bytes = Vec<u8>;
+
+/// A server with its state. It fails if the input cannot be decoded.
+type Handler = Box<dyn FnMut(Input<'_>, &mut Out<OnUdp>) -> postcard::Result<()> + Send>;
+
+enum Input<'a> {
+    Start,
+    Message(Id, &'a [u8]),
+    Timeout(&'a [u8]),
+}
+
+impl Deployment {
+    pub fn of<P: Protocol>() -> postcard::Result<Self> {
+        let bounds = P::INFO.bounds[0];
+        let protocol = P::new(&bounds, None);
+        let mut deployment = Self {
+            servers: Vec::new(),
+            requests: Vec::new(),
+            describe: |bytes| Ok(P::message(&from_bytes(bytes)?)),
+        };
+        for id in bounds.ids() {
+            let server = (protocol.name_of(id), handler(protocol.clone(), id));
+            deployment.servers.push(server);
         }
-        let ((by, response_text), after) = (&self.response_text, self.after.as_millis());
-        write!(
-            f,
-            "{by} responds to the client after {after} ms: {response_text}"
-        )
-    }
-}
-
-/// Starts the actors and repeats one request until a server responds. The actors run until the
-/// process exits, and save their state in the working directory.
-///
-/// # Errors
-/// Fails if no socket can be opened or no response arrives in time.
-pub fn ask<P: Protocol>() -> Result<Response, Error> {
-    let bounds = P::INFO.bounds[0];
-    let protocol = P::new(&bounds, None);
-    let no_socket = |error| Error::Io(format!("no UDP socket on {}", Ipv4Addr::LOCALHOST), error);
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).map_err(no_socket)?;
-    socket
-        .set_read_timeout(Some(RETRY_INTERVAL))
-        .map_err(no_socket)?;
-    let addresses = free_addresses(bounds.size()).map_err(no_socket)?;
-    let servers: Vec<_> = addresses.iter().copied().map(Id::from).collect();
-    let actor = OnUdp {
-        protocol: protocol.clone(),
-        servers: servers.clone(),
-        client: Id::from(address(&socket).map_err(no_socket)?),
-    };
-    let actors: Vec<_> = servers.iter().map(|id| (*id, actor.clone())).collect();
-    std::thread::spawn(move || {
-        spawn(
-            postcard::to_stdvec,
-            |bytes| postcard::from_bytes(bytes),
-            postcard::to_stdvec,
-            |bytes| postcard::from_bytes(bytes),
-            actors,
-        )
-    });
-
-    let began = Instant::now();
-    while !addresses.iter().all(|to| listens(*to)) && began.elapsed() < RESPONSE_TIMEOUT {
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    let began = Instant::now();
-    let mut buffer = [0; 1 << 16];
-    while began.elapsed() < RESPONSE_TIMEOUT {
         for (dst, request) in protocol.requests(1) {
-            let to = addresses[usize::from(dst)];
-            let bytes = postcard::to_stdvec(&request)?;
-            socket.send_to(&bytes, to).map_err(no_socket)?;
+            deployment.requests.push((dst, to_stdvec(&request)?));
         }
-        let Ok((length, from)) = socket.recv_from(&mut buffer) else {
-            continue; // No server has responded yet, so retry.
-        };
-        let message = postcard::from_bytes(&buffer[..length])?;
-        let named = |(number, address): (usize, &SocketAddrV4)| {
-            (protocol.name_of(Id::from(number)), *address)
-        };
-        let servers: Vec<_> = addresses.iter().enumerate().map(named).collect();
-        let by = servers
-            .iter()
-            .find(|(_, address)| from == (*address).into());
-        let by = by.map_or_else(|| from.to_string(), |(name, _)| name.clone());
-        return Ok(Response {
-            response_text: (by, protocol.message(&message)),
-            servers,
-            after: began.elapsed(),
-        });
+        Ok(deployment)
     }
-    Err(Error::Timeout(P::INFO.name, RESPONSE_TIMEOUT.as_secs()))
+
+    /// Starts the servers, repeats the requests until a server responds, and prints the response.
+    /// The servers run until the process exits.
+    fn ask(self, protocol: &'static str) -> Result<(), Error> {
+        let no_socket =
+            |error| Error::Io(format!("no UDP socket on {}", Ipv4Addr::LOCALHOST), error);
+        let (socket, client) = bind().map_err(no_socket)?;
+        socket
+            .set_read_timeout(Some(RETRY_INTERVAL))
+            .map_err(no_socket)?;
+        // Bind all sockets before closing them, so that the unused addresses are distinct.
+        let sockets: io::Result<Vec<_>> = self.servers.iter().map(|_| bind()).collect();
+        let (_, addresses): (Vec<_>, Vec<_>) = sockets.map_err(no_socket)?.into_iter().unzip();
+        let (mut names, mut actors) = (Vec::new(), Vec::new());
+        for ((name, handler), address) in self.servers.into_iter().zip(&addresses) {
+            outln!("{name:<14}{address}");
+            names.push(name);
+            let actor = OnUdp {
+                handler: RefCell::new(handler),
+                servers: addresses.clone(),
+                client,
+            };
+            actors.push((*address, actor));
+        }
+        let encode: fn(&Bytes) -> io::Result<Bytes> = |bytes| Ok(bytes.clone());
+        let decode: fn(&[u8]) -> io::Result<Bytes> = |bytes| Ok(bytes.to_vec());
+        thread::spawn(move || spawn(encode, decode, encode, decode, actors));
+
+        let began = Instant::now();
+        while !addresses.iter().all(|to| listens(*to)) && began.elapsed() < RESPONSE_TIMEOUT {
+            thread::sleep(Duration::from_millis(1));
+        }
+        let began = Instant::now();
+        let mut buffer = [0; 1 << 16];
+        while began.elapsed() < RESPONSE_TIMEOUT {
+            for (dst, request) in &self.requests {
+                let to = addresses[usize::from(*dst)];
+                socket.send_to(request, to).map_err(no_socket)?;
+            }
+            if let Ok((length, from)) = socket.recv_from(&mut buffer)
+                && let Some(index) = addresses.iter().position(|&server| from == server.into())
+            {
+                let (name, after) = (&names[index], began.elapsed().as_millis());
+                let response = (self.describe)(&buffer[..length])?;
+                outln!("{name} responds to the client after {after} ms: {response}");
+                return Ok(());
+            }
+        }
+        Err(Error::Timeout(protocol, RESPONSE_TIMEOUT.as_secs()))
+    }
 }
 
-/// Returns loopback addresses that are currently unused.
-fn free_addresses(count: usize) -> io::Result<Vec<SocketAddrV4>> {
-    let bind = |_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
-    let sockets: Vec<_> = (0..count).map(bind).collect::<io::Result<_>>()?;
-    sockets.iter().map(address).collect()
+/// Returns the handler of a server that starts with an empty disk.
+fn handler<P: Protocol>(protocol: P, id: Id) -> Handler {
+    let mut out = Out::new();
+    let mut state = Cow::Owned(protocol.on_start(id, &None, &mut out));
+    Box::new(move |input, encoded| {
+        match input {
+            Input::Start => {} // The commands of `on_start` are already in `out`.
+            Input::Message(src, bytes) => {
+                protocol.on_msg(id, &mut state, src, from_bytes(bytes)?, &mut out)
+            }
+            Input::Timeout(bytes) => {
+                protocol.on_timeout(id, &mut state, &from_bytes(bytes)?, &mut out)
+            }
+        }
+        for command in mem::take(&mut out) {
+            match command {
+                Command::Send(dst, message) => encoded.send(dst, to_stdvec(&message)?),
+                Command::Save(storage) => encoded.save(to_stdvec(&storage)?),
+                Command::SetTimer(timer, delay) => encoded.set_timer(to_stdvec(&timer)?, delay),
+                Command::CancelTimer(timer) => encoded.cancel_timer(to_stdvec(&timer)?),
+                Command::ChooseRandom(..) => unreachable!("the protocols use no random choices"),
+            }
+        }
+        Ok(())
+    })
+}
+
+/// An actor that translates between the model's server numbers and socket addresses.
+struct OnUdp {
+    handler: RefCell<Handler>,
+    servers: Vec<SocketAddrV4>,
+    client: SocketAddrV4,
+}
+
+impl OnUdp {
+    fn handle(&self, input: Input<'_>, out: &mut Out<Self>) {
+        let mut commands = Out::new();
+        // A datagram that cannot be decoded causes no commands.
+        let _ = self.handler.borrow_mut()(input, &mut commands);
+        let addressed = commands.into_iter().map(|command| match command {
+            Command::Send(dst, message) => {
+                let address = self.servers.get(usize::from(dst)).unwrap_or(&self.client);
+                Command::Send(Id::from(*address), message)
+            }
+            command => command,
+        });
+        out.append(&mut addressed.collect::<Out<Self>>());
+    }
+}
+
+impl Actor for OnUdp {
+    type Msg = Bytes;
+    type Timer = Bytes;
+    type State = ();
+    type Storage = Bytes;
+    type Random = ();
+
+    fn on_start(&self, _: Id, _: &Option<Bytes>, out: &mut Out<Self>) {
+        self.handle(Input::Start, out);
+    }
+
+    fn on_msg(&self, _: Id, _: &mut Cow<'_, ()>, src: Id, message: Bytes, out: &mut Out<Self>) {
+        let index = self.servers.iter().position(|&server| src == server.into());
+        let src = index.map_or_else(client, Id::from);
+        self.handle(Input::Message(src, &message), out);
+    }
+
+    fn on_timeout(&self, _: Id, _: &mut Cow<'_, ()>, timer: &Bytes, out: &mut Out<Self>) {
+        self.handle(Input::Timeout(timer), out);
+    }
+}
+
+/// Opens a socket on an unused loopback address.
+fn bind() -> io::Result<(UdpSocket, SocketAddrV4)> {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let port = socket.local_addr()?.port();
+    Ok((socket, SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)))
 }
 
 /// Returns whether an actor has bound its socket. Earlier messages would be lost, and a coordinator
 /// could then abort. The probes are empty datagrams, which the actor ignores.
 fn listens(actor: SocketAddrV4) -> bool {
     let probe = || {
-        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let (socket, _) = bind()?;
         socket.connect(actor)?;
         socket.send(&[])?;
         socket.send(&[]) // This fails if the first datagram was refused.
     };
     probe().is_ok()
 }
-
-fn address(socket: &UdpSocket) -> io::Result<SocketAddrV4> {
-    let port = socket.local_addr()?.port();
-    Ok(SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
-}
-
-/// The interval at which the client repeats its request.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The time after which the client stops waiting.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,11 +9,11 @@ use super::environment::{Action, Ensemble, World};
 use super::kind::Kind;
 use super::multi_paxos::MultiPaxos;
 use super::paxos::Paxos;
-use super::primary_backup::{self, PrimaryBackup};
-use super::protocol::{Claim, Protocol};
+
+use super::protocol::Protocol;
 use super::raft::Raft;
-use super::scheme_one::{self, SchemeOne};
-use super::two_phase::{self, TwoPhase};
+
+use super::two_phase::TwoPhase;
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
 use rand_chacha::ChaCha8Rng;
@@ -25,16 +25,16 @@ use stateright::{Checker, Model};
 const LIMITS: Limits = Limits::none_in_tests(2);
 
 /// Returns whether the search of this protocol takes several seconds.
-fn is_large(kind: &dyn Kind) -> bool {
-    kind.info().name == Paxos::INFO.name
+fn is_large(kind: &Kind) -> bool {
+    kind.info.name == Paxos::INFO.name
 }
 
 /// Explores either the large or the small protocols within their default bounds.
 fn assert_hold(large: bool) {
     let record = include_str!("../../spec/checked.txt");
     let mut unknown = Vec::new();
-    for kind in ALL.iter().filter(|kind| is_large(**kind) == large) {
-        let name = kind.info().name;
+    for kind in ALL.iter().filter(|kind| is_large(kind) == large) {
+        let name = kind.info.name;
         let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
         let verdicts = summary::invariant_table(&runs);
         assert!(
@@ -65,7 +65,7 @@ fn every_invariant_of_paxos_holds_with_every_witness_and_the_counts_are_as_recor
 
 #[test]
 fn every_known_weakness_is_found() {
-    for kind in ALL {
+    for kind in ALL.iter() {
         let claims = kind.claims(None);
         for found in claims::try_all(&claims, LIMITS) {
             assert!(found.as_claimed(), "{}", found.claimed.property.id);
@@ -76,10 +76,10 @@ fn every_known_weakness_is_found() {
 /// `models/cli/tests/traces.rs` tests that each mutant violates its invariant.
 #[test]
 fn every_invariant_has_a_mutant() {
-    for kind in ALL {
+    for kind in ALL.iter() {
         let mutants = kind.mutants();
-        for invariant in kind.invariants() {
-            let name = kind.info().name;
+        for invariant in &kind.invariants {
+            let name = kind.info.name;
             let mut cases = mutants.iter().map(|(_, case)| case.invariant());
             let id = invariant.id;
             assert!(cases.any(|broken| broken == id), "{name}: none for {id}");
@@ -87,41 +87,55 @@ fn every_invariant_has_a_mutant() {
     }
 }
 
-/// Returns whether the search finds a claim when a rule is disabled.
-fn is_found<P: Protocol>(id: &str, rule: P::Rule, bounds: impl Fn(Bounds) -> Bounds) -> bool {
-    let claims: &[Claim<P>] = P::CLAIMS;
-    let claim = claims.iter().find(|claim| claim.id == id).expect("a claim");
-    let model = Ensemble::<P>::new(bounds(claim.bounds), Some(rule), vec![claim.id], false);
-    let outcome = engine::search(&model, LIMITS, &Progress::default());
-    outcome.end == End::Violation
+/// Returns whether the search finds a claim in a mutant.
+fn is_found(protocol: &str, claim: &str, mutant: &str, bounds: Option<Bounds>) -> bool {
+    let kind = super::find(protocol).expect("it is there");
+    let model = kind
+        .open(bounds, Some(mutant), Some(claim))
+        .expect("both exist");
+    model.find_violation(claim, LIMITS, false).0.end == End::Violation
 }
 
 #[test]
 fn a_claim_that_is_not_true_is_not_found() {
-    use {primary_backup::Rule as Backup, scheme_one::Rule as One, two_phase::Rule as Two};
-    let as_it_is = |bounds| bounds;
     // Disabling the rule that causes a weakness must remove that weakness.
-    assert!(is_found::<PrimaryBackup>(
+    assert!(is_found(
+        "primary_backup",
         "one_backup_blocks",
-        Backup::InOrder,
-        as_it_is
+        "pb_gap",
+        None
     ));
-    assert!(!is_found::<PrimaryBackup>(
+    assert!(!is_found(
+        "primary_backup",
         "one_backup_blocks",
-        Backup::WaitsForAll,
-        as_it_is
+        "pb_done_early",
+        None
     ));
-    assert!(!is_found::<SchemeOne>(
+    assert!(!is_found(
+        "scheme_one",
         "dead_holder_deadlocks",
-        One::Exclusive,
-        as_it_is
+        "lock_for_all",
+        None
     ));
-    let impatient = |bounds: Bounds| bounds.timeouts(1);
-    assert!(!is_found::<TwoPhase>(
+    let impatient = Some(Bounds::servers(3).crashes(1).timeouts(1));
+    assert!(!is_found(
+        "two_phase",
         "coordinator_blocks",
-        Two::WaitsForDecision,
+        "tpc_aborts_after_vote",
         impatient
     ));
+}
+
+#[test]
+fn one_backup_blocks_any_number_of_servers() {
+    let kind = super::find("primary_backup").expect("it is there");
+    for servers in 2..=4 {
+        let claims = kind.claims(Some(Bounds::servers(servers).crashes(1)));
+        assert!(
+            claims::try_all(&claims, LIMITS)[0].as_claimed(),
+            "{servers}"
+        );
+    }
 }
 
 #[test]
@@ -175,7 +189,7 @@ fn obsolete_messages_never_have_an_effect() {
 
 /// Checks in random walks that delivering a message that was dropped as obsolete has no effect.
 fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
-    let model = Ensemble::<P>::unmodified(bounds);
+    let model = Ensemble::<P>::unchecked(bounds);
     let (mut rng, mut asked) = (ChaCha8Rng::seed_from_u64(1), 0);
     for _ in 0..200 {
         let mut world = model.first();
@@ -183,7 +197,8 @@ fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
         for _ in 0..60 {
             let mut steps: Vec<(Action<P>, World<P>)> = Vec::new();
             for action in model.candidate_actions(&world) {
-                steps.extend(model.step(&world, &action).map(|next| (action, next)));
+                let next = model.step(&world, &action).filter(|next| *next != world);
+                steps.extend(next.map(|next| (action, next)));
             }
             if steps.is_empty() {
                 break;
@@ -214,7 +229,8 @@ fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
 
 #[test]
 fn the_engine_counts_what_stateright_counts() {
-    let model = || Ensemble::<TwoPhase>::unmodified(TwoPhase::INFO.bounds[0]);
+    let ids = || TwoPhase::INVARIANTS.iter().map(|known| known.id).collect();
+    let model = || Ensemble::<TwoPhase>::new(TwoPhase::INFO.bounds[0], None, ids(), true);
     let ours = engine::search(&model(), LIMITS, &Progress::default());
     let theirs = model().checker().spawn_bfs().join();
     assert_eq!(ours.distinct, theirs.unique_state_count());
@@ -223,7 +239,7 @@ fn the_engine_counts_what_stateright_counts() {
 
 #[test]
 fn the_costs_are_those_of_the_textbooks() {
-    let cost_of = |name| super::find(name).expect("it is there").cost();
+    let cost_of = |name| (super::find(name).expect("it is there").cost)();
     let cost = |messages, delays, saves| Cost {
         messages,
         delays,

@@ -9,19 +9,13 @@
 mod properties;
 
 use super::environment::client;
-use super::transaction::{self, Outcome, Phase};
+use super::transaction::{self, Coordinator, Disk, Outcome, Phase, State, Transaction};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// The configuration. The first server is the coordinator, and the others are participants.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ThreePhase {
-    coordinator: Id,
-    participants: Vec<Id>,
-    broken: Option<Rule>,
-}
+pub type ThreePhase = Transaction<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,31 +44,8 @@ pub enum Msg {
     Ended(Outcome),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum State {
-    Coordinator(Coordinator),
-    Participant(Phase),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Coordinator {
-    Idle,
-    /// The participants that have voted yes.
-    Collecting(BTreeSet<Id>),
-    /// The participants that have acknowledged `PreCommit`.
-    PreCommitting(BTreeSet<Id>),
-    Decided(Outcome),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Disk {
-    /// The transaction has started, and this is its outcome if it is decided.
-    Coordinator(Option<Outcome>),
-    Participant(Phase),
-}
-
 /// The timer after which a server stops waiting for the next message.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Wait;
 
 impl Actor for ThreePhase {
@@ -85,71 +56,61 @@ impl Actor for ThreePhase {
     type Random = ();
 
     fn on_start(&self, id: Id, disk: &Option<Disk>, out: &mut Out<Self>) -> State {
-        match disk {
-            None if id == self.coordinator => State::Coordinator(Coordinator::Idle),
+        let phase = match disk {
+            None if id == self.coordinator => return State::Coordinator(Coordinator::Idle),
             Some(Disk::Coordinator(decision)) => {
                 let outcome = decision.unwrap_or(Outcome::Abort);
-                State::Coordinator(self.decide(outcome, out))
+                return State::Coordinator(self.decide(outcome, out));
             }
-            None => self.start(Phase::Working, out),
-            Some(Disk::Participant(phase)) => self.start(*phase, out),
-        }
+            None => Phase::Working,
+            Some(Disk::Participant(phase)) => *phase,
+        };
+        self.wait(phase, out);
+        State::Participant(phase)
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
-        match (state.to_mut(), msg) {
-            (State::Coordinator(coordinator), Msg::Request) => self.on_request(coordinator, out),
-            (State::Participant(phase), Msg::CanCommit) => {
-                self.on_can_commit(phase, src, out);
-            }
-            (State::Coordinator(coordinator), Msg::Vote(yes)) => {
-                self.on_vote(coordinator, src, yes, out);
-            }
-            (State::Participant(phase), Msg::PreCommit) => {
-                self.on_pre_commit(phase, src, out);
-            }
-            (State::Coordinator(coordinator), Msg::Ack) => self.on_ack(coordinator, src, out),
-            (State::Participant(phase), Msg::Decide(outcome)) => {
-                self.end(phase, outcome, out);
-            }
-            (State::Participant(phase), Msg::Conflict) => {
-                if *phase == Phase::Working {
-                    self.end(phase, Outcome::Abort, out);
-                }
-            }
-            // No correct server sends these messages to this role.
-            (
-                State::Coordinator(_),
-                Msg::Conflict | Msg::CanCommit | Msg::PreCommit | Msg::Decide(_) | Msg::Ended(_),
-            )
-            | (State::Participant(_), Msg::Request | Msg::Vote(_) | Msg::Ack | Msg::Ended(_)) => {}
+        match state.to_mut() {
+            State::Coordinator(coordinator) => match msg {
+                Msg::Request => self.on_request(coordinator, out),
+                Msg::Vote(yes) => self.on_vote(coordinator, src, yes, out),
+                Msg::Ack => self.on_ack(coordinator, src, out),
+                // No correct server sends these messages to the coordinator.
+                Msg::Conflict
+                | Msg::CanCommit
+                | Msg::PreCommit
+                | Msg::Decide(_)
+                | Msg::Ended(_) => {}
+            },
+            State::Participant(phase) => match msg {
+                Msg::CanCommit => self.on_can_commit(phase, src, out),
+                Msg::PreCommit => self.on_pre_commit(phase, src, out),
+                Msg::Decide(outcome) => self.end(phase, outcome, out),
+                Msg::Conflict if *phase == Phase::Working => self.end(phase, Outcome::Abort, out),
+                Msg::Conflict => {} // The participant has already voted.
+                // No correct server sends these messages to a participant.
+                Msg::Request | Msg::Vote(_) | Msg::Ack | Msg::Ended(_) => {}
+            },
         }
     }
 
     fn on_timeout(&self, _: Id, state: &mut Cow<'_, State>, _: &Wait, out: &mut Out<Self>) {
         match state.to_mut() {
-            State::Coordinator(
-                coordinator @ (Coordinator::Collecting(_) | Coordinator::PreCommitting(_)),
-            ) => *coordinator = self.decide(Outcome::Abort, out),
-            State::Participant(phase @ Phase::PreCommitted) => {
-                self.end(phase, Outcome::Commit, out);
+            State::Coordinator(coordinator) => {
+                if let Coordinator::Collecting(_) | Coordinator::PreCommitting(_) = coordinator {
+                    *coordinator = self.decide(Outcome::Abort, out);
+                }
             }
-            State::Participant(phase @ (Phase::Working | Phase::Prepared)) => {
-                self.end(phase, Outcome::Abort, out);
-            }
-            // The transaction ended before the timer fired.
-            State::Coordinator(Coordinator::Idle | Coordinator::Decided(_))
-            | State::Participant(Phase::Ended(_)) => {}
+            State::Participant(phase) => match phase {
+                Phase::PreCommitted => self.end(phase, Outcome::Commit, out),
+                Phase::Working | Phase::Prepared => self.end(phase, Outcome::Abort, out),
+                Phase::Ended(_) => {} // The transaction ended before the timer fired.
+            },
         }
     }
 }
 
 impl ThreePhase {
-    fn start(&self, phase: Phase, out: &mut Out<Self>) -> State {
-        self.wait(phase, out);
-        State::Participant(phase)
-    }
-
     /// Sets the timer of a participant that has no outcome yet, and cancels it otherwise.
     fn wait(&self, phase: Phase, out: &mut Out<Self>) {
         let waits = match phase {

@@ -5,19 +5,13 @@
 mod properties;
 
 use super::environment::client;
-use super::transaction::{self, Outcome, Phase};
+use super::transaction::{self, Coordinator, Disk, Outcome, Phase, State, Transaction};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// The configuration. The first server is the coordinator, and the others are participants.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct TwoPhase {
-    coordinator: Id,
-    participants: Vec<Id>,
-    broken: Option<Rule>,
-}
+pub type TwoPhase = Transaction<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,30 +44,7 @@ pub enum Msg {
     Ended(Outcome),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum State {
-    Coordinator(Coordinator),
-    Participant(Phase),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Coordinator {
-    Idle,
-    /// The participants that have voted yes.
-    Collecting(BTreeSet<Id>),
-    Decided(Outcome),
-    /// The coordinator has restarted and never decides. Only a mutant reaches this state.
-    Lost,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Disk {
-    /// The transaction has started, and this is its outcome if it is decided.
-    Coordinator(Option<Outcome>),
-    Participant(Phase),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// The coordinator stops waiting for votes.
     Votes,
@@ -108,28 +79,21 @@ impl Actor for TwoPhase {
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
-        match (state.to_mut(), msg) {
-            (State::Coordinator(coordinator), Msg::Request) => self.on_request(coordinator, out),
-            (State::Participant(phase), Msg::Prepare) => {
-                self.on_prepare(phase, src, out);
-            }
-            (State::Coordinator(coordinator), Msg::Vote(yes)) => {
-                self.on_vote(coordinator, src, yes, out);
-            }
-            (State::Participant(phase), Msg::Decide(outcome)) => {
-                self.on_decide(phase, outcome, out);
-            }
-            (State::Participant(phase), Msg::Conflict) => {
-                if *phase == Phase::Working {
-                    self.on_decide(phase, Outcome::Abort, out);
-                }
-            }
-            // No correct server sends these messages to this role.
-            (
-                State::Coordinator(_),
-                Msg::Conflict | Msg::Prepare | Msg::Decide(_) | Msg::Ended(_),
-            )
-            | (State::Participant(_), Msg::Request | Msg::Vote(_) | Msg::Ended(_)) => {}
+        match state.to_mut() {
+            State::Coordinator(coordinator) => match msg {
+                Msg::Request => self.on_request(coordinator, out),
+                Msg::Vote(yes) => self.on_vote(coordinator, src, yes, out),
+                // No correct server sends these messages to the coordinator.
+                Msg::Conflict | Msg::Prepare | Msg::Decide(_) | Msg::Ended(_) => {}
+            },
+            State::Participant(phase) => match msg {
+                Msg::Prepare => self.on_prepare(phase, src, out),
+                Msg::Decide(outcome) => self.end(phase, outcome, out),
+                Msg::Conflict if *phase == Phase::Working => self.end(phase, Outcome::Abort, out),
+                Msg::Conflict => {} // The participant has already voted.
+                // No correct server sends these messages to a participant.
+                Msg::Request | Msg::Vote(_) | Msg::Ended(_) => {}
+            },
         }
     }
 
@@ -139,12 +103,12 @@ impl Actor for TwoPhase {
                 *coordinator = self.decide(Outcome::Abort, out);
             }
             (State::Participant(phase @ Phase::Working), Timer::Abort) => {
-                self.on_decide(phase, Outcome::Abort, out);
+                self.end(phase, Outcome::Abort, out);
             }
             (State::Participant(phase @ Phase::Prepared), Timer::Abort)
                 if self.broken == Some(Rule::WaitsForDecision) =>
             {
-                self.on_decide(phase, Outcome::Abort, out);
+                self.end(phase, Outcome::Abort, out);
             }
             // The server left that phase before the timer fired.
             (State::Coordinator(_) | State::Participant(_), Timer::Votes | Timer::Abort) => {}
@@ -208,7 +172,7 @@ impl TwoPhase {
         Coordinator::Decided(outcome)
     }
 
-    fn on_decide(&self, phase: &mut Phase, outcome: Outcome, out: &mut Out<Self>) {
+    fn end(&self, phase: &mut Phase, outcome: Outcome, out: &mut Out<Self>) {
         if matches!(phase, Phase::Ended(_)) {
             return; // The participant already has an outcome.
         }

@@ -59,28 +59,30 @@ const PROPERTIES: [(PropertyKind, &str); 5] = [
 /// expected.
 pub fn run(limits: Limits, as_json: bool) -> bool {
     let mut rows = Vec::new();
-    for kind in protocols::ALL {
-        let info = kind.info();
+    for kind in protocols::ALL.iter() {
+        let info = &kind.info;
         let bounds = info.bounds[0];
         errln!("{} {bounds}", info.name);
         let exploration = kind.runs(Some(bounds)).swap_remove(0);
         let run = exploration.run(limits);
         let claimed = kind.claims(None);
         let found = claims::try_all(&claimed, limits);
-        let invariants = kind.invariants();
+        let invariants = &kind.invariants;
         let of = |term| {
             invariants
                 .iter()
-                .filter(move |i| i.term == term)
+                .filter(move |i| i.category == term)
                 .map(|i| i.id)
         };
-        let (first, next) = kind.cost();
+        let (first, next) = (kind.cost)();
         let verdict = |(term, _): &(PropertyKind, _)| {
             let ids: Vec<_> = of(*term).collect();
             verdict(
                 &ids,
                 &run,
-                found.iter().filter(|f| f.claimed.property.term == *term),
+                found
+                    .iter()
+                    .filter(|f| f.claimed.property.category == *term),
             )
         };
         rows.push(Row {

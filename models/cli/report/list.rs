@@ -118,8 +118,8 @@ pub fn models() -> Vec<ModelEntry> {
         )
     });
     models.extend(protocols::ALL.iter().map(|kind| {
-        let info = kind.info();
-        let ids = kind.invariants().into_iter().map(|invariant| invariant.id);
+        let info = &kind.info;
+        let ids = kind.invariants.iter().map(|invariant| invariant.id);
         ModelEntry {
             claims: kind
                 .claims(None)
@@ -158,7 +158,7 @@ fn invariants() -> Vec<Entry> {
         .invariant
         .iter()
         .map(|invariant| (&*invariant.id, &*invariant.prose));
-    let others = protocols::ALL.iter().flat_map(|kind| kind.invariants());
+    let others = protocols::ALL.iter().flat_map(|kind| &kind.invariants);
     let all = of_keepright.chain(others.map(|invariant| (invariant.id, invariant.prose)));
     all.map(|(name, prose)| Entry {
         name,

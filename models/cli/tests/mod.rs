@@ -81,8 +81,8 @@ fn printed_command_opens_the_same_model_of_the_service() {
 
 #[test]
 fn printed_command_opens_the_same_protocol_bounds_and_claim() {
-    for kind in protocols::ALL {
-        let info = kind.info();
+    for kind in protocols::ALL.iter() {
+        let info = &kind.info;
         let mut all: Vec<_> = info.bounds.to_vec();
         all.extend([
             info.bounds[0].timeouts(0),

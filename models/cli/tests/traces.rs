@@ -117,7 +117,7 @@ fn every_counterexample_names_the_violating_values() {
         assert!(!is_vague, "{name}: {:?}", trace.invariant);
         if protocols::ALL
             .iter()
-            .any(|kind| kind.info().name == trace.model)
+            .any(|kind| kind.info.name == trace.model)
         {
             continue; // These protocols use other names for their participants.
         }
@@ -570,7 +570,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         let name = |row: &Value| row["name"].as_str().expect("a name").to_owned();
         rows.iter().map(name).collect()
     };
-    let others = protocols::ALL.iter().map(|kind| kind.info().name);
+    let others = protocols::ALL.iter().map(|kind| kind.info.name);
     let models = [
         "election",
         "zab",

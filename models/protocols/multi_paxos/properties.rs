@@ -2,20 +2,15 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::explain::{describe_value, describe_vote};
-use super::*;
-use crate::bounds::Bounds;
-use crate::environment::{Envelope, World};
-use crate::protocol::{
-    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
-};
+use super::explain::{describe_value, describe_vote, for_slot};
+use super::{Rule::*, *};
+use crate::prelude::*;
+use crate::protocol::neighbours;
 use crate::replicas;
-use stateright::actor::Id;
-use std::collections::BTreeSet;
 
 impl Protocol for MultiPaxos {
-    type Rule = Rule;
-    type Ghost = Ghost;
+    /// For each slot and vote, the servers that have ever accepted it.
+    type Ghost = BTreeMap<(Slot, Vote), BTreeSet<Id>>;
 
     const SYMMETRIC: bool = true;
     const INFO: ProtocolInfo = ProtocolInfo {
@@ -32,277 +27,164 @@ impl Protocol for MultiPaxos {
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "multi_agreement",
-            term: PropertyKind::Agreement,
+            category: Agreement,
             prose: "No two values are chosen for a slot.",
             broken: |_, world| {
-                let all: Vec<_> = chosen(world).collect();
-                let other = |(slot, vote): &(Slot, Vote)| {
-                    all.iter()
-                        .find(|(known, other)| known == slot && other.value != vote.value)
-                };
-                let ((slot, one), (_, other)) =
-                    all.iter().find_map(|one| Some((one, other(one)?)))?;
-                let (one, other) = (describe_vote(one), describe_vote(other));
+                let (slot, one, other) =
+                    in_same_slot(chosen(world)).find(|(_, one, other)| one.value != other.value)?;
+                let (one, other) = (for_slot(slot, one), describe_vote(other));
                 Some(format!(
-                    "one majority accepted {one} for slot {}, and another accepted {other}",
-                    slot.0
+                    "one majority accepted {one}, and another accepted {other}"
                 ))
             },
             witness_id: "slot_chosen_in_two_ballots",
-            witness: |_, world| {
-                let slots: Vec<_> = chosen(world).map(|(slot, _)| slot).collect();
-                slots.windows(2).any(|pair| pair[0] == pair[1])
-            },
+            witness: |_, world| in_same_slot(chosen(world)).next().is_some(),
+            mutants: &[
+                ("multi_own_value", AdoptsValue, TWO.timeouts(2)),
+                ("multi_breaks_promise", KeepsPromise, TWO.timeouts(2)),
+                (
+                    "multi_forgets_promise",
+                    SavesPromise,
+                    TWO.timeouts(2).crashes(1),
+                ),
+                (
+                    "multi_forgets_votes",
+                    SavesVotes,
+                    TWO.timeouts(2).crashes(1),
+                ),
+            ],
         },
         Invariant {
             id: "multi_known_is_chosen",
-            term: PropertyKind::Agreement,
+            category: Agreement,
             prose: "Every value that a server considers chosen is chosen.",
             broken: |model, world| {
-                let is_chosen = |slot, value| {
-                    chosen(world).any(|(known, vote)| (known, vote.value) == (slot, value))
-                };
-                let wrong = |(id, state): (Id, &State)| {
-                    let mut known = state.chosen.iter();
-                    let (slot, value) = known.find(|(slot, value)| !is_chosen(**slot, **value))?;
-                    let name = model.protocol.name_of(id);
+                let is_chosen = |pair| chosen(world).any(|(slot, vote)| (slot, vote.value) == pair);
+                world.up().find_map(|(id, state)| {
+                    let mut known = state.chosen.iter().map(|(slot, value)| (*slot, *value));
+                    let (Slot(slot), value) = known.find(|pair| !is_chosen(*pair))?;
+                    let (name, value) = (model.protocol.name_of(id), describe_value(value));
                     Some(format!(
-                        "{name} wrongly considers {} chosen in slot {}",
-                        describe_value(*value),
-                        slot.0
+                        "{name} wrongly considers {value} chosen in slot {slot}"
                     ))
-                };
-                world.up().find_map(wrong)
+                })
             },
             witness_id: "two_servers_know",
-            witness: |_, world| {
-                world
-                    .up()
-                    .filter(|(_, state)| !state.chosen.is_empty())
-                    .count()
-                    > 1
-            },
+            witness: |_, world| world.count(|state| !state.chosen.is_empty()) > 1,
+            mutants: &[("multi_minority", NoMinority, THREE.timeouts(1))],
         },
         Invariant {
             id: "multi_validity",
-            term: PropertyKind::Validity,
+            category: Validity,
             prose: "Every accepted value is a client's command or a no-op that fills a gap.",
             broken: |model, world| {
-                let Ghost(slots) = &world.ghost;
-                let last = slots.keys().last()?;
-                let asked = |slot: &Slot, value: Value| match value {
-                    NO_OP => slot < last,
-                    Value(number) => number <= model.bounds.writes,
-                };
-                let mut all = slots
-                    .iter()
-                    .flat_map(|(slot, votes)| votes.keys().map(move |vote| (slot, vote)));
-                let (slot, vote) = all.find(|(slot, vote)| !asked(slot, vote.value))?;
+                let (last, _) = proposed(world).last()?;
+                let (Slot(slot), vote) = proposed(world).find(|(slot, vote)| match vote.value {
+                    NO_OP => *slot == last,
+                    Value(number) => number > model.bounds.writes,
+                })?;
+                let vote = describe_vote(vote);
                 Some(format!(
-                    "slot {} accepted {}, which no client requested",
-                    slot.0,
-                    describe_vote(vote)
+                    "slot {slot} accepted {vote}, which no client requested"
                 ))
             },
             witness_id: "gap_is_filled",
             witness: |_, world| chosen(world).any(|(_, vote)| vote.value == NO_OP),
+            mutants: &[(
+                "multi_no_op_behind",
+                FillsGapsAlone,
+                THREE.writes(0).timeouts(1),
+            )],
         },
         Invariant {
             id: "multi_chosen_stays",
-            term: PropertyKind::Stability,
+            category: Stability,
             prose: "Once a value is chosen for a slot, every newer ballot proposes it there.",
             broken: |_, world| {
-                let Ghost(slots) = &world.ghost;
-                let changed = |(slot, was): (Slot, Vote)| {
-                    let mut proposed = slots[&slot].keys();
-                    let later = proposed
-                        .find(|vote| vote.ballot > was.ballot && vote.value != was.value)?;
-                    let (was, later) = (describe_vote(&was), describe_vote(later));
+                chosen(world).find_map(|(slot, was)| {
+                    let later = newer(world, slot, was).find(|vote| vote.value != was.value)?;
+                    let (was, later) = (for_slot(slot, was), describe_vote(later));
                     Some(format!(
-                        "{was} is chosen for slot {}, but a leader later proposes {later}",
-                        slot.0
+                        "{was} is chosen, but a leader later proposes {later}"
                     ))
-                };
-                chosen(world).find_map(changed)
+                })
             },
             witness_id: "slot_proposed_after_chosen",
             witness: |_, world| {
-                let Ghost(slots) = &world.ghost;
-                chosen(world)
-                    .any(|(slot, was)| slots[&slot].keys().any(|vote| vote.ballot > was.ballot))
+                chosen(world).any(|(slot, was)| newer(world, slot, was).next().is_some())
             },
+            mutants: &[("multi_own_value", AdoptsValue, TWO.timeouts(2))],
         },
         Invariant {
             id: "multi_in_order",
-            term: PropertyKind::Stability,
+            category: Stability,
             prose: "When a client receives the response to a command, all earlier slots are chosen.",
             broken: |_, world| {
-                let known: BTreeMap<_, _> = chosen(world)
-                    .map(|(slot, vote)| (slot, vote.value))
-                    .collect();
-                let whole = known
-                    .iter()
-                    .zip(1..)
-                    .take_while(|((slot, _), index)| slot.0 == *index);
-                let whole: Vec<_> = whole.map(|((_, value), _)| *value).collect();
-                let early = done(world).find(|value| !whole.contains(value))?;
+                let gap = first_gap(world);
+                let prefix = || chosen(world).filter(|(slot, _)| *slot < gap);
+                let is_ready =
+                    |done: &Msg| prefix().any(|(_, vote)| *done == Msg::Done(vote.value));
+                let early = Self::message(world.responses().find(|done| !is_ready(done))?);
                 Some(format!(
-                    "{} is done, but an earlier slot is not chosen",
-                    describe_value(early)
+                    "the client received {early}, but an earlier slot is not chosen"
                 ))
             },
             witness_id: "gap_before_chosen",
-            witness: |_, world| {
-                let slots: BTreeSet<_> = chosen(world).map(|(slot, _)| slot).collect();
-                slots
-                    .last()
-                    .is_some_and(|slot| slots.len() < usize::from(slot.0))
-            },
+            witness: |_, world| chosen(world).last().map(|(last, _)| last) > Some(first_gap(world)),
+            mutants: &[("multi_responds_early", InOrder, TWO.timeouts(1))],
         },
         Invariant {
             id: "multi_no_gaps",
-            term: PropertyKind::Stability,
+            category: Stability,
             prose: "A leader has proposed a value for every slot up to its last one.",
             broken: |model, world| {
-                let gap = |state: &State| {
+                let mut leaders = world.up().filter(|(_, state)| leads(state));
+                leaders.find_map(|(id, state)| {
                     let mut slots = state.disk.votes.keys().zip(1..);
-                    slots
-                        .find(|(slot, index)| slot.0 != *index)
-                        .map(|(slot, _)| *slot)
-                };
-                let mut leaders = world
-                    .up()
-                    .filter(|(_, state)| matches!(state.role, Role::Leader(_)));
-                let (id, slot) = leaders.find_map(|(id, state)| Some((id, gap(state)?)))?;
-                let name = model.protocol.name_of(id);
-                Some(format!(
-                    "{name} leads, but has a gap before slot {}",
-                    slot.0
-                ))
+                    let (Slot(slot), _) = slots.find(|(slot, index)| slot.0 != *index)?;
+                    let name = model.protocol.name_of(id);
+                    Some(format!("{name} leads, but has a gap before slot {slot}"))
+                })
             },
             witness_id: "leader_fills_gap",
             witness: |_, world| {
-                let fills = |state: &State| {
-                    let no_op = state.disk.votes.values().any(|vote| vote.value == NO_OP);
-                    no_op && matches!(state.role, Role::Leader(_))
-                };
-                world.up().any(|(_, state)| fills(state))
+                let has_no_op = |votes: &Votes| votes.values().any(|vote| vote.value == NO_OP);
+                world.count(|state| leads(state) && has_no_op(&state.disk.votes)) > 0
             },
+            mutants: &[("multi_leaves_gap", FillsGaps, TWO.timeouts(2))],
         },
         Invariant {
             id: "multi_one_value_a_ballot",
-            term: PropertyKind::Leadership,
+            category: Leadership,
             prose: "Each ballot proposes at most one value for a slot.",
             broken: |_, world| {
-                let Ghost(slots) = &world.ghost;
-                let twice = |(slot, votes): (&Slot, &BTreeMap<Vote, _>)| {
-                    let mut pairs = votes.keys().zip(votes.keys().skip(1));
-                    let (one, other) = pairs.find(|(one, other)| one.ballot == other.ballot)?;
-                    Some(format!(
-                        "slot {} has the proposals {} and {}",
-                        slot.0,
-                        describe_vote(one),
-                        describe_vote(other)
-                    ))
-                };
-                slots.iter().find_map(twice)
+                let mut pairs = in_same_slot(proposed(world));
+                let (Slot(slot), one, other) = pairs.find(|(_, a, b)| a.ballot == b.ballot)?;
+                let (one, other) = (describe_vote(one), describe_vote(other));
+                Some(format!("slot {slot} has the proposals {one} and {other}"))
             },
             witness_id: "slot_proposed_in_two_ballots",
-            witness: |_, world| world.ghost.0.values().any(|votes| votes.len() > 1),
+            witness: |_, world| in_same_slot(proposed(world)).next().is_some(),
+            mutants: &[("multi_reuses_slot", UsesSlotOnce, TWO.timeouts(1))],
         },
         Invariant {
             id: "multi_majority_goes_on",
-            term: PropertyKind::Progress,
+            category: Progress,
             prose: "With a minority of the servers down, every command can complete.",
             broken: replicas::minority_blocks,
             witness_id: "minority_down",
             witness: |_, world| world.down() == 1,
+            mutants: &[("multi_waits_for_all", Majority, THREE.crashes(1))],
         },
     ];
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "multi_majority_down",
-        term: PropertyKind::Progress,
+        category: Progress,
         prose: "No command completes while a majority of the servers is down",
         bounds: THREE.timeouts(1).crashes(2),
         found: replicas::majority_blocks,
     }];
-
-    const MUTANTS: &'static [Mutant<Rule>] = &[
-        mutant(
-            "multi_own_value",
-            Rule::AdoptsValue,
-            TWO.timeouts(2),
-            "multi_agreement",
-        ),
-        mutant(
-            "multi_own_value",
-            Rule::AdoptsValue,
-            TWO.timeouts(2),
-            "multi_chosen_stays",
-        ),
-        mutant(
-            "multi_breaks_promise",
-            Rule::KeepsPromise,
-            TWO.timeouts(2),
-            "multi_agreement",
-        ),
-        mutant(
-            "multi_forgets_promise",
-            Rule::SavesPromise,
-            TWO.timeouts(2).crashes(1),
-            "multi_agreement",
-        ),
-        mutant(
-            "multi_forgets_votes",
-            Rule::SavesVotes,
-            TWO.timeouts(2).crashes(1),
-            "multi_agreement",
-        ),
-        mutant(
-            "multi_minority",
-            Rule::NoMinority,
-            THREE.timeouts(1),
-            "multi_known_is_chosen",
-        ),
-        mutant(
-            "multi_no_op_behind",
-            Rule::FillsGapsAlone,
-            THREE.writes(0).timeouts(1),
-            "multi_validity",
-        ),
-        mutant(
-            "multi_leaves_gap",
-            Rule::FillsGaps,
-            TWO.timeouts(2),
-            "multi_no_gaps",
-        ),
-        mutant(
-            "multi_responds_early",
-            Rule::InOrder,
-            TWO.timeouts(1),
-            "multi_in_order",
-        ),
-        mutant(
-            "multi_reuses_slot",
-            Rule::UsesSlotOnce,
-            TWO.timeouts(1),
-            "multi_one_value_a_ballot",
-        ),
-        mutant(
-            "multi_waits_for_all",
-            Rule::Majority,
-            THREE.crashes(1),
-            "multi_majority_goes_on",
-        ),
-    ];
-
-    fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
-        Self {
-            servers: (0..bounds.size()).map(Id::from).collect(),
-            broken,
-        }
-    }
 
     fn requests(&self, writes: u8) -> Vec<(Id, Msg)> {
         replicas::requests(&self.servers, writes, |number| Msg::Request(Value(number)))
@@ -341,11 +223,9 @@ impl Protocol for MultiPaxos {
     }
 
     fn update_ghost(&self, world: &mut World<Self>) {
-        let Ghost(slots) = &mut world.ghost;
         for (index, node) in world.nodes.iter().enumerate() {
-            let votes = node.state.iter().flat_map(|state| &state.disk.votes);
-            for (slot, vote) in votes {
-                let accepted = slots.entry(*slot).or_default().entry(*vote).or_default();
+            for (slot, vote) in node.state.iter().flat_map(|state| &state.disk.votes) {
+                let accepted = world.ghost.entry((*slot, *vote)).or_default();
                 accepted.insert(Id::from(index));
             }
         }
@@ -354,27 +234,41 @@ impl Protocol for MultiPaxos {
 
 const THREE: Bounds = Bounds::servers(3);
 
+/// Bounds with two writes.
 const TWO: Bounds = THREE.writes(2);
 
-/// Iterates over the votes that a majority has accepted, with their slots.
-fn chosen(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> {
-    let Ghost(slots) = &world.ghost;
-    let votes = slots
-        .iter()
-        .flat_map(|(slot, votes)| votes.iter().map(move |(vote, ids)| (*slot, *vote, ids)));
-    let of_majority = votes.filter(|(_, _, ids)| is_majority(ids.len(), world.nodes.len()));
-    of_majority.map(|(slot, vote, _)| (slot, vote))
+fn leads(state: &State) -> bool {
+    matches!(state.role, Role::Leader(_))
 }
 
-/// Iterates over the commands for which the client has received a response.
-fn done(world: &World<MultiPaxos>) -> impl Iterator<Item = Value> {
-    world.responses().filter_map(|message| match message {
-        Msg::Done(value) => Some(*value),
-        Msg::Request(_)
-        | Msg::Prepare(_)
-        | Msg::Promise(..)
-        | Msg::Accept(..)
-        | Msg::Accepted(..)
-        | Msg::Chosen(..) => None,
-    })
+/// Iterates over all votes that were proposed, sorted by slot and ballot. A leader accepts each of
+/// its own proposals.
+fn proposed(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> + Clone {
+    world.ghost.keys().copied()
+}
+
+/// Iterates over the votes that a majority has accepted, sorted by slot and ballot.
+fn chosen(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> + Clone {
+    let (votes, size) = (world.ghost.iter(), world.nodes.len());
+    votes.filter_map(move |(vote, ids)| is_majority(ids.len(), size).then_some(*vote))
+}
+
+/// Iterates over the proposals for a slot whose ballot is newer than that of `old`.
+fn newer(world: &World<MultiPaxos>, slot: Slot, old: Vote) -> impl Iterator<Item = Vote> {
+    let is_newer = move |(other, vote): &(Slot, Vote)| *other == slot && vote.ballot > old.ballot;
+    proposed(world).filter(is_newer).map(|(_, vote)| vote)
+}
+
+/// Iterates over the pairs of consecutive votes that are for the same slot.
+fn in_same_slot(
+    votes: impl Iterator<Item = (Slot, Vote)> + Clone,
+) -> impl Iterator<Item = (Slot, Vote, Vote)> {
+    let pairs = neighbours(votes).filter(|((one, _), (other, _))| one == other);
+    pairs.map(|((slot, one), (_, other))| (slot, one, other))
+}
+
+/// Returns the first slot for which no value is chosen.
+fn first_gap(world: &World<MultiPaxos>) -> Slot {
+    let next = |gap: Slot, (slot, _)| if slot == gap { Slot(gap.0 + 1) } else { gap };
+    chosen(world).fold(Slot(1), next)
 }

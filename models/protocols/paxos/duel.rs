@@ -2,7 +2,8 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::{Ghost, Msg, Paxos, Proposer, Stage, State};
+use super::properties::Ghost;
+use super::{Msg, Paxos, Proposer, Stage, State};
 use crate::acceptor::{Ballot, Vote};
 use crate::environment::{Ensemble, World};
 use crate::explain;

@@ -3,19 +3,12 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::{Command, Length, Msg, PrimaryBackup, Resend, Rule, State};
-use crate::bounds::Bounds;
-use crate::environment::World;
-use crate::protocol::{
-    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
-};
-use crate::reachability::all_done;
-use display::svg::{LaneRole, LaneState};
-use stateright::actor::Id;
+use super::{Rule::*, *};
+use crate::prelude::*;
+use crate::protocol::list;
 use std::fmt::Write as _;
 
 impl Protocol for PrimaryBackup {
-    type Rule = Rule;
     type Ghost = ();
 
     const INFO: ProtocolInfo = ProtocolInfo {
@@ -31,110 +24,99 @@ impl Protocol for PrimaryBackup {
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "backup_prefix",
-            term: PropertyKind::Agreement,
+            category: Agreement,
             prose: "The log of each backup is a prefix of the primary's log.",
             broken: |model, world| {
                 let primary = log(world, model.protocol.primary());
                 let mut backups = model.protocol.backups().iter();
-                let other = backups.find(|id| !primary.starts_with(log(world, **id)))?;
-                let (has, lacks) = (describe(log(world, *other)), describe(primary));
-                let name = model.protocol.name_of(*other);
-                Some(format!("{name} has {has}, but the primary has {lacks}"))
+                let id = *backups.find(|id| !primary.starts_with(log(world, **id)))?;
+                let (backup, primary) = (describe(log(world, id)), describe(primary));
+                let name = model.protocol.name_of(id);
+                Some(format!(
+                    "{name} has {backup}, but the primary has {primary}"
+                ))
             },
             witness_id: "backup_behind",
-            witness: |model, world| {
-                let lengths = model
-                    .protocol
-                    .servers
-                    .iter()
-                    .map(|id| log(world, *id).len());
-                let lengths: Vec<_> = lengths.collect();
-                lengths.contains(&2) && lengths.contains(&1)
+            witness: |_, world| {
+                let some_log_has = |length| world.ids().any(|id| log(world, id).len() == length);
+                some_log_has(2) && some_log_has(1)
             },
+            mutants: &[("pb_gap", InOrder, THREE.writes(2))],
         },
         Invariant {
             id: "request_once",
-            term: PropertyKind::Validity,
+            category: Validity,
             prose: "The primary's log contains only requested commands, each at most once.",
             broken: |model, world| {
                 let log = log(world, model.protocol.primary());
                 let asked = 1..=model.bounds.writes;
-                let wrong = log.iter().enumerate().find(|(index, command)| {
-                    !asked.contains(&command.0) || log[..*index].contains(command)
-                });
-                wrong.map(|(_, command)| format!("command {} is in the log twice", command.0))
+                log.iter().enumerate().find_map(|(index, command)| {
+                    let number = command.0;
+                    if log[..index].contains(command) {
+                        return Some(format!("command {number} is in the log twice"));
+                    }
+                    (!asked.contains(&number))
+                        .then(|| format!("no client requested command {number}"))
+                })
             },
             witness_id: "two_commands_logged",
             witness: |model, world| log(world, model.protocol.primary()).len() == 2,
+            mutants: &[("pb_twice", Once, THREE)],
         },
         Invariant {
             id: "done_everywhere",
-            term: PropertyKind::Stability,
+            category: Stability,
             prose: "Every acknowledged write is on every server's disk.",
-            broken: |_, world| {
-                let mut received = world.responses().filter_map(|message| match message {
-                    Msg::Done(command) => Some(command),
-                    Msg::Request(_) | Msg::Replicate(..) | Msg::Stored(_) => None,
-                });
-                let lacks = |command| world.ids().find(|id| !log(world, *id).contains(command));
-                let (command, id) =
-                    received.find_map(|command| Some((command, lacks(command)?)))?;
-                let (command, server) = (command.0, usize::from(id) + 1);
-                Some(format!(
-                    "command {command} is done, and server {server} lacks it"
-                ))
+            broken: |model, world| {
+                world.responses().find_map(|response| {
+                    let Msg::Done(command) = response else {
+                        return None;
+                    };
+                    let id = world.ids().find(|id| !log(world, *id).contains(command))?;
+                    let (number, name) = (command.0, model.protocol.name_of(id));
+                    Some(format!("command {number} is done, but {name} lacks it"))
+                })
             },
             witness_id: "everything_done",
-            witness: |model, world| Self::done(world, model.bounds.writes),
+            witness: |model, world| world.is_done(model.bounds.writes),
+            mutants: &[
+                ("pb_done_early", WaitsForAll, THREE),
+                ("pb_forgets", SavesLog, THREE),
+            ],
         },
         Invariant {
             id: "all_up_goes_on",
-            term: PropertyKind::Progress,
+            category: Progress,
             prose: "While all servers are up, every write can complete.",
             broken: |model, world| {
                 let stuck = world.down() == 0 && !model.leads_to(world, all_done);
                 stuck.then(|| "all servers are up, but a write cannot complete".to_owned())
             },
             witness_id: "all_up_after_crash",
-            witness: |model, world| world.down() == 0 && world.left.crashes < model.bounds.crashes,
+            witness: Ensemble::has_recovered,
+            mutants: &[("pb_silent", AcknowledgesAgain, THREE.crashes(1).timely())],
         },
     ];
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "one_backup_blocks",
-        term: PropertyKind::Progress,
+        category: Progress,
         prose: "The failure of a single server blocks all writes",
         bounds: Bounds::servers(3).crashes(1),
         found: |model, world| {
-            let primary = model.protocol.primary();
-            let waits = world.state(primary)?.stored.len() + world.down() == 2;
+            let State { log, stored } = world.state(model.protocol.primary())?;
+            let has_log = |id: &Id| stored.get(id) == Some(&Length(log.len()));
+            let mut running = model
+                .protocol
+                .backups()
+                .iter()
+                .filter(|id| world.is_up(**id));
+            let waits = log.len() == usize::from(model.bounds.writes) && running.all(has_log);
             let stuck = waits && world.down() == 1 && !model.leads_to(world, all_done);
-            stuck.then(|| {
-                "one backup is down, and the write cannot complete although all other servers have it"
-                    .to_owned()
-            })
+            let why = "one backup is down, and a write that all others have cannot complete";
+            stuck.then(|| why.to_owned())
         },
     }];
-
-    const MUTANTS: &'static [Mutant<Rule>] = &[
-        mutant("pb_done_early", Rule::WaitsForAll, THREE, "done_everywhere"),
-        mutant("pb_gap", Rule::InOrder, THREE.writes(2), "backup_prefix"),
-        mutant("pb_twice", Rule::Once, THREE, "request_once"),
-        mutant("pb_forgets", Rule::SavesLog, THREE, "done_everywhere"),
-        mutant(
-            "pb_silent",
-            Rule::AcknowledgesAgain,
-            THREE.crashes(1).timely(),
-            "all_up_goes_on",
-        ),
-    ];
-
-    fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
-        Self {
-            servers: (0..bounds.size()).map(Id::from).collect(),
-            broken,
-        }
-    }
 
     fn requests(&self, writes: u8) -> Vec<(Id, Msg)> {
         let commands = (1..=writes).map(|number| Msg::Request(Command(number)));
@@ -142,28 +124,43 @@ impl Protocol for PrimaryBackup {
     }
 }
 
-impl Describe for PrimaryBackup {
+impl Roles for PrimaryBackup {
+    type Rule = Rule;
+
+    fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
+        let servers = bounds.ids();
+        Self { servers, broken }
+    }
+
     fn name_of(&self, id: Id) -> String {
-        if id == self.primary() {
-            "the primary".to_owned()
-        } else {
-            format!("backup {}", usize::from(id))
+        match usize::from(id) {
+            0 => "the primary".to_owned(),
+            number => format!("backup {number}"),
+        }
+    }
+}
+
+impl Describe for PrimaryBackup {
+    fn state(state: &State) -> (LaneRole, String) {
+        let mut text = Self::disk(&state.log);
+        for (&backup, Length(length)) in &state.stored {
+            let _ = write!(text, "; backup {} has {length}", usize::from(backup));
+        }
+        match state.log.len() {
+            0 => (LaneRole::Idle, text),
+            _ => (LaneRole::Follows, text),
         }
     }
 
-    fn state(&self, state: &State) -> String {
-        let mut words = self.disk(&state.log);
-        for (backup, Length(length)) in &state.stored {
-            let _ = write!(words, "; {} has {length}", self.name_of(*backup));
-        }
-        words
+    fn label(state: &State) -> String {
+        Self::disk(&state.log)
     }
 
-    fn disk(&self, log: &Vec<Command>) -> String {
+    fn disk(log: &Vec<Command>) -> String {
         format!("log: {}", describe(log))
     }
 
-    fn message(&self, message: &Msg) -> String {
+    fn message(message: &Msg) -> String {
         match message {
             Msg::Request(command) => format!("a request for command {}", command.0),
             Msg::Replicate(Length(before), command) => {
@@ -174,19 +171,8 @@ impl Describe for PrimaryBackup {
         }
     }
 
-    fn timeout(&self, _: &Resend) -> &'static str {
+    fn timeout(_: &Resend) -> &'static str {
         "retransmits the entries that backups lack"
-    }
-
-    fn lane(&self, state: &State) -> LaneState {
-        LaneState {
-            kind: if state.log.is_empty() {
-                LaneRole::Idle
-            } else {
-                LaneRole::Follows
-            },
-            label: format!("log: {}", describe(&state.log)),
-        }
     }
 }
 
@@ -198,10 +184,5 @@ fn log(world: &World<PrimaryBackup>, id: Id) -> &[Command] {
 }
 
 fn describe(log: &[Command]) -> String {
-    let numbers: Vec<_> = log.iter().map(|command| command.0.to_string()).collect();
-    if numbers.is_empty() {
-        "empty".to_owned()
-    } else {
-        numbers.join(", ")
-    }
+    list(log.iter().map(|command| command.0), "empty")
 }

@@ -4,17 +4,25 @@
 
 use super::explain::describe;
 use super::split_votes::split_votes;
-use super::*;
-use crate::bounds::Bounds;
-use crate::environment::{Envelope, World};
-use crate::protocol::{
-    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
-};
+use super::{Rule::*, *};
+use crate::environment::insert_sorted;
+use crate::prelude::*;
+use crate::protocol::neighbours;
 use crate::replicas;
-use stateright::actor::Id;
+
+/// The ghost state. Its lists are sorted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Ghost {
+    /// The votes of each server in its current term: the voter, the term and the candidate.
+    votes: Vec<(Id, Term, Id)>,
+    /// The leaders of each term.
+    pub leaders: Vec<(Term, Id)>,
+    /// Each entry that any server has committed, with its index starting at 1, and the term in
+    /// which it was first committed.
+    committed: BTreeMap<(usize, Entry), Term>,
+}
 
 impl Protocol for Raft {
-    type Rule = Rule;
     type Ghost = Ghost;
 
     const SYMMETRIC: bool = true;
@@ -32,237 +40,150 @@ impl Protocol for Raft {
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "raft_one_vote",
-            term: PropertyKind::Leadership,
+            category: Leadership,
             prose: "A server votes for at most one candidate in a term.",
             broken: |model, world| {
-                let mut votes = world.ghost.votes.iter();
-                let (voter, votes) = votes.find(|(_, votes)| votes.candidates.len() > 1)?;
+                let mut pairs = neighbours(world.ghost.votes.iter());
+                let ((voter, term, _), _) = pairs.find(|((one, ..), (other, ..))| one == other)?;
                 let name = model.protocol.name_of(*voter);
-                let (count, term) = (votes.candidates.len(), votes.term);
-                Some(format!("{name} has voted for {count} candidates in {term}"))
+                Some(format!("{name} has voted for two candidates in {term}"))
             },
             witness_id: "two_candidates_in_a_term",
             witness: |_, world| {
-                let candidate_term = |state: &State| {
-                    matches!(state.role, Role::Candidate(_)).then_some(state.disk.term)
-                };
-                let terms: Vec<_> = world
-                    .up()
-                    .filter_map(|(_, state)| candidate_term(state))
-                    .collect();
-                terms
-                    .iter()
-                    .enumerate()
-                    .any(|(index, term)| terms[..index].contains(term))
+                let is_candidate = |state: &State| matches!(state.role, Role::Candidate(_));
+                let candidates = |term| world.count(|s| is_candidate(s) && s.disk.term == term);
+                world.up().any(|(_, state)| candidates(state.disk.term) > 1)
             },
+            mutants: &[
+                ("raft_votes_twice", VotesOnce, IDLE.timeouts(2)),
+                ("raft_forgets_vote", SavesVotes, IDLE.timeouts(2).crashes(1)),
+            ],
         },
         Invariant {
             id: "raft_election_safety",
-            term: PropertyKind::Leadership,
+            category: Leadership,
             prose: "A term has at most one leader.",
             broken: |_, world| {
-                let mut leaders = world.ghost.leaders.iter();
-                let (term, leaders) = leaders.find(|(_, leaders)| leaders.len() > 1)?;
-                Some(format!("{term} has {} leaders", leaders.len()))
+                let mut pairs = neighbours(world.ghost.leaders.iter());
+                let ((term, _), _) = pairs.find(|((one, _), (other, _))| one == other)?;
+                Some(format!("{term} has two leaders"))
             },
             witness_id: "leaders_of_two_terms",
-            witness: |_, world| world.ghost.leaders.len() > 1,
+            witness: |_, world| {
+                neighbours(world.ghost.leaders.iter()).any(|((one, _), (other, _))| one != other)
+            },
+            mutants: &[
+                ("raft_forgets_vote", SavesVotes, IDLE.timeouts(2).crashes(1)),
+                ("raft_leads_alone", Majority, IDLE.timeouts(2)),
+            ],
         },
         Invariant {
             id: "raft_log_matching",
-            term: PropertyKind::Agreement,
+            category: Agreement,
             prose: "If two logs have the same term at an index, they are identical up to that index.",
             broken: |model, world| {
-                let (one, other, length) = pairs(world).find(|(one, other, length)| {
-                    let log = |id| log(world, id);
-                    let Length(length) = *length;
-                    log(*one)[length - 1].term == log(*other)[length - 1].term
-                        && log(*one)[..length] != log(*other)[..length]
-                })?;
-                let describe = |id| {
-                    format!(
-                        "{} has {}",
-                        model.protocol.name_of(id),
-                        describe(log(world, id))
-                    )
-                };
-                let both = [describe(one), describe(other)].join(", ");
-                Some(format!(
-                    "the terms are the same at index {}: {both}",
-                    length.0
-                ))
+                let prefix = |id, length| &log(world, id)[..length];
+                let (one, other, index) = same_terms(world)
+                    .find(|&(one, other, index)| prefix(one, index) != prefix(other, index))?;
+                let has = |id| model.protocol.name_of(id) + " has " + &describe(log(world, id));
+                let both = [has(one), has(other)].join(", ");
+                Some(format!("the terms are the same at index {index}: {both}"))
             },
             witness_id: "second_entry_in_common",
-            witness: |_, world| {
-                pairs(world).any(|(one, other, length)| {
-                    let term = |id| log(world, id)[length.0 - 1].term;
-                    length > Length(1) && term(one) == term(other)
-                })
-            },
+            witness: |_, world| same_terms(world).any(|(_, _, index)| index > 1),
+            mutants: &[("raft_gap", ChecksBefore, THREE.writes(2).timeouts(1))],
         },
         Invariant {
             id: "raft_leader_completeness",
-            term: PropertyKind::Stability,
+            category: Stability,
             prose: "A committed entry is in the log of every leader of a later term.",
             broken: |model, world| {
-                let committed = world.ghost.committed.iter();
-                let mut pairs =
-                    committed.flat_map(|c| later_leaders(world, *c.1).map(move |l| (c.0, l)));
-                let (index, (id, state)) = pairs.find(|(index, (_, state))| {
-                    state.disk.log.get(index.length.0 - 1) != Some(&index.entry)
-                })?;
-                let (name, has) = (model.protocol.name_of(id), describe(&state.disk.log));
-                Some(format!(
-                    "{index} is committed, and {name} leads {} with {has}",
-                    state.disk.term
-                ))
+                let lacking = |(&(index, entry), term): (&(usize, Entry), &Term)| {
+                    let mut leaders = later_leaders(world, *term);
+                    let (id, disk) = leaders.find(|(_, d)| d.log.get(index - 1) != Some(&entry))?;
+                    let (name, log) = (model.protocol.name_of(id), describe(&disk.log));
+                    let leader = format!("{name} leads {} with {log}", disk.term);
+                    Some(format!(
+                        "{entry} as entry {index} is committed, and {leader}"
+                    ))
+                };
+                world.ghost.committed.iter().find_map(lacking)
             },
             witness_id: "leader_after_commit",
             witness: |_, world| {
                 let mut terms = world.ghost.committed.values();
                 terms.any(|term| later_leaders(world, *term).next().is_some())
             },
+            mutants: &[
+                ("raft_any_log", ComparesLogs, THREE.timeouts(2)),
+                ("raft_forgets_log", SavesLog, THREE.timeouts(2).crashes(1)),
+                ("raft_figure_8", CountsOwnTerm, THREE.timeouts(4)),
+            ],
         },
         Invariant {
             id: "raft_state_machine_safety",
-            term: PropertyKind::Agreement,
+            category: Agreement,
             prose: "No two servers commit different entries at the same index.",
             broken: |_, world| {
-                let all = &world.ghost.committed;
-                let mut twice = all.keys().zip(all.keys().skip(1));
-                let (one, other) = twice.find(|(one, other)| one.length == other.length)?;
-                Some(format!("both {one} and {other} are committed"))
+                let mut pairs = neighbours(world.ghost.committed.keys());
+                let ((index, one), (_, other)) = pairs.find(|((i, _), (j, _))| i == j)?;
+                Some(format!(
+                    "both {one} and {other} are committed as entry {index}"
+                ))
             },
             witness_id: "two_servers_commit",
-            witness: |_, world| {
-                let commits = |(_, state): &(Id, &State)| state.committed > Length(0);
-                world.up().filter(commits).count() > 1
-            },
+            witness: |_, world| world.count(|state| state.committed > Length(0)) > 1,
+            mutants: &[("raft_commits_unseen", CommitsInCommon, THREE.timeouts(2))],
         },
         Invariant {
             id: "raft_validity",
-            term: PropertyKind::Validity,
+            category: Validity,
             prose: "A log contains only requested commands and no-ops, and each command at most once.",
             broken: |model, world| {
-                let asked = 0..=model.bounds.writes;
-                let wrong = |id| {
-                    let commands: Vec<_> =
-                        log(world, id).iter().map(|entry| entry.command).collect();
-                    let mut indexed = commands.iter().enumerate();
-                    let wrong = indexed.find(|(index, command)| {
-                        let again = **command != NO_OP && commands[..*index].contains(command);
-                        !asked.contains(&command.0) || again
-                    });
-                    wrong.map(|_| describe(log(world, id)))
+                let is_wrong = |log: &[Entry], index: usize| {
+                    let command = log[index].command;
+                    let again = log[..index].iter().any(|entry| entry.command == command);
+                    command != NO_OP && (again || command.0 > model.bounds.writes)
                 };
-                let log = world.ids().find_map(wrong)?;
-                Some(format!("a log has {log}"))
+                let mut logs = world.ids().map(|id| log(world, id));
+                let log = logs.find(|log| (0..log.len()).any(|index| is_wrong(log, index)))?;
+                Some(format!("a log has {}", describe(log)))
             },
             witness_id: "two_commands_logged",
             witness: |_, world| world.ids().any(|id| log(world, id).len() > 1),
+            mutants: &[("raft_twice", Once, THREE.timeouts(1))],
         },
         Invariant {
             id: "raft_majority_goes_on",
-            term: PropertyKind::Progress,
+            category: Progress,
             prose: "With a minority of the servers down, every command can complete.",
             broken: replicas::minority_blocks,
             witness_id: "server_down",
             witness: |_, world| world.down() == 1,
+            mutants: &[("raft_no_no_op", NoOp, THREE.timeouts(1).crashes(1))],
         },
     ];
 
     const CLAIMS: &'static [Claim<Self>] = &[
         Claim {
             id: "raft_split_votes",
-            term: PropertyKind::Progress,
+            category: Progress,
             prose: "Simultaneous candidates may split the vote forever",
             bounds: THREE.timeouts(3),
             found: split_votes,
         },
         Claim {
             id: "raft_majority_down",
-            term: PropertyKind::Progress,
+            category: Progress,
             prose: "No command completes while a majority of the servers is down",
             bounds: THREE.timeouts(1).crashes(2),
             found: replicas::majority_blocks,
         },
     ];
 
-    const MUTANTS: &'static [Mutant<Rule>] = &[
-        mutant(
-            "raft_votes_twice",
-            Rule::VotesOnce,
-            IDLE.timeouts(2),
-            "raft_one_vote",
-        ),
-        mutant(
-            "raft_forgets_vote",
-            Rule::SavesVotes,
-            IDLE.timeouts(2).crashes(1),
-            "raft_one_vote",
-        ),
-        mutant(
-            "raft_forgets_vote",
-            Rule::SavesVotes,
-            IDLE.timeouts(2).crashes(1),
-            "raft_election_safety",
-        ),
-        mutant(
-            "raft_leads_alone",
-            Rule::Majority,
-            IDLE.timeouts(2),
-            "raft_election_safety",
-        ),
-        mutant(
-            "raft_any_log",
-            Rule::ComparesLogs,
-            THREE.timeouts(2),
-            "raft_leader_completeness",
-        ),
-        mutant(
-            "raft_gap",
-            Rule::ChecksBefore,
-            THREE.writes(2).timeouts(1),
-            "raft_log_matching",
-        ),
-        mutant(
-            "raft_forgets_log",
-            Rule::SavesLog,
-            THREE.timeouts(2).crashes(1),
-            "raft_leader_completeness",
-        ),
-        mutant(
-            "raft_figure_8",
-            Rule::CountsOwnTerm,
-            THREE.timeouts(4),
-            "raft_leader_completeness",
-        ),
-        mutant(
-            "raft_commits_unseen",
-            Rule::CommitsInCommon,
-            THREE.timeouts(2),
-            "raft_state_machine_safety",
-        ),
-        mutant("raft_twice", Rule::Once, THREE.timeouts(1), "raft_validity"),
-        mutant(
-            "raft_no_no_op",
-            Rule::NoOp,
-            THREE.timeouts(1).crashes(1),
-            "raft_majority_goes_on",
-        ),
-    ];
-
-    fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
-        Self {
-            servers: (0..bounds.size()).map(Id::from).collect(),
-            broken,
-        }
-    }
-
     fn requests(&self, writes: u8) -> Vec<(Id, Msg)> {
-        replicas::requests(&self.servers, writes, |number| {
-            Msg::Request(Command(number))
-        })
+        let request = |number| Msg::Request(Command(number));
+        replicas::requests(&self.servers, writes, request)
     }
 
     fn is_obsolete(&self, receiver: &State, envelope: &Envelope<Msg>) -> bool {
@@ -300,45 +221,26 @@ impl Protocol for Raft {
     }
 
     fn update_ghost(&self, world: &mut World<Self>) {
-        let Ghost {
-            votes,
-            leaders,
-            committed,
-        } = &mut world.ghost;
-        let mut oldest = None;
+        let ghost = &mut world.ghost;
         for (index, node) in world.nodes.iter().enumerate() {
-            let id = Id::from(index);
-            let term = node.disk.as_ref().map_or(Term(0), |disk| disk.term);
-            oldest = Some(oldest.map_or(term, |oldest| term.min(oldest)));
-            let Some(State {
-                disk,
-                committed: length,
-                role,
-            }) = &node.state
-            else {
-                continue;
-            };
-            if votes.get(&id).is_some_and(|votes| votes.term < disk.term) {
-                votes.remove(&id);
+            let Some(state) = &node.state else { continue };
+            let (id, Disk { term, vote, log }) = (Id::from(index), &state.disk);
+            let is_current = |(voter, old, _): &(Id, Term, Id)| *voter != id || old >= term;
+            ghost.votes.retain(is_current);
+            if let Some(candidate) = vote {
+                insert_sorted(&mut ghost.votes, (id, *term, *candidate));
             }
-            if let Some(candidate) = disk.vote {
-                let votes = votes.entry(id).or_default();
-                votes.term = disk.term;
-                votes.candidates.insert(candidate);
+            if matches!(state.role, Role::Leader(_)) {
+                insert_sorted(&mut ghost.leaders, (*term, id));
             }
-            if matches!(role, Role::Leader(_)) {
-                leaders.entry(disk.term).or_default().insert(id);
-            }
-            for (before, entry) in disk.log.iter().enumerate().take(length.0) {
-                let index = IndexedEntry {
-                    length: Length(before + 1),
-                    entry: *entry,
-                };
-                committed.entry(index).or_insert(disk.term);
+            for (index, entry) in (1..=state.committed.0).zip(log) {
+                ghost.committed.entry((index, *entry)).or_insert(*term);
             }
         }
         // No server can lead a term that all servers have left, so forget such terms.
-        leaders.retain(|term, _| Some(*term) >= oldest);
+        let disks = world.nodes.iter().map(|node| node.disk.as_ref());
+        let oldest = disks.map(|disk| disk.map_or(Term(0), |d| d.term)).min();
+        ghost.leaders.retain(|(term, _)| Some(*term) >= oldest);
     }
 }
 
@@ -352,22 +254,21 @@ fn log(world: &World<Raft>, id: Id) -> &[Entry] {
     world.node(id).disk.as_ref().map_or(&[], |disk| &disk.log)
 }
 
-/// Iterates over each pair of servers and each index that both of their logs have.
-fn pairs(world: &World<Raft>) -> impl Iterator<Item = (Id, Id, Length)> {
-    let others = |one: Id| {
-        world
-            .ids()
-            .filter(move |other| *other > one)
-            .map(move |other| (one, other))
-    };
-    world.ids().flat_map(others).flat_map(|(one, other)| {
-        let both = log(world, one).len().min(log(world, other).len());
-        (1..=both).map(move |length| (one, other, Length(length)))
+/// Iterates over each pair of servers and each index, starting at 1, at which their logs have the
+/// same term.
+fn same_terms(world: &World<Raft>) -> impl Iterator<Item = (Id, Id, usize)> {
+    let earlier = |id: Id| (0..id.into()).map(move |other| (Id::from(other), id));
+    world.ids().flat_map(earlier).flat_map(|(one, other)| {
+        let entries = log(world, one).iter().zip(log(world, other)).zip(1..);
+        entries.filter_map(move |((a, b), index)| (a.term == b.term).then_some((one, other, index)))
     })
 }
 
-fn later_leaders(world: &World<Raft>, term: Term) -> impl Iterator<Item = (Id, &State)> {
+/// Iterates over the leaders of terms after `term`, with their durable states.
+fn later_leaders(world: &World<Raft>, term: Term) -> impl Iterator<Item = (Id, &Disk)> {
     world
         .up()
-        .filter(move |(_, state)| matches!(state.role, Role::Leader(_)) && state.disk.term > term)
+        .filter_map(move |(id, State { disk, role, .. })| {
+            (matches!(role, Role::Leader(_)) && disk.term > term).then_some((id, disk))
+        })
 }

@@ -2,7 +2,8 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::{Ghost, Msg, Raft, State};
+use super::properties::Ghost;
+use super::{Msg, Raft, State};
 use crate::environment::{Ensemble, World};
 use crate::explain;
 use stateright::actor::Id;
@@ -35,7 +36,7 @@ pub fn split_votes(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<String
 /// Normalizes a state by shifting all terms down and dropping stale messages. Returns `None` once a
 /// server has led or is down, because no such cycle can follow.
 fn shape(world: &World<Raft>) -> Option<World<Raft>> {
-    if world.down() > 0 || world.ghost.leaders.keys().next().is_some() {
+    if world.down() > 0 || !world.ghost.leaders.is_empty() {
         return None;
     }
     let first = world.up().map(|(_, state)| state.disk.term.0).min()?;

@@ -2,21 +2,12 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::{Disk, Msg, Proposer, Retry, Rule, SchemeTwo, Stage, State};
-use crate::acceptor::{Acceptor, Value};
-use crate::bounds::Bounds;
+use super::{Rule::*, *};
 use crate::choice;
-use crate::environment::{Ensemble, World};
-use crate::protocol::{
-    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
-};
-use crate::reachability::all_done;
-use display::svg::{LaneRole, LaneState};
-use stateright::actor::Id;
+use crate::prelude::*;
 use std::collections::BTreeSet;
 
 impl Protocol for SchemeTwo {
-    type Rule = Rule;
     /// Every value that the acceptor ever had.
     type Ghost = BTreeSet<Value>;
 
@@ -24,181 +15,110 @@ impl Protocol for SchemeTwo {
     const INFO: ProtocolInfo = ProtocolInfo {
         name: "scheme_two",
         about: "a single acceptor whose lock a newer ballot can preempt",
-        bounds: &[
-            Bounds::roles(2, 1).timeouts(1).crashes(2),
-            Bounds::roles(3, 1).crashes(1),
-        ],
+        bounds: &[TWO.timeouts(1).crashes(2), THREE.crashes(1)],
         durable: "acceptor: its promise and vote, before it responds; proposer: its round, before it prepares",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "epoch_agreement",
-            term: PropertyKind::Agreement,
+            category: Agreement,
             prose: "All clients receive the same value.",
             broken: choice::conflicting_responses,
             witness_id: "two_have_decided",
             witness: |_, world| {
-                let decided = |(_, state): &(Id, &State)| {
-                    matches!(
-                        state,
-                        State::Proposer(Proposer {
-                            stage: Stage::Decided(_),
-                            ..
-                        })
-                    )
-                };
-                world.up().filter(decided).count() > 1
+                world.count(|state| matches!(stage(state), Some(Stage::Decided(_)))) > 1
             },
+            mutants: &[
+                ("epoch_own_value", AdoptsValue, TWO),
+                ("epoch_forgets_value", SavesVote, TWO.crashes(1)),
+            ],
         },
         Invariant {
             id: "epoch_validity",
-            term: PropertyKind::Validity,
+            category: Validity,
             prose: "Every accepted value was requested by a client.",
-            broken: choice::unrequested,
+            broken: |model, world| choice::unrequested(&model.bounds, &world.ghost),
             witness_id: "epoch_value_accepted",
             witness: |_, world| !world.ghost.is_empty(),
+            mutants: &[("epoch_unasked", WaitsForRequest, TWO)],
         },
         Invariant {
             id: "epoch_value_stays",
-            term: PropertyKind::Stability,
+            category: Stability,
             prose: "The accepted value never changes.",
-            broken: choice::changed,
+            broken: |_, world| choice::changed(&world.ghost),
             witness_id: "newer_ballot_after_value",
-            witness: |model, world| match world.state(model.protocol.acceptor) {
-                Some(State::Acceptor(Acceptor { promised, accepted })) => {
-                    accepted.is_some_and(|vote| *promised > Some(vote.ballot))
-                }
-                Some(State::Proposer(_)) | None => false,
+            witness: |_, world| {
+                acceptor(world).is_some_and(|Acceptor { promised, accepted }| {
+                    accepted.is_some_and(|vote| promised > Some(vote.ballot))
+                })
             },
+            mutants: &[
+                ("epoch_old_accepted", NewestOnly, TWO),
+                ("epoch_own_value", AdoptsValue, TWO),
+            ],
         },
         Invariant {
             id: "dead_proposer_is_passed",
-            term: PropertyKind::Progress,
+            category: Progress,
             prose: "With the acceptor and one proposer up, a value can be decided even if the lock holder has failed.",
             broken: |model, world| {
-                let stuck = suffices(model, world) && !model.leads_to(world, all_done);
+                let stuck = model.protocol.enough_are_up(world) && !model.leads_to(world, all_done);
                 stuck.then(|| "no value can be decided".to_owned())
             },
             witness_id: "dead_proposer_had_access",
-            witness: |model, world| match world.state(model.protocol.acceptor) {
-                Some(State::Acceptor(Acceptor {
-                    promised: Some(ballot),
-                    accepted: None,
-                })) => suffices(model, world) && !world.is_up(ballot.proposer),
-                Some(_) | None => false,
+            witness: |model, world| {
+                let undecided = acceptor(world).filter(|acceptor| acceptor.accepted.is_none());
+                let holder = undecided.and_then(|acceptor| acceptor.promised);
+                let holder_is_down = holder.is_some_and(|ballot| !world.is_up(ballot.proposer));
+                holder_is_down && model.protocol.enough_are_up(world)
             },
+            mutants: &[("epoch_locked", Preempts, TWO.crashes(1))],
         },
     ];
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "acceptor_down_blocks",
-        term: PropertyKind::Progress,
+        category: Progress,
         prose: "The acceptor is a single point of failure",
-        bounds: Bounds::roles(2, 1).crashes(1),
+        bounds: TWO.crashes(1),
         found: |model, world| {
-            let asks = |(_, state): (Id, &State)| {
-                matches!(
-                    state,
-                    State::Proposer(Proposer {
-                        stage: Stage::Asking(_),
-                        ..
-                    })
-                )
-            };
-            let dead = !world.is_up(model.protocol.acceptor) && world.up().any(asks);
-            let stuck = dead && !model.leads_to(world, all_done);
-            stuck.then(|| {
-                "all proposers are up, but no value can be decided while the acceptor is down"
-                    .to_owned()
-            })
+            let asks = world.count(|state| matches!(stage(state), Some(Stage::Asking(_)))) > 0;
+            let stuck = asks && acceptor(world).is_none() && !model.leads_to(world, all_done);
+            let why = "a proposer is up, but no value can be decided while the acceptor is down";
+            stuck.then(|| why.to_owned())
         },
     }];
-
-    const MUTANTS: &'static [Mutant<Rule>] = &[
-        mutant(
-            "epoch_old_accepted",
-            Rule::NewestOnly,
-            TWO,
-            "epoch_value_stays",
-        ),
-        mutant("epoch_own_value", Rule::AdoptsValue, TWO, "epoch_agreement"),
-        mutant(
-            "epoch_own_value",
-            Rule::AdoptsValue,
-            TWO,
-            "epoch_value_stays",
-        ),
-        mutant(
-            "epoch_forgets_value",
-            Rule::SavesVote,
-            TWO.crashes(1),
-            "epoch_agreement",
-        ),
-        mutant(
-            "epoch_unasked",
-            Rule::WaitsForRequest,
-            TWO,
-            "epoch_validity",
-        ),
-        mutant(
-            "epoch_locked",
-            Rule::Preempts,
-            TWO.crashes(1),
-            "dead_proposer_is_passed",
-        ),
-    ];
-
-    fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
-        let proposers = usize::from(bounds.proposers);
-        Self {
-            proposers: (0..proposers).map(Id::from).collect(),
-            acceptor: Id::from(proposers),
-            broken,
-        }
-    }
 
     fn requests(&self, writes: u8) -> Vec<(Id, Msg)> {
         choice::requests(&self.proposers, writes, Msg::Request)
     }
 
     fn update_ghost(&self, world: &mut World<Self>) {
-        if let Some(State::Acceptor(acceptor)) = world.state(self.acceptor) {
-            let value = acceptor.accepted.map(|vote| vote.value);
-            world.ghost.extend(value);
-        }
+        let vote = acceptor(world).and_then(|acceptor| acceptor.accepted);
+        world.ghost.extend(vote.map(|vote| vote.value));
     }
 }
 
 impl Describe for SchemeTwo {
-    fn name_of(&self, id: Id) -> String {
-        if id == self.acceptor {
-            "the acceptor".to_owned()
-        } else {
-            format!("proposer {}", usize::from(id) + 1)
-        }
-    }
-
-    fn state(&self, state: &State) -> String {
+    fn state(state: &State) -> (LaneRole, String) {
         match state {
-            State::Acceptor(acceptor) => acceptor.to_string(),
+            State::Acceptor(acceptor) => acceptor.describe(),
             State::Proposer(Proposer { round, stage }) => match stage {
-                Stage::Idle => format!("idle, last round {round}"),
-                Stage::Asking(value) => format!("prepares round {round}, for {value}"),
-                Stage::Proposing(value) => format!("proposes {value} in round {round}"),
-                Stage::Decided(value) => format!("has learned {value}"),
+                Stage::Idle => (Idle, format!("idle, last round {round}")),
+                Stage::Asking(value) => (Idle, format!("prepares round {round}, for {value}")),
+                Stage::Proposing(value) => (Follows, format!("proposes {value} in round {round}")),
+                Stage::Decided(value) => (Leads, format!("has learned {value}")),
             },
         }
     }
 
-    fn disk(&self, disk: &Disk) -> String {
-        match disk {
-            Disk::Round(round) => format!("round {round}"),
-            Disk::Acceptor(acceptor) => acceptor.to_string(),
-        }
+    fn disk(disk: &Disk) -> String {
+        disk.describe()
     }
 
-    fn message(&self, message: &Msg) -> String {
+    fn message(message: &Msg) -> String {
         match message {
             Msg::Request(value) => format!("a request for {value}"),
             Msg::Prepare(ballot) => format!("Prepare {ballot}"),
@@ -210,29 +130,27 @@ impl Describe for SchemeTwo {
         }
     }
 
-    fn timeout(&self, _: &Retry) -> &'static str {
+    fn timeout(_: &Retry) -> &'static str {
         "times out and starts a new ballot"
-    }
-
-    fn lane(&self, state: &State) -> LaneState {
-        let kind = match state {
-            State::Acceptor(Acceptor { accepted: None, .. }) => LaneRole::Idle,
-            State::Acceptor(_) => LaneRole::Follows,
-            State::Proposer(proposer) => match proposer.stage {
-                Stage::Idle | Stage::Asking(_) => LaneRole::Idle,
-                Stage::Proposing(_) => LaneRole::Follows,
-                Stage::Decided(_) => LaneRole::Leads,
-            },
-        };
-        let words = self.state(state);
-        LaneState { kind, label: words }
     }
 }
 
+/// Bounds with two proposers and with three.
 const TWO: Bounds = Bounds::roles(2, 1);
+const THREE: Bounds = Bounds::roles(3, 1);
 
-/// Returns whether the acceptor and at least one proposer are up.
-fn suffices(model: &Ensemble<SchemeTwo>, world: &World<SchemeTwo>) -> bool {
-    let up = |id: &Id| world.is_up(*id);
-    up(&model.protocol.acceptor) && model.protocol.proposers.iter().any(up)
+/// Returns the state of the acceptor, or `None` if it is down.
+fn acceptor(world: &World<SchemeTwo>) -> Option<Acceptor> {
+    world.up().find_map(|(_, state)| match state {
+        State::Acceptor(acceptor) => Some(*acceptor),
+        State::Proposer(_) => None,
+    })
+}
+
+/// Returns the stage of a proposer, or `None` for an acceptor.
+fn stage(state: &State) -> Option<&Stage> {
+    match state {
+        State::Proposer(proposer) => Some(&proposer.stage),
+        State::Acceptor(_) => None,
+    }
 }
