@@ -11,8 +11,6 @@ use search::engine::{Limits, Progress, fingerprint};
 use search::fair::{self, Branching, Class, LivenessGoal, Step};
 use std::collections::HashMap;
 
-use std::collections::{HashMap, HashSet};
-
 /// A predicate for the states that a path should reach.
 pub type Goal<P> = fn(&Ensemble<P>, &World<P>) -> bool;
 
