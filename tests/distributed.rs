@@ -70,25 +70,23 @@ fn start_both(options: &str, directory: &Path) -> [Child; 2] {
     let free = [(), ()].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let addresses = free.map(|port| port.local_addr().expect("bound").to_string());
     [0, 1].map(|index| {
-        let mut program = check("zab --writes 2 --timeouts 1 --crashes 1 --threads 1");
-        program.args([
+        let mut program = check(options);
+        program.arg(directory).args([
+            "--threads",
+            "1",
             "--hosts",
             &addresses.join(","),
             "--process",
             &index.to_string(),
         ]);
-        program.args(options.split(' ')).arg(directory);
         program.spawn().expect("check starts")
     })
 }
 
-#[test]
-fn killed_worker_is_reported_and_the_search_can_be_resumed() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let checkpoints = directory.path().join("checkpoints");
-    let [first, mut second] = start_both("--checkpoint-interval 0 --checkpoint", &checkpoints);
+/// Waits until both workers have written a checkpoint.
+fn wait_for_checkpoints(checkpoints: &Path) {
     let both_have_checkpoints = || {
-        let searches = std::fs::read_dir(&checkpoints)
+        let searches = std::fs::read_dir(checkpoints)
             .into_iter()
             .flatten()
             .flatten();
@@ -112,6 +110,30 @@ fn killed_worker_is_reported_and_the_search_can_be_resumed() {
         );
         std::thread::sleep(Duration::from_millis(5));
     }
+}
+
+#[test]
+fn interrupting_one_worker_ends_a_series_of_searches_in_both() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let options = "ensemble --checkpoint-interval 0 --checkpoint";
+    let [first, second] = start_both(options, directory.path());
+    wait_for_checkpoints(directory.path());
+    let pid = i32::try_from(first.id()).expect("a pid");
+    kill(Pid::from_raw(pid), Signal::SIGINT).expect("it runs");
+    let [first, second] = [first, second].map(|worker| worker.wait_with_output().expect("it ends"));
+    assert_eq!(first.status.code(), Some(1));
+    let last = found(&second).pop().expect("a search");
+    assert_eq!(last["failure"], "process 0 aborted: it was interrupted");
+}
+
+#[test]
+fn killed_worker_is_reported_and_the_search_can_be_resumed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let checkpoints = directory.path().join("checkpoints");
+    let search = "zab --writes 2 --timeouts 1 --crashes 1";
+    let options = format!("{search} --checkpoint-interval 0 --checkpoint");
+    let [first, mut second] = start_both(&options, &checkpoints);
+    wait_for_checkpoints(&checkpoints);
     let pid = i32::try_from(second.id()).expect("a pid");
     kill(Pid::from_raw(pid), Signal::SIGKILL).expect("it runs");
     second.wait().expect("it has ended");
@@ -139,9 +161,9 @@ fn killed_worker_is_reported_and_the_search_can_be_resumed() {
         assert!(stderr.contains(difference), "{stderr}");
     }
 
-    let both = start_both("--resume", &checkpoints)
+    let both = start_both(&format!("{search} --resume"), &checkpoints)
         .map(|process| process.wait_with_output().expect("it ends"));
-    let expected = check("zab --writes 2 --timeouts 1 --crashes 1").output();
+    let expected = check(search).output();
     let expected = found(&expected.expect("check starts"));
     for process in both {
         assert_eq!(found(&process), expected);

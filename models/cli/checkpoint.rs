@@ -57,8 +57,9 @@ impl CheckpointOptions {
         };
         if let Some(directory) = &self.resume {
             let saved = CheckpointInfo::all_in(directory);
-            let is_planned =
-                |info: &CheckpointInfo| info.processes == processes && planned.contains(&info.what);
+            let is_planned = |info: &CheckpointInfo| {
+                info.processes == processes && planned.contains(&info.description)
+            };
             if !saved.iter().any(is_planned) {
                 let path = directory.display();
                 return Err(Error::usage(match saved.last() {
@@ -72,17 +73,19 @@ impl CheckpointOptions {
         }
         Ok(Some(CheckpointConfig {
             directory: Box::leak(directory.clone().into_boxed_path()),
-            every: Duration::from_secs(self.checkpoint_interval),
+            interval: Duration::from_secs(self.checkpoint_interval),
             resume: self.resume.is_some(),
-            what: "",
+            description: "",
         }))
     }
 }
 
 /// Describes a checkpoint and how it differs from the planned search.
 fn difference(saved: &CheckpointInfo, planned: &[String], processes: usize) -> String {
-    let CheckpointInfo { what, depth, .. } = saved;
-    let mut text = format!("check run {what}, to depth {depth}");
+    let CheckpointInfo {
+        description, depth, ..
+    } = saved;
+    let mut text = format!("check run {description}, to depth {depth}");
     if saved.processes != processes {
         let (theirs, ours) = (saved.processes, processes);
         text.push_str(&format!(
@@ -90,7 +93,7 @@ fn difference(saved: &CheckpointInfo, planned: &[String], processes: usize) -> S
         ));
     }
     if let [planned] = planned {
-        let (theirs, ours) = (options(what), options(planned));
+        let (theirs, ours) = (options(description), options(planned));
         let names: BTreeSet<&str> = theirs.keys().chain(ours.keys()).copied().collect();
         for name in names {
             let [theirs, ours] = [&theirs, &ours].map(|all| all.get(name).map_or("unset", |v| *v));

@@ -99,7 +99,7 @@ pub fn run_all(
         // These searches are small and need full traces, so each process runs them by itself.
         let local = Limits {
             workers: None,
-            keep: None,
+            checkpoint: None,
             ..limits
         };
         claims = claims::try_all(&plan.claims, local);

@@ -11,10 +11,10 @@ use clap::Args;
 use console::errln;
 use distributed::{Hosts, Member, connect};
 use explore::output::{OutputFiles, OutputOptions};
-use explore::run::Run;
+use explore::run::{Run, interrupted};
 use search::engine::Limits;
 use search::intern::fingerprint;
-use search::workers::WorkerGroup;
+use search::workers::{Failure, WorkerGroup};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -60,7 +60,7 @@ impl WorkerOptions {
     ) -> Result<Results> {
         let planned: Vec<String> = plan.runs.iter().map(|run| run.command()).collect();
         let limits = Limits {
-            keep: self.checkpoints.config(&planned, self.processes()?)?,
+            checkpoint: self.checkpoints.config(&planned, self.processes()?)?,
             spill: self.checkpoints.spill_directory()?,
             ..self.limits(limits)
         };
@@ -127,7 +127,7 @@ impl WorkerOptions {
             (None, Some(hosts)) => (parse(hosts)?, self.process.unwrap_or_default(), Vec::new()),
         };
         // Checkpointing and resuming add messages, so all workers must agree on these options too.
-        let resumes = limits.keep.map(|keep| keep.resume);
+        let resumes = limits.checkpoint.map(|config| config.resume);
         let purpose = fingerprint(&(env!("CARGO_PKG_VERSION"), planned, resumes));
         let member = connect(&hosts, index, purpose, &mut || {
             check_running(&mut children).map_err(|error| error.to_string())
@@ -144,11 +144,16 @@ impl WorkerOptions {
 }
 
 impl JoinedGroup {
-    /// Waits for the other workers and prints the cost per state. If a search failed, aborts them.
+    /// Waits for the other workers and prints the cost per state. If a search failed or this
+    /// process was interrupted, aborts them instead.
     fn leave(mut self, runs: &[Run]) {
         let outcomes = || runs.iter().map(|run| &run.outcome);
         if let Some(failure) = outcomes().find_map(|outcome| outcome.failure.as_ref()) {
             return self.member.abort(failure);
+        }
+        if interrupted() {
+            // The others may not have received the signal, and would start the next search.
+            return self.member.abort(&Failure("it was interrupted".to_owned()));
         }
         if let Some(cost) = self.member.leave()
             && self.member.count() > 1

@@ -184,7 +184,7 @@ impl WorkerGroup for Member {
         self.streams.len()
     }
 
-    fn give(&self, words: Words) {
+    fn send(&self, words: Words) {
         for (stream, words) in self.streams.iter().zip(words) {
             if let Some(stream) = stream {
                 let bytes: Vec<_> = words.into_iter().map(u64::to_le_bytes).collect();
@@ -197,7 +197,7 @@ impl WorkerGroup for Member {
         }
     }
 
-    fn take(&self) -> Result<Words, Failure> {
+    fn receive(&self) -> Result<Words, Failure> {
         let mut inbox = self.inbox.lock().unwrap_or_else(PoisonError::into_inner);
         (0..self.count())
             .map(|sender| inbox.next_from(sender))

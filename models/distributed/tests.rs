@@ -222,17 +222,17 @@ fn resumed_search_finds_the_same_results() {
         let expected = search_distributed(count, FREE, common);
         let directory = tempfile::tempdir().expect("a directory");
         let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());
-        let keep = |resume| {
+        let config = |resume| {
             Some(CheckpointConfig {
                 directory,
-                every: Duration::ZERO,
+                interval: Duration::ZERO,
                 resume,
-                what: "numbers",
+                description: "numbers",
             })
         };
         let stopped = Limits {
             max_states: Some(expected.distinct / 2),
-            keep: keep(false),
+            checkpoint: config(false),
             ..common
         };
         assert_eq!(search_distributed(count, FREE, stopped).end, End::Stopped);
@@ -241,7 +241,7 @@ fn resumed_search_finds_the_same_results() {
             panic!("one level of one search: {kept:?}");
         };
         assert_eq!(
-            (&*checkpoint.what, checkpoint.processes),
+            (&*checkpoint.description, checkpoint.processes),
             ("numbers", count)
         );
         assert!(checkpoint.depth > 1, "{checkpoint:?}");
@@ -251,14 +251,14 @@ fn resumed_search_finds_the_same_results() {
             ..FREE
         };
         let resumed = Limits {
-            keep: keep(true),
+            checkpoint: config(true),
             ..common
         };
         assert_eq!(search_distributed(count, others, resumed).end, End::Failed);
         let files = std::fs::read_dir(directory).expect("readable").count();
         assert_eq!(files, 1, "one checkpoint exists");
         let resumed = Limits {
-            keep: keep(true),
+            checkpoint: config(true),
             ..common
         };
         assert_eq!(search_distributed(count, FREE, resumed), expected);
@@ -305,11 +305,11 @@ fn corrupt_checkpoint_is_rejected() {
     let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());
     let limits = |resume| Limits {
         max_states: Some(ALL as usize / 2),
-        keep: Some(CheckpointConfig {
+        checkpoint: Some(CheckpointConfig {
             directory,
-            every: Duration::ZERO,
+            interval: Duration::ZERO,
             resume,
-            what: "numbers",
+            description: "numbers",
         }),
         ..Limits::none_in_tests(1)
     };

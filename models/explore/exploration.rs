@@ -60,11 +60,14 @@ impl<M: Checked + Send + 'static> Exploration for M {
     }
 
     fn run(&self, limits: Limits) -> Run {
-        let keep = limits.keep.map(|keep| CheckpointConfig {
-            what: self.command().leak(),
-            ..keep
+        let checkpoint = limits.checkpoint.map(|checkpoint| CheckpointConfig {
+            description: self.command().leak(),
+            ..checkpoint
         });
-        let limits = Limits { keep, ..limits };
+        let limits = Limits {
+            checkpoint,
+            ..limits
+        };
         let outcome = run::explore(&self.info().heading(), self, limits, &|_, _| {});
         Run::of(self, outcome)
     }

@@ -3,7 +3,7 @@
 //! A trace lists every step, the state after it, and the invariant that the last state violates.
 
 use super::checked::{Checked, StateLine};
-
+use super::explorer::step;
 use display::style::{self, Palette, wrapped};
 use search::engine::Path;
 use serde::{Deserialize, Serialize};
@@ -142,13 +142,9 @@ impl Step {
         action: &M::Action,
         after: &M::State,
     ) -> Self {
-        let description = model.format_action(action);
         Self {
             action: model.action_to_json(action),
-            description: match model.reason(before, action) {
-                Some(reason) => format!("{description}; {reason}"),
-                None => description,
-            },
+            description: step::description(model, before, action),
             sent: model.sent(before, after),
             lines: model.lines(Some(before), after),
         }

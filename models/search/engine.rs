@@ -55,7 +55,7 @@ pub struct Limits {
     /// The processes of a distributed search, or `None` for a local search.
     pub workers: Option<&'static dyn WorkerGroup>,
     /// The checkpoint settings. They require a worker group, which may contain only this process.
-    pub keep: Option<CheckpointConfig>,
+    pub checkpoint: Option<CheckpointConfig>,
     /// The number of states up to which the search records parents. Beyond it, the search drops
     /// them to halve its memory, and repeats the search if it finds a violation; see
     /// [`Outcome::has_path`].
@@ -76,7 +76,7 @@ impl Limits {
             max_memory: None,
             batch_size: 1 << 13,
             workers: None,
-            keep: None,
+            checkpoint: None,
             max_states_with_parents: usize::MAX,
             spill: None,
         }
@@ -306,8 +306,8 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
     if let Some(workers) = limits.workers {
         let shared =
             DistributedSearch::new(&mut search, workers).explore(&mut level, &mut depth, end);
-        end = Some(shared.unwrap_or_else(|what| {
-            search.failure = Some(what);
+        end = Some(shared.unwrap_or_else(|failure| {
+            search.failure = Some(failure);
             End::Failed
         }));
     }
@@ -347,7 +347,7 @@ impl Outcome {
         let limits = Limits {
             max_states: None,
             max_time: None,
-            keep: None,
+            checkpoint: None,
             max_states_with_parents: usize::MAX,
             ..limits
         };

@@ -17,21 +17,21 @@ pub trait WorkerGroup: Debug + Sync {
     fn count(&self) -> usize;
 
     /// Sends `words[i]` to process `i`, including this process, without waiting for a response.
-    /// If a process has disconnected, the next [`Self::take`] fails.
-    fn give(&self, words: Vec<Vec<u64>>);
+    /// If a process has disconnected, the next [`Self::receive`] fails.
+    fn send(&self, words: Vec<Vec<u64>>);
 
-    /// Waits for the next message from every process. Call it once for each [`Self::give`].
+    /// Waits for the next message from every process. Call it once for each [`Self::send`].
     ///
     /// # Errors
     /// Fails if another process has disconnected or aborted.
-    fn take(&self) -> Result<Vec<Vec<u64>>, Failure>;
+    fn receive(&self) -> Result<Vec<Vec<u64>>, Failure>;
 
     /// Sends a message to every process, and then receives one from every process.
     ///
     /// # Errors
     /// Fails if another process has disconnected or aborted.
     fn exchange(&self, words: Vec<Vec<u64>>) -> Result<Vec<Vec<u64>>, Failure> {
-        self.give(words);
-        self.take()
+        self.send(words);
+        self.receive()
     }
 }

@@ -21,18 +21,18 @@ pub struct CheckpointConfig {
     /// The directory for the checkpoint files.
     pub directory: &'static Path,
     /// The minimum interval between two checkpoints.
-    pub every: Duration,
+    pub interval: Duration,
     /// Whether to resume from an existing checkpoint.
     pub resume: bool,
     /// A description of the search in command-line form, which is stored in the checkpoint.
-    pub what: &'static str,
+    pub description: &'static str,
 }
 
 /// A summary of one checkpoint on disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CheckpointInfo {
     /// The description of the search, from the settings with which it was written.
-    pub what: String,
+    pub description: String,
     /// The number of processes that took part in the search.
     pub processes: usize,
     /// The last level that the search had completed.
@@ -56,7 +56,7 @@ impl CheckpointInfo {
         Some(Self {
             processes: processes.parse().ok()?,
             depth: depth.parse().ok()?,
-            what: input.read_header().ok()?,
+            description: input.read_header().ok()?,
             digest: file.parent()?.file_name()?.to_str()?.to_owned(),
         })
     }
@@ -79,7 +79,7 @@ const MAGIC: u64 = u64::from_le_bytes(*b"keptsea3");
 
 /// The checkpoint files of one process.
 pub struct CheckpointFiles {
-    keep: CheckpointConfig,
+    config: CheckpointConfig,
     digest: String,
     directory: PathBuf,
     name: String,
@@ -87,20 +87,20 @@ pub struct CheckpointFiles {
 
 impl CheckpointFiles {
     /// Locates the files of process `index` of `count`. `digest` identifies the search.
-    pub fn new(keep: CheckpointConfig, digest: u64, index: usize, count: usize) -> Self {
+    pub fn new(config: CheckpointConfig, digest: u64, index: usize, count: usize) -> Self {
         let digest = format!("{digest:016x}");
         Self {
-            directory: keep.directory.join(&digest),
+            directory: config.directory.join(&digest),
             name: format!("{index}-of-{count}.level-"),
-            keep,
+            config,
             digest,
         }
     }
 
     /// Returns whether a checkpoint has the same description but a different digest.
     pub fn is_changed(&self) -> bool {
-        let mut all = CheckpointInfo::all_in(self.keep.directory).into_iter();
-        all.any(|other| other.what == self.keep.what && other.digest != self.digest)
+        let mut all = CheckpointInfo::all_in(self.config.directory).into_iter();
+        all.any(|other| other.description == self.config.description && other.digest != self.digest)
     }
 
     fn file(&self, depth: u64) -> PathBuf {
@@ -147,8 +147,8 @@ impl CheckpointFiles {
         let write = || {
             fs::create_dir_all(&self.directory)?;
             let mut out = Checksummed::new(BufWriter::new(File::create(&unfinished)?));
-            out.words([MAGIC, self.keep.what.len() as u64])?;
-            out.write_all(self.keep.what.as_bytes())?;
+            out.words([MAGIC, self.config.description.len() as u64])?;
+            out.write_all(self.config.description.as_bytes())?;
             let words = [known.depth, known.distinct, known.generated];
             out.words(words.into_iter().chain([known.discoveries.len() as u64]))?;
             out.words(known.discoveries.iter().flatten().copied())?;
@@ -267,9 +267,9 @@ impl<T: Read> Checksummed<T> {
         if magic != MAGIC {
             return Err(corrupt());
         }
-        let mut what = Vec::new();
-        self.by_ref().take(length).read_to_end(&mut what)?;
-        String::from_utf8(what).map_err(|_| corrupt())
+        let mut description = Vec::new();
+        self.by_ref().take(length).read_to_end(&mut description)?;
+        String::from_utf8(description).map_err(|_| corrupt())
     }
 
     fn read_words<const N: usize>(&mut self) -> io::Result<[u64; N]> {

@@ -134,13 +134,13 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         }
         // All processes have counted the first levels, so these counts must be added only once.
         let common = self.counts();
-        let keep = self.search.limits.keep;
-        let files = keep.map(|keep| {
-            CheckpointFiles::new(keep, digest, self.workers.index(), self.workers.count())
+        let config = self.search.limits.checkpoint;
+        let files = config.map(|config| {
+            CheckpointFiles::new(config, digest, self.workers.index(), self.workers.count())
         });
         if let Some(files) = files
             .as_ref()
-            .filter(|_| keep.is_some_and(|keep| keep.resume))
+            .filter(|_| config.is_some_and(|config| config.resume))
         {
             self.resume(files, level, depth)?;
         }
@@ -149,7 +149,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
             *depth += 1;
             self.search.progress.depth.store(*depth, Relaxed);
             let end = self.explore_level(level, *depth)?;
-            let is_due = keep.is_some_and(|keep| last_checkpoint.elapsed() >= keep.every);
+            let is_due = config.is_some_and(|config| last_checkpoint.elapsed() >= config.interval);
             let all = self.broadcast(&[is_due.into(), level.len() as u64])?;
             let is_due = all.iter().any(|words| words[0] != 0);
             if end.is_none() {
@@ -163,7 +163,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
                 }
                 (Some(end), _) => break end,
                 (None, Some(files)) if is_due => {
-                    self.keep(files, level, *depth)?;
+                    self.write_checkpoint(files, level, *depth)?;
                     last_checkpoint = Instant::now();
                 }
                 (None, _) => {}
@@ -189,7 +189,12 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
     }
 
     /// Writes a checkpoint, and deletes the previous one after all processes have written theirs.
-    fn keep(&self, files: &CheckpointFiles, level: &Level, depth: usize) -> Result<(), Failure> {
+    fn write_checkpoint(
+        &self,
+        files: &CheckpointFiles,
+        level: &Level,
+        depth: usize,
+    ) -> Result<(), Failure> {
         let progress = self.search.progress;
         let discoveries = self.search.discoveries.iter().map(|found| {
             let mut properties = self.search.properties.iter();
@@ -347,7 +352,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
                 offers = self.expand_next(&mut waiting, depth, &mut least)?;
             }
 
-            let received = self.workers.take()?;
+            let received = self.workers.receive()?;
             let received: Vec<_> = received
                 .iter()
                 .map(|words| RoundMessage::of(words))
@@ -421,7 +426,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
             words.push(code(message.end));
             words
         });
-        self.workers.give(words.collect());
+        self.workers.send(words.collect());
     }
 
     /// Adds the offered states that their owners reported as new to the next level.
