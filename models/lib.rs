@@ -7,6 +7,7 @@
 #![allow(missing_docs, clippy::missing_errors_doc)]
 
 pub mod bugs;
+mod erase;
 pub mod liveness;
 pub mod mutants;
 pub mod playground;

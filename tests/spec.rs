@@ -186,6 +186,7 @@ struct Case {
 fn cases(file: &str, constructor: &str) -> Vec<Case> {
     let source = read(file);
     let parse = |row: &str| {
+        let row = row.split("\n];").next().unwrap_or_default();
         let row = row.split("\n    ),").next().unwrap_or_default();
         let ([name, _model, invariant], Some(mutant)) =
             (&quoted(row, '"')[..], mentioned_mutants(row).next())
@@ -203,7 +204,7 @@ fn cases(file: &str, constructor: &str) -> Vec<Case> {
 }
 
 fn mutant_cases() -> Vec<Case> {
-    let mut all = cases("models/mutants/mod.rs", "mutant");
+    let mut all = cases("models/mutants/mod.rs", "case");
     all.extend(cases("models/service/mutants.rs", "mutant"));
     all
 }

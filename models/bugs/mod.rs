@@ -7,35 +7,46 @@
 pub mod case;
 mod cases;
 
-use case::Case;
+pub use cases::REPRODUCED;
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
-/// A historical bug. The header of `spec/bugs.toml` describes the fields.
-#[derive(Debug, Deserialize)]
+/// A historical bug, as an entry of `spec/bugs.toml` or `spec/elsewhere.toml`.
+#[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bug {
+    /// The name on the command line, such as `zk4643`.
     pub name: String,
+    /// The system or the paper that had the bug.
     pub system: String,
+    /// A summary in one line.
     pub title: String,
+    /// The events that led to the failure.
     pub happened: String,
+    /// The wrong decision in the code.
     pub decision: String,
+    /// How the mutant violates its invariant.
     pub violation: Option<String>,
+    /// The reason why the bug needs the bounds of its case.
     pub bounds: Option<String>,
+    /// What prevents the bug in keepright.
     pub prevention: Option<String>,
+    /// The people or the method that found the bug.
     pub found_by: Option<String>,
+    /// The URL of the report.
     pub address: String,
+    /// The cost of finding the bug with TLC, if it was published.
     pub published: Option<Published>,
     /// The name of the existing mutant that makes an analogous mistake.
     #[serde(rename = "mutant")]
     pub analogous_mutant: Option<String>,
     /// The reason why the bug is not applicable to keepright.
-    #[serde(rename = "cannot")]
+    #[serde(rename(deserialize = "cannot", serialize = "cannot_happen"))]
     pub not_applicable: Option<String>,
 }
 
 /// How closely the checker reproduces a bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Category {
     /// A mutant reintroduces the bug into the production code.
@@ -46,10 +57,17 @@ pub enum Category {
     NotApplicable,
 }
 
+impl Category {
+    /// All categories, in the order of the report.
+    pub const ALL: [Self; 3] = [Self::Reproduced, Self::Analogous, Self::NotApplicable];
+}
+
 /// The published cost of finding a bug with TLC (16 workers) in a TLA+ specification.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Deserialize, Serialize)]
 pub struct Published {
+    /// The depth of the search.
     pub depth: usize,
+    /// The number of states.
     pub states: usize,
     /// `None` if the time was not published.
     pub seconds: Option<u32>,
@@ -62,13 +80,9 @@ pub fn all() -> &'static [Bug] {
         bug: Vec<Bug>,
     }
     static ALL: LazyLock<Vec<Bug>> = LazyLock::new(|| {
-        let parse = |text| {
-            toml::from_str::<File>(text)
-                .expect("the list of bugs is valid")
-                .bug
-        };
+        let parse = |text| toml::from_str::<File>(text).expect("the list of bugs is valid");
         let files = [include_str!("bugs.toml"), include_str!("elsewhere.toml")];
-        files.into_iter().flat_map(parse).collect()
+        files.into_iter().flat_map(|text| parse(text).bug).collect()
     });
     &ALL
 }
@@ -82,11 +96,6 @@ pub fn find(name: &str) -> Option<&'static Bug> {
 /// Converts a name such as `ZOOKEEPER-4643` to the form that the list of bugs uses.
 pub fn canonical_name(name: &str) -> String {
     name.to_lowercase().replacen("zookeeper-", "zk", 1)
-}
-
-/// Returns the name and the case of each bug that is reproduced in the production code.
-pub fn found() -> impl Iterator<Item = (&'static str, &'static Case)> {
-    cases::ALL.iter().map(|(name, case)| (*name, case))
 }
 
 impl Bug {
@@ -120,7 +129,7 @@ mod tests {
     fn every_bug_has_exactly_one_of_a_case_an_analogous_mutant_and_a_reason() {
         for bug in all() {
             let given = [
-                found().any(|(name, _)| name == bug.name),
+                REPRODUCED.iter().any(|case| case.name == bug.name),
                 bug.analogous_mutant.is_some(),
                 bug.not_applicable.is_some(),
             ];
@@ -139,7 +148,7 @@ mod tests {
                 );
             }
         }
-        assert!(found().all(|(name, _)| find(name).is_some()));
+        assert!(REPRODUCED.iter().all(|case| find(case.name).is_some()));
     }
 
     #[test]

@@ -1,163 +1,173 @@
-//! Converts command-line options to the bounds of each model.
+//! Converts command-line options to a model and its bounds.
 //!
 //! The models share some options. An option that has no effect on the selected model is an error.
 
-use super::AllBounds;
 use crate::error::{Error, Result};
-use models::service::{self, bounds::Options};
-use models::unbounded;
+use clap::Args;
 use models::zab::bounds::Bounds;
-use protocols::{self, protocol::ProtocolInfo};
+use models::zab::catalogue::{self, Spec};
+use models::{service, unbounded};
+use protocols::kind::Kind;
 
-/// Returns the bounds of the service model, or `None` if no bound was given.
-pub fn of_service(
-    bounds: Option<Bounds>,
-    options: Option<Options>,
-) -> Result<Option<service::bounds::Bounds>> {
-    if bounds.is_none() && options.is_none() {
-        return Ok(None);
-    }
-    let bounds = bounds.unwrap_or(Bounds::new(3, 2, 1, 0));
-    let shared = Bounds {
-        servers: bounds.servers,
-        crashes: bounds.crashes,
-        snapshots: bounds.snapshots,
-        unreduced: bounds.unreduced,
-        ..Bounds::new(3, 2, 1, 0)
-    };
-    if bounds != shared {
-        return Err(Error::usage(
-            "the service model accepts only --servers, --crashes, --snapshots and --unreduced of the Zab bounds; \
- for its own bounds, see check run --help",
-        ));
-    }
-    let options = options.unwrap_or_default();
-    let scenario = service::script::find(&options.scenario).ok_or_else(|| {
-        let known = service::script::ALL.iter().map(|s| s.name);
-        Error::unknown("scenario", &options.scenario, known)
-    })?;
-    Ok(Some(service::bounds::Bounds {
-        servers: bounds.servers,
-        crashes: bounds.crashes,
-        snapshots: bounds.snapshots,
-        unreduced: bounds.unreduced,
-        operations: options.operations,
-        elections: options.elections,
-        reconnects: options.reconnects,
-        expirations: options.expirations,
-        sweeps: options.sweeps,
-        ..service::bounds::Bounds::new(scenario)
-    }))
+/// The values of the shared bounds whose options are not given.
+pub const DEFAULT: Bounds = Bounds::new(3, 2, 1, 0);
+
+/// The bound options of all models. Each group is `None` if none of its options was given.
+#[derive(Args, Default)]
+pub struct AllBounds {
+    #[command(flatten, next_help_heading = "Bounds")]
+    pub shared: Option<Bounds>,
+    #[command(flatten)]
+    pub service: Option<service::bounds::Options>,
+    #[command(flatten)]
+    pub unbounded: Option<unbounded::bounds::Options>,
+    #[command(flatten)]
+    pub others: Option<protocols::bounds::Options>,
 }
 
-/// Returns the bounds of the unbounded model, or `None` if no bound was given.
-pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds>> {
-    let AllBounds {
-        shared,
-        service,
-        alive,
-        others,
-    } = given;
-    not_of_others(others.as_ref())?;
-    let bounds = not_of_service(shared, service)?;
-    if bounds.is_none() && alive.is_none() {
-        return Ok(None);
-    }
-    let defaults = Bounds::new(3, 2, 1, 0);
-    let given = bounds.unwrap_or(defaults);
-    let bounds = alive.unwrap_or_default().of(given);
-    if given != bounds.shared() {
-        return Err(Error::usage(
-            "the unbounded model has no budgets. It accepts --servers, --observers, --weights, --pending-saves and \
- --unreduced. With --snapshots 1, --disk-errors 1, --wipes 1 or --reconfigure 1=IDS, that event can \
- happen any number of times",
-        ));
-    }
-    given.validate()?;
-    Ok(Some(bounds.validate()?))
+/// A model and its bounds. The bounds are `None` if no bound was given.
+pub enum Target {
+    /// A bounded Zab model. Its bounds are not validated yet, because some mutants need bounds that
+    /// are otherwise rejected.
+    Zab(&'static Spec, Option<Bounds>),
+    Unbounded(Option<unbounded::bounds::Bounds>),
+    Service(Option<service::bounds::Bounds>),
+    /// One of the protocols other than Zab.
+    Protocol(&'static Kind, Option<protocols::bounds::Bounds>),
 }
 
-/// Fails if an option of the unbounded model was given.
-pub fn not_of_unbounded(alive: Option<unbounded::bounds::Options>) -> Result<()> {
-    match alive {
-        None => Ok(()),
-        Some(_) => Err(Error::usage(
-            "--epochs, --max-in-flight, --overlap and --election apply only to the unbounded model",
-        )),
-    }
+/// Returns the names of all models.
+pub fn model_names() -> impl Iterator<Item = &'static str> {
+    let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
+    let others = protocols::ALL.iter().map(|kind| kind.info.name);
+    of_zab.chain([unbounded::NAME, service::NAME]).chain(others)
 }
 
-/// Returns `bounds`, or fails if an option of the service model was given.
-pub fn not_of_service(bounds: Option<Bounds>, options: Option<Options>) -> Result<Option<Bounds>> {
-    match options {
-        None => Ok(bounds),
-        Some(_) => Err(Error::usage(
-            "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps apply only to the service model",
-        )),
+impl AllBounds {
+    /// Finds `model` and converts the options to its bounds.
+    pub fn target(&self, model: &str) -> Result<Target> {
+        self.check_applicable(Some(model))?;
+        if let Some(spec) = catalogue::find(model) {
+            return Ok(Target::Zab(spec, self.shared));
+        }
+        match (model, protocols::find(model)) {
+            (unbounded::NAME, _) => self.of_unbounded().map(Target::Unbounded),
+            (service::NAME, _) => self.of_service().map(Target::Service),
+            (_, Some(kind)) => Ok(Target::Protocol(kind, self.of_protocol(kind)?)),
+            (_, None) => Err(Error::unknown("model", model, model_names())),
+        }
     }
-}
 
-/// Fails if an option of the other protocols was given.
-pub fn not_of_others(others: Option<&protocols::bounds::Options>) -> Result<()> {
-    match others {
-        None => Ok(()),
-        Some(_) => Err(Error::usage(
-            "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other protocols",
-        )),
+    /// Returns the value of `--claim`.
+    pub fn claim(&self) -> Option<&str> {
+        self.others.as_ref()?.claim.as_deref()
     }
-}
 
-/// Returns the bounds of one of the other protocols, or `None` if no bound was given.
-pub fn of_protocol(
-    info: &ProtocolInfo,
-    shared: Option<Bounds>,
-    options: Option<&protocols::bounds::Options>,
-) -> Result<Option<protocols::bounds::Bounds>> {
-    let defaults = Bounds::new(3, 2, 1, 0);
-    let options = options.cloned().unwrap_or_default();
-    if shared.is_none() && options.sets_no_bounds() {
-        return Ok(None);
+    /// Fails if an option of another model was given. Without a model, no option applies.
+    pub fn check_applicable(&self, model: Option<&str>) -> Result<()> {
+        let problem = if self.unbounded.is_some() && model != Some(unbounded::NAME) {
+            "--epochs, --max-in-flight, --overlap and --election apply only to the unbounded model"
+        } else if self.service.is_some() && model != Some(service::NAME) {
+            "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps apply \
+             only to the service model"
+        } else if self.others.is_some() && model.and_then(protocols::find).is_none() {
+            "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other \
+             protocols"
+        } else if self.shared.is_some() && model.is_none() {
+            "bounds need a model; to see all models: check list models"
+        } else {
+            return Ok(());
+        };
+        Err(Error::usage(problem))
     }
-    let shared = shared.unwrap_or(defaults);
-    let Bounds {
-        servers,
-        writes,
-        timeouts,
-        crashes,
-        ..
-    } = shared;
-    let known = Bounds {
-        servers,
-        writes,
-        timeouts,
-        crashes,
-        ..defaults
-    };
-    let (name, first) = (info.name, info.bounds[0]);
-    if shared != known {
-        return Err(Error::usage(format!(
-            "the model {name} accepts only --timeouts, --crashes, --partitions, --timely, and {}",
-            first.size_options()
-        )));
+
+    fn of_service(&self) -> Result<Option<service::bounds::Bounds>> {
+        if self.shared.is_none() && self.service.is_none() {
+            return Ok(None);
+        }
+        let shared = self.shared.unwrap_or(DEFAULT);
+        let accepted = Bounds {
+            servers: shared.servers,
+            crashes: shared.crashes,
+            snapshots: shared.snapshots,
+            unreduced: shared.unreduced,
+            ..DEFAULT
+        };
+        if shared != accepted {
+            return Err(Error::usage(
+                "the service model accepts only --servers, --crashes, --snapshots and --unreduced \
+                 of the Zab bounds; for its own bounds, see check run --help",
+            ));
+        }
+        let options = self.service.clone().unwrap_or_default();
+        let known = service::script::ALL.iter().map(|scenario| scenario.name);
+        let scenario = service::script::find(&options.scenario)
+            .ok_or_else(|| Error::unknown("scenario", &options.scenario, known))?;
+        Ok(Some(service::bounds::Bounds {
+            servers: shared.servers,
+            crashes: shared.crashes,
+            snapshots: shared.snapshots,
+            unreduced: shared.unreduced,
+            operations: options.operations,
+            elections: options.elections,
+            reconnects: options.reconnects,
+            expirations: options.expirations,
+            sweeps: options.sweeps,
+            scenario,
+        }))
     }
-    let given = (options.proposers, options.acceptors);
-    let size = match first.servers {
-        0 if (servers, writes) != (defaults.servers, defaults.writes) => None,
-        0 if first.acceptors == 1 && options.acceptors.is_some_and(|count| count > 1) => None,
-        0 => Some(protocols::bounds::Bounds::roles(
-            options.proposers.unwrap_or(first.proposers),
-            options.acceptors.unwrap_or(first.acceptors),
-        )),
-        _ if given != (None, None) => None,
-        _ => Some(protocols::bounds::Bounds::servers(servers).writes(writes)),
-    };
-    let size =
-        size.ok_or_else(|| Error::usage(format!("the model {name} has {}", first.size_options())))?;
-    Ok(Some(protocols::bounds::Bounds {
-        timeouts,
-        crashes,
-        partitions: options.partitions,
-        timely: options.timely,
-        ..size
-    }))
+
+    fn of_unbounded(&self) -> Result<Option<unbounded::bounds::Bounds>> {
+        if self.shared.is_none() && self.unbounded.is_none() {
+            return Ok(None);
+        }
+        let shared = self.shared.unwrap_or(DEFAULT);
+        let bounds = self.unbounded.unwrap_or_default().of(shared);
+        if shared != bounds.shared() {
+            return Err(Error::usage(
+                "the unbounded model has no budgets. It accepts --servers, --observers, --weights, \
+                 --pending-saves and --unreduced. With --snapshots 1, --disk-errors 1, --wipes 1 or \
+                 --reconfigure 1=IDS, that event can happen any number of times",
+            ));
+        }
+        shared.validate()?;
+        Ok(Some(bounds.validate()?))
+    }
+
+    fn of_protocol(&self, kind: &Kind) -> Result<Option<protocols::bounds::Bounds>> {
+        let options = self.others.clone().unwrap_or_default();
+        if self.shared.is_none() && options.sets_no_bounds() {
+            return Ok(None);
+        }
+        let shared = self.shared.unwrap_or(DEFAULT);
+        let mut accepted = Bounds {
+            timeouts: shared.timeouts,
+            crashes: shared.crashes,
+            ..DEFAULT
+        };
+        let (name, first) = (kind.info.name, kind.info.bounds[0]);
+        let (size, is_valid_size) = if first.servers > 0 {
+            (accepted.servers, accepted.writes) = (shared.servers, shared.writes);
+            let size = protocols::bounds::Bounds::servers(shared.servers).writes(shared.writes);
+            (size, options.proposers.or(options.acceptors).is_none())
+        } else {
+            let proposers = options.proposers.unwrap_or(first.proposers);
+            let acceptors = options.acceptors.unwrap_or(first.acceptors);
+            let size = protocols::bounds::Bounds::roles(proposers, acceptors);
+            (size, acceptors == 1 || first.acceptors > 1)
+        };
+        if shared != accepted || !is_valid_size {
+            return Err(Error::usage(format!(
+                "the model {name} accepts only --timeouts, --crashes, --partitions, --timely, and {}",
+                first.size_options()
+            )));
+        }
+        Ok(Some(protocols::bounds::Bounds {
+            timeouts: shared.timeouts,
+            crashes: shared.crashes,
+            partitions: options.partitions,
+            timely: options.timely,
+            ..size
+        }))
+    }
 }

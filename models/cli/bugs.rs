@@ -1,191 +1,132 @@
 //! `check bugs`: verifies that the models detect historical bugs.
 
-use super::mutants::caught;
+use crate::controls::Controls;
 use crate::error::{Error, Result};
-use crate::report::bugs::{BugResult, comparison_with_tlc, explanation, heading};
-use crate::report::{self, json};
-use console::outln;
+use crate::mutants::{CaseOptions, caught};
+use crate::report::bugs::{BugResult, comparison_with_tlc, count, explanation, heading, table};
+use crate::report::cases::{LEGEND, Search};
+use crate::report::json;
+use crate::select::{hint, zab_mutant};
+use clap::Args;
 use display::conclusion::{Conclusion, Verdict};
-use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use models::bugs::{self, Bug, Category};
-use models::mutants::controls::{Controls, find_violation};
-use models::mutants::{self, cases};
-use search::engine::{Limits, Outcome};
+use models::mutants;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// Searches the mutant of each bug, or of the bug called `name`. For reproduced or named Zab bugs,
-/// it then searches the unmodified protocol within the same bounds. Returns `Ok(true)` if every
-/// applicable bug is caught and all control searches pass.
-pub fn run(
-    name: Option<&str>,
-    smallest: bool,
-    limits: Limits,
-    output: &OutputOptions,
-) -> Result<bool> {
-    let print = |text: &str| {
-        if !output.json {
-            outln!("{text}");
+/// The options of `check bugs`.
+#[derive(Args)]
+pub struct Bugs {
+    /// Explain only this bug, such as zk4643 or ZOOKEEPER-4643, and print its counterexample
+    pub name: Option<String>,
+    #[command(flatten)]
+    options: CaseOptions,
+}
+
+impl Bugs {
+    /// Searches the mutant of each selected bug. For reproduced or named Zab bugs, it then searches
+    /// the unmodified protocol within the same bounds. Returns `Ok(true)` if every applicable bug
+    /// is caught and all control searches pass.
+    pub fn run(&self) -> Result<bool> {
+        let options = &self.options;
+        options.require_name_for_files("bugs", self.name.is_some())?;
+        let (results, traces) = match &self.name {
+            Some(name) => self.search_one(find(name)?),
+            None => (self.search_all(), Vec::new()),
+        };
+        if let Some(comparison) = comparison_with_tlc(&results) {
+            options.print(&comparison);
         }
-    };
-    let (results, trace) = match name {
-        Some(name) => search_one(find(name)?, limits, &print),
-        None => (search_all(limits, &print), None),
-    };
-    output.files.write(trace.as_ref())?;
-    if let Some(comparison) = comparison_with_tlc(&results) {
-        print(&comparison);
-    }
-    if !output.json {
-        trace.iter().for_each(TraceReport::print);
+        options.show(&traces)?;
+
+        // `check mutants` covers the analogous mutants, so their controls run only for a single
+        // bug.
+        let is_controlled =
+            |bug: &Bug| self.name.is_some() || bug.category() == Category::Reproduced;
+        let controlled = results.iter().filter(|result| is_controlled(result.bug));
+        let mutants = controlled.clone().filter_map(|result| result.bug.mutant());
+        let zab_cases = mutants.filter_map(|name| zab_mutant(name).ok());
+        let unmodified = Controls::unmodified(zab_cases, options.limits.get());
+        let mut conclusion = conclusion(&results);
+        if unmodified.planned > 0 {
+            let subject = "the unmodified protocol within the same bounds";
+            conclusion = conclusion.and(unmodified.conclusion(subject));
+        }
+        if !options.output.json {
+            unmodified.print_failures();
+        }
+        let searches: Vec<_> = controlled.flat_map(|r| r.search.as_deref()).collect();
+        let fields = json::bugs(&results, &traces, &unmodified);
+        Ok(options.finish("bugs", fields, &searches, conclusion))
     }
 
-    // `check mutants` covers the analogous mutants, so their controls run only for a single bug.
-    let controlled = results
-        .iter()
-        .filter(|result| name.is_some() || result.bug.category() == Category::Reproduced);
-    let zab_cases = controlled.clone().filter_map(|result| {
-        let (_, case) = cases::all().find(|(name, _)| result.bug.mutant() == Some(name))?;
-        Some(case)
-    });
-    let unmodified = Controls::unmodified(zab_cases, limits);
-    let searched =
-        controlled.filter_map(|result| Some((&*result.bug.name, &*result.search.as_ref()?.0)));
-    let smaller = smallest.then(|| Controls::smaller(searched, limits));
+    /// Explains one bug and searches its mutant for a counterexample.
+    fn search_one(&self, bug: &'static Bug) -> (Vec<BugResult>, Vec<TraceReport>) {
+        self.options.print(&explanation(bug));
+        let Some(case) = bug.mutant().and_then(mutants::find) else {
+            return (vec![BugResult { bug, search: None }], Vec::new());
+        };
+        let (mut searches, traces) = self.options.search("bug", vec![(&bug.name, case)], true);
+        self.options.print("");
+        let search = searches.pop().map(Rc::new);
+        (vec![BugResult { bug, search }], traces)
+    }
 
-    let mut conclusion = conclusion(&results);
-    if unmodified.planned > 0 {
-        conclusion = conclusion.and(unmodified.unmodified_conclusion());
+    /// Prints one table per category. A mutant that several bugs share is searched only once.
+    fn search_all(&self) -> Vec<BugResult> {
+        let print = |text: &str| self.options.print(text);
+        let limits = self.options.limits.get();
+        let mut searches = BTreeMap::new();
+        let mut search = |name| {
+            let case = mutants::find(name)?;
+            let run = || Rc::new(Search::run((name, case), limits, false).0);
+            Some(Rc::clone(searches.entry(name).or_insert_with(run)))
+        };
+        let mut results = Vec::new();
+        print("To see the explanation and the counterexample of one bug: check bugs NAME");
+        print(LEGEND);
+        for category in Category::ALL {
+            let all = bugs::all().iter();
+            let bugs: Vec<_> = all.filter(|bug| bug.category() == category).collect();
+            let table = table(&bugs);
+            if !interrupted() {
+                print(&format!("{}\n\n{}", heading(category), table.header()));
+            }
+            for bug in bugs {
+                let mut result = BugResult { bug, search: None };
+                if !interrupted() {
+                    result.search = bug.mutant().and_then(&mut search);
+                    print(&table.row(result.cells()));
+                }
+                results.push(result);
+            }
+            print("");
+        }
+        results
     }
-    if let Some(smaller) = &smaller {
-        conclusion = conclusion.and(smaller.smaller_conclusion());
-    }
-    if output.json {
-        outln!(
-            "{:#}",
-            json::bugs(
-                &results,
-                trace.as_slice(),
-                &unmodified,
-                smaller.as_ref(),
-                &conclusion
-            )
-        );
-    } else {
-        unmodified.print_failures();
-        smaller.iter().for_each(Controls::print_failures);
-        conclusion.print();
-    }
-    Ok(conclusion.is_passed())
 }
 
 fn find(name: &str) -> Result<&'static Bug> {
-    bugs::find(name).ok_or_else(|| {
-        if mutants::everywhere().any(|(mutant, _)| mutant == name) {
-            Error::usage(format!("{name} is a mutant: check mutants {name}"))
-        } else {
-            Error::unknown(
-                "bug",
-                &bugs::canonical_name(name),
-                bugs::all().iter().map(|bug| &*bug.name),
-            )
-        }
-    })
-}
-
-/// Explains one bug and searches its mutant for a counterexample.
-fn search_one(
-    bug: &'static Bug,
-    limits: Limits,
-    print: &dyn Fn(&str),
-) -> (Vec<BugResult>, Option<TraceReport>) {
-    print(&explanation(bug));
-    let Some(case) = bug.mutant().and_then(mutants::find) else {
-        return (vec![BugResult { bug, search: None }], None);
-    };
-    let table = report::cases::table("bug", [(&*bug.name, &*case)].into_iter());
-    print(&format!("{}\n{}", report::cases::LEGEND, table.header()));
-    let (outcome, trace) = find_violation(&bug.name, &*case, limits, true);
-    print(&(table.row(report::cases::row(&bug.name, &*case, &outcome)) + "\n"));
-    let search = Some((case, Rc::new(outcome)));
-    (vec![BugResult { bug, search }], trace)
-}
-
-/// Prints one table per category. A mutant that several bugs share is searched only once.
-fn search_all(limits: Limits, print: &dyn Fn(&str)) -> Vec<BugResult> {
-    let mut outcomes: BTreeMap<&str, Rc<Outcome>> = BTreeMap::new();
-    let mut results = Vec::new();
-    print(&format!(
-        "To see the explanation and the counterexample of one bug: check bugs NAME\n{}",
-        report::cases::LEGEND
-    ));
-    for category in [
-        Category::Reproduced,
-        Category::Analogous,
-        Category::NotApplicable,
-    ] {
-        let bugs: Vec<_> = bugs::all()
-            .iter()
-            .filter(|bug| bug.category() == category)
-            .collect();
-        let table = report::bugs::table(&bugs);
-        if !interrupted() {
-            print(&format!("{}\n\n{}", heading(category), table.header()));
-        }
-        for bug in bugs {
-            let is_skipped = interrupted();
-            let search = bug.mutant().filter(|_| !is_skipped).and_then(|name| {
-                let case = mutants::find(name)?;
-                let outcome = outcomes
-                    .entry(name)
-                    .or_insert_with(|| Rc::new(find_violation(name, &*case, limits, false).0));
-                Some((case, Rc::clone(outcome)))
-            });
-            let result = BugResult { bug, search };
-            if !is_skipped {
-                print(&table.row(result.cells()));
-            }
-            results.push(result);
-        }
-        print("");
-    }
-    results
+    let known = bugs::all().iter().map(|bug| &*bug.name);
+    let unknown = || Error::unknown("bug", &bugs::canonical_name(name), known);
+    bugs::find(name).ok_or_else(|| hint(name).map_or_else(unknown, Error::Usage))
 }
 
 /// Returns the verdict, with a separate count for each category.
 fn conclusion(results: &[BugResult]) -> Conclusion {
-    let planned = results
-        .iter()
-        .filter(|result| result.bug.mutant().is_some())
-        .count();
-    let outcomes = results
-        .iter()
-        .filter_map(|result| Some(&*result.search.as_ref()?.1));
-    let conclusion = caught(outcomes, planned, "bugs");
-    if !conclusion.is_passed() {
-        return conclusion;
-    }
-    let count = |category| {
-        results
-            .iter()
-            .filter(|result| result.bug.category() == category)
-            .count()
-    };
-    let reason = match results {
-        [only] => match only.bug.category() {
-            Category::Reproduced => "the bug was reproduced and caught",
-            Category::Analogous => "the analogous mutant was caught",
-            Category::NotApplicable => "the bug is not applicable, so nothing was searched",
-        }
-        .to_owned(),
-        _ => format!(
-            "{} bugs were reproduced in production code and caught, {} have an analogous mutant that \
-             was caught, {} are not applicable",
-            count(Category::Reproduced),
-            count(Category::Analogous),
-            count(Category::NotApplicable),
+    let [reproduced, analogous, not_applicable] = count(results);
+    let searches: Vec<_> = results.iter().flat_map(|r| r.search.as_deref()).collect();
+    let conclusion = caught(&searches, reproduced + analogous, "bugs");
+    let reason = match (reproduced, analogous, not_applicable) {
+        _ if !conclusion.is_passed() => return conclusion,
+        (1, 0, 0) => "the bug was reproduced and caught",
+        (0, 1, 0) => "the analogous mutant was caught",
+        (0, 0, 1) => "the bug is not applicable, so nothing was searched",
+        _ => &format!(
+            "{reproduced} bugs were reproduced in production code and caught, {analogous} have an \
+             analogous mutant that was caught, {not_applicable} are not applicable"
         ),
     };
     Conclusion::new(Verdict::Passed, reason)

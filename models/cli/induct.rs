@@ -2,13 +2,13 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::select::zab_mutant;
 use clap::Args;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
-use display::table::{grouped, seconds};
+use display::table::{counted, grouped, seconds};
 use induction::{Options as Induction, Report, Universe};
-use models::mutants::cases;
 use search::engine::Limits;
 use std::time::Instant;
 use verification::Mutant;
@@ -38,14 +38,7 @@ pub struct Options {
 pub fn run(options: &Options, limits: Limits) -> Result<bool> {
     let variant = match &options.mutant {
         None => Mutant::Unmodified,
-        Some(name) => {
-            let mut all = cases::all();
-            let names = || cases::all().map(|(name, _)| name);
-            let case = all.find(|(known, _)| known == name);
-            case.ok_or_else(|| Error::unknown("mutant", name, names()))?
-                .1
-                .variant
-        }
+        Some(name) => zab_mutant(name)?.variant,
     };
     explore::run::listen_for_interrupt();
     let started = Instant::now();
@@ -80,21 +73,14 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool> {
         seconds(started.elapsed()),
     );
     let conclusion = match variant {
-        Mutant::Unmodified => of_faithful(&report, options),
+        Mutant::Unmodified => of_unmodified(&report, options),
         _ => of_mutant(&report),
     };
     conclusion.print();
     Ok(conclusion.is_passed())
 }
 
-fn of_faithful(report: &Report, options: &Options) -> Conclusion {
-    let Options {
-        epochs,
-        max_history,
-        pending_saves,
-        snapshots,
-        ..
-    } = options;
+fn of_unmodified(report: &Report, options: &Options) -> Conclusion {
     if !report.violations.is_empty() {
         let broken: Vec<_> = report.violations.keys().copied().collect();
         return Conclusion::new(Verdict::Failed, broken.join(", "));
@@ -106,42 +92,33 @@ fn of_faithful(report: &Report, options: &Options) -> Conclusion {
         };
         return Conclusion::new(Verdict::Incomplete, reason);
     }
+    let saves = if options.pending_saves {
+        "pending"
+    } else {
+        "instant"
+    };
+    let no = if options.snapshots { "" } else { "no " };
     let reason = format!(
-        "the lemmas are inductive and imply {} invariants, in runs of any length with 3 voters, an election oracle, at most {} and histories of at most {}{}{}",
+        "the lemmas are inductive and imply {} invariants, in runs of any length with 3 voters, an \
+         election oracle, at most {} and histories of at most {}, with {saves} saves and {no}snapshots",
         induction::consequences::IDS.len(),
-        counted(*epochs, "epoch"),
-        counted(*max_history, "transaction"),
-        if *pending_saves {
-            ", with pending saves"
-        } else {
-            ", with instant saves"
-        },
-        if *snapshots {
-            " and snapshots"
-        } else {
-            " and no snapshots"
-        },
+        counted(options.epochs.into(), "epoch"),
+        counted(options.max_history.into(), "transaction"),
     );
     Conclusion::new(Verdict::Passed, reason)
 }
 
-fn counted(number: u8, thing: &str) -> String {
-    match number {
-        1 => format!("1 {thing}"),
-        _ => format!("{number} {thing}s"),
-    }
-}
-
 fn of_mutant(report: &Report) -> Conclusion {
-    match (report.violations.is_empty(), report.is_complete) {
-        (false, _) => Conclusion::new(Verdict::Passed, "the mutant was caught"),
-        (true, true) => Conclusion::new(
+    let (verdict, reason) = match (report.violations.is_empty(), report.is_complete) {
+        (false, _) => (Verdict::Passed, "the mutant was caught"),
+        (true, true) => (
             Verdict::Failed,
             "no step violates a lemma; try more --epochs or --max-history, --pending-saves or --snapshots, or use check mutants",
         ),
-        (true, false) => Conclusion::new(
+        (true, false) => (
             Verdict::Incomplete,
             "no lemma was violated before the run was stopped",
         ),
-    }
+    };
+    Conclusion::new(verdict, reason)
 }

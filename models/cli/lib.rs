@@ -2,11 +2,11 @@
 //!
 //! Commands return `Ok(false)` if a check fails, and an [`Error`] if they cannot run.
 
-mod bench;
 mod bounds;
 mod bugs;
 mod checkpoint;
 mod compare;
+mod controls;
 mod error;
 mod exact;
 mod files;
@@ -24,58 +24,60 @@ mod suite;
 mod tests;
 mod workers;
 
-use crate::error::{Error, Result};
-
-use crate::report::json;
-use crate::report::list;
+use bounds::AllBounds;
 use clap::error::{ContextKind, ContextValue};
-use clap::{Args, Parser, Subcommand};
-use console::outln;
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use console::{errln, outln};
+use display::style::wrapped;
+use error::{Error, Result};
 use explore::output::{OutputFiles, OutputOptions};
 use limits::{BasicLimits, SearchLimits};
-use models::service::bounds::Options;
 use models::simulate;
-use models::unbounded;
-use models::zab::bounds::Bounds;
-
+use report::{json, list};
 use search::engine::Limits;
-use search::intern;
-
 use select::Plan;
+use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::process::ExitCode;
 use suite::Suite;
 use workers::WorkerOptions;
 
 /// Runs `check` with the arguments of this process and returns its exit code.
-pub fn main() -> std::process::ExitCode {
-    use console::errln;
-    use std::io::IsTerminal as _;
-    use std::process::ExitCode;
-
-    let cli = Cli::try_parse().unwrap_or_else(|error| {
-        if let Some(hint) = hint(&error) {
-            errln!("{hint}\n");
-        }
-        // A write error while printing the help or the version gets the usual exit code.
-        console::exit_on_write_error(error.print());
-        std::process::exit(error.exit_code())
-    });
-    match cli.run() {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            // Wrap the message only for people. Scripts get a single line.
-            if std::io::stderr().is_terminal() {
-                errln!(
-                    "{}",
-                    display::style::wrapped("check: ", 4, &error.to_string())
-                );
-            } else {
-                errln!("check: {error}");
-            }
-            ExitCode::from(2)
-        }
+pub fn main() -> ExitCode {
+    let error = match parse().unwrap_or_else(|error| exit_with(&error)).run() {
+        Ok(true) => return ExitCode::SUCCESS,
+        Ok(false) => return ExitCode::FAILURE,
+        Err(error) => error.to_string(),
+    };
+    // Wrap the message only for people. Scripts get a single line.
+    if std::io::stderr().is_terminal() {
+        errln!("{}", wrapped("check: ", 4, &error));
+    } else {
+        errln!("check: {error}");
     }
+    ExitCode::from(2)
+}
+
+/// Parses the arguments. Applies `--hash-seed` at once, because building a model hashes states.
+fn parse() -> Result<Cli, clap::Error> {
+    let matches = Cli::command().try_get_matches()?;
+    let options = matches.subcommand().map_or(&matches, |(_, inner)| inner);
+    if let Ok(Some(seed)) = options.try_get_one("hash_seed") {
+        search::intern::set_hash_seed(*seed);
+    }
+    Cli::from_arg_matches(&matches)
+}
+
+/// Prints a usage error, the help or the version, and exits.
+fn exit_with(error: &clap::Error) -> ! {
+    if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
+        && let Some(hint) = select::hint(name)
+    {
+        errln!("{hint}\n");
+    }
+    // A write error while printing the help or the version gets the usual exit code.
+    console::exit_on_write_error(error.print());
+    std::process::exit(error.exit_code())
 }
 
 /// Model checker for keepright's replication protocol and service
@@ -94,24 +96,11 @@ struct Cli {
 
 /// The model to search and its bounds.
 #[derive(Args)]
-pub struct Scope {
+struct Scope {
     /// The model to search (see check list models) [default: all models]
     model: Option<String>,
     #[command(flatten)]
     bounds: AllBounds,
-}
-
-/// The bound options of all models. Each group is `None` if none of its options was given.
-#[derive(Args, Default)]
-struct AllBounds {
-    #[command(flatten, next_help_heading = "Bounds")]
-    pub shared: Option<Bounds>,
-    #[command(flatten)]
-    pub service: Option<Options>,
-    #[command(flatten)]
-    pub alive: Option<unbounded::bounds::Options>,
-    #[command(flatten)]
-    pub others: Option<protocols::bounds::Options>,
 }
 
 #[derive(Subcommand)]
@@ -142,33 +131,10 @@ enum Command {
     },
     /// Verify that each deliberately broken version of the code violates its invariant
     #[command(after_help = help::MUTANTS)]
-    Mutants {
-        /// Search only this mutant and print its counterexample
-        name: Option<String>,
-        /// Search the mutants and the reproduced bugs in the unbounded model
-        #[arg(long, conflicts_with = "smallest")]
-        unbounded: bool,
-        /// Also verify that the next smaller bounds have no violation
-        #[arg(long)]
-        smallest: bool,
-        #[command(flatten, next_help_heading = "Output (--save and --svg need a name)")]
-        output: OutputOptions,
-        #[command(flatten, next_help_heading = "Limits")]
-        limits: SearchLimits,
-    },
+    Mutants(mutants::Mutants),
     /// Verify that the models detect historical bugs of ZooKeeper and other systems
     #[command(after_help = help::BUGS)]
-    Bugs {
-        /// Explain only this bug, such as zk4643 or ZOOKEEPER-4643, and print its counterexample
-        name: Option<String>,
-        /// Also verify that the next smaller bounds have no violation
-        #[arg(long)]
-        smallest: bool,
-        #[command(flatten, next_help_heading = "Output (--save and --svg need a name)")]
-        output: OutputOptions,
-        #[command(flatten, next_help_heading = "Limits")]
-        limits: SearchLimits,
-    },
+    Bugs(bugs::Bugs),
     /// Check that the ensemble serves clients again after the faults end
     #[command(alias = "converge", after_help = help::LIVE)]
     Live {
@@ -221,21 +187,7 @@ enum Command {
     },
     /// Replay saved counterexamples, or the journals of real servers, against the current code
     #[command(after_help = help::REPLAY)]
-    Replay {
-        /// Trace files written by --save, or one journal directory per server
-        #[arg(required = true, value_name = "PATH")]
-        paths: Vec<PathBuf>,
-        /// Open the last state of the last file in a browser
-        #[arg(long)]
-        explore: bool,
-        /// The port that --explore listens on, on localhost
-        #[arg(long, default_value_t = 3000)]
-        port: u16,
-        #[command(flatten, next_help_heading = "Output")]
-        files: OutputFiles,
-        #[command(flatten, next_help_heading = "Output")]
-        window: Option<replay::Window>,
-    },
+    Replay(files::Replay),
     /// Build an HTML timeline of an incident from the journals of real servers
     #[command(after_help = help::EXPLAIN)]
     Explain {
@@ -269,204 +221,77 @@ enum Command {
         #[command(flatten, next_help_heading = "Limits")]
         limits: SearchLimits,
     },
-    /// Measure one search with one engine, for `cargo bench --bench engines`
-    #[command(hide = true)]
-    Bench {
-        /// The model: election, zab or ensemble
-        model: String,
-        #[arg(long)]
-        engine: bench::Engine,
-        #[command(flatten)]
-        bounds: Option<Bounds>,
-        #[command(flatten)]
-        limits: SearchLimits,
-    },
 }
 
 impl Scope {
-    fn plan(self) -> Result<Plan> {
-        select::plan(self.model.as_deref(), self.bounds)
+    fn plan(&self) -> Result<Plan> {
+        Plan::new(self.model.as_deref(), &self.bounds)
     }
-}
-
-/// Suggests a command if an unknown subcommand is the name of a model, a bug or a mutant.
-pub fn hint(error: &clap::Error) -> Option<String> {
-    let name = match error.get(ContextKind::InvalidSubcommand) {
-        Some(ContextValue::String(name)) => name.as_str(),
-        _ => return None,
-    };
-    if select::models().any(|model| model == name) {
-        return Some(format!("{name} is a model: check run {name}"));
-    }
-    if models::bugs::find(name).is_some() {
-        return Some(format!("{name} is a historical bug: check bugs {name}"));
-    }
-    let is_mutant = models::mutants::everywhere().any(|(mutant, _)| mutant == name);
-    is_mutant.then(|| format!("{name} is a mutant: check mutants {name}"))
 }
 
 impl Cli {
-    /// Returns the value of `--hash-seed`, if it was given.
-    fn hash_seed(&self) -> Option<u64> {
-        match &self.command {
-            None => self.suite.limits.hash_seed,
-            Some(
-                Command::Run { limits, .. }
-                | Command::Mutants { limits, .. }
-                | Command::Bugs { limits, .. }
-                | Command::Live { limits, .. }
-                | Command::Compare { limits, .. }
-                | Command::Exact { limits, .. }
-                | Command::Bench { limits, .. },
-            ) => limits.hash_seed,
-            Some(_) => None,
-        }
-    }
-
     /// Runs the command. Returns `Ok(false)` if a check fails.
-    pub fn run(self) -> Result<bool> {
-        if let Some(number) = self.hash_seed() {
-            intern::set_hash_seed(number);
-        }
-        match self.command {
-            None => self.suite.run(),
-            Some(Command::Run {
+    fn run(self) -> Result<bool> {
+        let Some(command) = self.command else {
+            return self.suite.run();
+        };
+        match command {
+            Command::Run {
                 scope,
                 coverage,
                 output,
                 workers,
                 limits,
-            }) => {
-                let plan = scope.plan()?;
-                let results = workers.run(plan, &limits, &output)?;
+            } => {
+                let results = workers.run(scope.plan()?, &limits, &output)?;
                 if coverage && !output.json {
                     outln!("{}", results.coverage().table());
                 }
                 Ok(results.finish())
             }
-            Some(Command::Explain { journals, page }) => Ok(replay::explain(&journals, &page)?),
-            Some(Command::Compare { json, limits }) => Ok(compare::run(limits.get(), json)),
-            Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol)
-                .map(|()| true)
-                .map_err(Error::from),
-            Some(Command::List { filter, json }) => print_list(filter.as_deref(), json),
-            Some(Command::Live { options, limits }) => live::run(&options, limits.get()),
-            Some(Command::Induct { options, limits }) => induct::run(&options, limits.get()),
-            Some(Command::Exact { scope, limits }) => {
-                let plan = scope.plan()?;
-                if plan.runs.is_empty() {
-                    return Err(Error::usage(
-                        "--claim does not apply to check exact; use check run",
-                    ));
-                }
-                Ok(exact::run(plan.runs, limits.get()))
-            }
-            Some(Command::Mutants {
-                name,
-                unbounded,
-                smallest,
-                output,
-                limits,
-            }) => {
-                require_name_for_files("mutants", name.as_deref(), &output)?;
-                mutants::run(name.as_deref(), smallest, unbounded, limits.get(), &output)
-            }
-            Some(Command::Bugs {
-                name,
-                smallest,
-                output,
-                limits,
-            }) => {
-                require_name_for_files("bugs", name.as_deref(), &output)?;
-                bugs::run(name.as_deref(), smallest, limits.get(), &output)
-            }
-            Some(Command::Simulate {
+            Command::List { filter, json } => print_list(filter.as_deref(), json),
+            Command::Mutants(mutants) => mutants.run(),
+            Command::Bugs(bugs) => bugs.run(),
+            Command::Live { options, limits } => live::run(&options, limits.get()),
+            Command::Induct { options, limits } => induct::run(&options, limits.get()),
+            Command::Simulate {
                 options,
                 files,
                 limits,
-            }) => simulate::simulate(&options, limits.get(), &files).map_err(Error::Usage),
-            Some(Command::Merge { results, files }) => {
+            } => simulate::simulate(&options, limits.get(), &files).map_err(Error::Usage),
+            Command::Merge { results, files } => {
                 simulate::merge(&results, Limits::none(1), &files).map_err(Error::Usage)
             }
-            Some(Command::Explore {
+            Command::Explore {
                 model,
                 port,
                 mutant,
                 bounds,
-            }) => {
-                select::to_open(&model, mutant.as_deref(), bounds)?.serve(port)?;
+            } => {
+                select::open(&model, mutant.as_deref(), &bounds)?.serve(port)?;
                 Ok(true)
             }
-            Some(Command::Bench {
-                model,
-                engine,
-                bounds,
-                limits,
-            }) => {
-                let model = select::to_explore(&model, None, bounds)?;
-                let measured = bench::measure(model, engine, limits.get().threads)?;
-                outln!("{}", serde_json::json!(measured));
-                Ok(true)
-            }
-            Some(Command::Replay {
-                paths,
-                explore,
-                port,
-                files,
-                window,
-            }) => replay(&paths, explore.then_some(port), &files, window),
+            Command::Replay(replay) => replay.run(),
+            Command::Explain { journals, page } => Ok(replay::explain(&journals, &page)?),
+            Command::Compare { json, limits } => Ok(compare::run(limits.get(), json)),
+            Command::Spawn { protocol } => Ok(protocols::spawn::run(&protocol).map(|()| true)?),
+            Command::Exact { scope, limits } => exact::run(scope.plan()?, limits.get()),
         }
     }
 }
 
 fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool> {
     let selection = list::Filter::new(filter);
-    if as_json {
-        outln!("{:#}", json::list(&selection));
-        return Ok(true);
-    }
-    let text = list::text(&selection);
+    let text = if as_json {
+        format!("{:#}", json::list(&selection))
+    } else {
+        list::text(&selection)
+    };
     if text.is_empty() {
-        return Err(Error::usage(format!(
-            "nothing matches {:?}; to see everything: check list",
-            filter.unwrap_or_default()
-        )));
+        let filter = filter.unwrap_or_default();
+        let problem = format!("nothing matches {filter:?}; to see everything: check list");
+        return Err(Error::Usage(problem));
     }
     outln!("{}", text.trim_end());
     Ok(true)
-}
-
-/// Rejects `--save` and `--svg` without a name, because there would be many counterexamples.
-fn require_name_for_files(command: &str, name: Option<&str>, output: &OutputOptions) -> Result<()> {
-    if name.is_none() && output.files.are_wanted() {
-        return Err(Error::usage(format!(
-            "--save and --svg need a single counterexample: check {command} NAME --save FILE"
-        )));
-    }
-    Ok(())
-}
-
-/// Replays trace files, or journals if `paths` are directories.
-fn replay(
-    paths: &[PathBuf],
-    port: Option<u16>,
-    files: &OutputFiles,
-    window: Option<replay::Window>,
-) -> Result<bool> {
-    match paths.iter().filter(|path| path.is_dir()).count() {
-        0 if window.is_some() => Err(Error::usage("--from and --to apply only to journals")),
-        0 => files::run(paths, reopen::model_of, port, files),
-        journals if journals < paths.len() => {
-            let mut others = paths.iter().filter(|path| !path.is_dir());
-            let other = others.next().map(|path| path.display().to_string());
-            Err(Error::usage(format!(
-                "{} is not a directory, but other arguments are: pass either trace files or journal directories",
-                other.unwrap_or_default()
-            )))
-        }
-        _ if port.is_some() => Err(Error::usage(
-            "--explore applies only to trace files, not to journals",
-        )),
-        _ => Ok(replay::run(paths, &window.unwrap_or_default(), files)?),
-    }
 }

@@ -7,8 +7,8 @@
 //! Spec: `spec/7-convergence.md`, `spec/13-liveness.md`.
 
 use super::run::{self, Engine, Format};
-use super::select::{self, Plan};
-use super::{AllBounds, bounds};
+use super::select::{Plan, zab_mutant};
+use super::bounds::{AllBounds, DEFAULT, Target};
 use crate::error::{Error, Result};
 use clap::Args;
 use console::errln;
@@ -16,11 +16,10 @@ use explore::coverage::Coverage;
 use explore::output::OutputFiles;
 use explore::trace_file;
 use models::liveness::report::{self, Detail};
-use models::mutants::cases;
 use models::service;
 use models::unbounded;
 use models::zab::bounds::Bounds;
-use models::zab::catalogue::Spec;
+use models::zab::catalogue::{self, Spec};
 use models::zab::coverage;
 use protocols::protocol::PropertyKind;
 use search::engine::Limits;
@@ -63,80 +62,48 @@ pub enum Check {
 impl Options {
     /// Returns the selected checks. Fails if an option does not apply to the selected model.
     pub fn checks(&self) -> Result<Vec<Check>> {
-        let needs_unbounded =
-            self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
+        let given = AllBounds {
+            shared: self.bounds,
+            service: self.service.clone(),
+            unbounded: self.unbounded,
+            others: None,
+        };
+        let needs_unbounded = self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
         let implied = needs_unbounded.then_some(unbounded::NAME);
-        let Some(model) = self.model.as_deref().or(implied) else {
-            if self.bounds.is_some() || self.service.is_some() {
-                return Err(Error::usage("bounds need a model: check live MODEL ..."));
-            }
+        let model = self.model.as_deref().or(implied);
+        given.check_applicable(model)?;
+        let Some(model) = model else {
             let mut of_zab = report::default_checks(None);
             of_zab.push(self.fair_runs_check()?);
-            return Ok(vec![
-                Check::Zab(of_zab),
-                self.service_check()?,
-                Check::Search(progress_only(Plan::of_all_protocols())),
-            ]);
+            let others = progress_check(protocols::ALL.iter().map(|kind| kind.info.name))?;
+            return Ok(vec![Check::Zab(of_zab), service_check(None), others]);
         };
-        if needs_unbounded && model != unbounded::NAME {
-            bounds::not_of_unbounded(self.unbounded)?;
-            return Err(Error::usage(
-                "--mutant and --svg apply only to the model unbounded",
-            ));
+        let is_bounded_zab = catalogue::find(model).is_some();
+        if self.worst && !is_bounded_zab {
+            let problem = "--worst applies only to the bounded Zab models";
+            return Err(Error::usage(problem));
         }
-        let is_protocol = protocols::find(model).is_some();
-        if self.worst && (is_protocol || [unbounded::NAME, service::NAME].contains(&model)) {
-            return Err(Error::usage(
-                "--worst applies only to the bounded Zab models",
-            ));
+        if model == unbounded::NAME {
+            return Ok(vec![Check::Zab(vec![self.fair_runs_check()?])]);
         }
-        let check = match model {
-            unbounded::NAME => Check::Zab(vec![self.fair_runs_check()?]),
-            service::NAME => self.service_check()?,
-            _ if is_protocol => self.protocol_check(model)?,
-            _ => self.convergence_check(select::find(model)?)?,
-        };
-        Ok(vec![check])
-    }
-
-    fn convergence_check(&self, spec: &'static Spec) -> Result<Check> {
-        let name = spec.setting.name;
-        let runs = match bounds::not_of_service(self.bounds, self.service.clone())? {
-            Some(bounds) if bounds.por => {
-                return Err(Error::usage(
-                    "--por skips states, but check live must start from every state",
-                ));
+        if needs_unbounded {
+            let problem = "--mutant and --svg apply only to the model unbounded";
+            return Err(Error::usage(problem));
+        }
+        Ok(vec![match given.target(model)? {
+            Target::Zab(spec, bounds) => convergence_check(spec, bounds)?,
+            Target::Service(bounds) => service_check(bounds),
+            Target::Protocol(_, None) => progress_check([model].into_iter())?,
+            _ => {
+                let problem = format!("to check {model} with other bounds, use check run {model}");
+                return Err(Error::Usage(problem));
             }
-            Some(bounds) => vec![report::Check::Convergence(spec, spec.validate(bounds)?)],
-            None => report::default_checks(Some(name)),
-        };
-        if runs.is_empty() {
-            return Err(Error::usage(format!(
-                "the model {name} has no default bounds for check live; give bounds"
-            )));
-        }
-        Ok(Check::Zab(runs))
-    }
-
-    fn service_check(&self) -> Result<Check> {
-        let bounds = bounds::of_service(self.bounds, self.service.clone())?;
-        Ok(Check::Search(select::service_liveness(bounds)))
-    }
-
-    fn protocol_check(&self, name: &str) -> Result<Check> {
-        if self.bounds.is_some() || self.service.is_some() {
-            return Err(Error::usage(format!(
-                "to check {name} with other bounds, use check run {name}"
-            )));
-        }
-        let plan = select::plan(Some(name), AllBounds::default())?;
-        Ok(Check::Search(progress_only(plan)))
+        }])
     }
 
     fn fair_runs_check(&self) -> Result<report::Check> {
-        let default = Bounds::new(3, 2, 1, 0);
-        let given = bounds::not_of_service(self.bounds, self.service.clone())?.unwrap_or(default);
-        if given != default && given != default.with_pending_saves() {
+        let given = self.bounds.unwrap_or(DEFAULT);
+        if given != DEFAULT && given != DEFAULT.with_pending_saves() {
             return Err(Error::usage(
                 "check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves",
             ));
@@ -145,23 +112,39 @@ impl Options {
         if bounds.election {
             bounds.epochs.get_or_insert(1); // Two epochs take far longer.
         }
-        let find = |name: &str| {
-            let case = cases::all().find(|(known, _)| *known == name);
-            case.ok_or_else(|| Error::unknown("mutant", name, cases::all().map(|(name, _)| name)))
-        };
-        let case = self.mutant.as_deref().map(find).transpose()?;
-        Ok(report::Check::FairRuns(
-            bounds,
-            case.map(|(name, case)| (name, case.variant)),
-        ))
+        let case = self.mutant.as_deref().map(zab_mutant).transpose()?;
+        let mutant = case.map(|case| (case.name, case.variant));
+        Ok(report::Check::FairRuns(bounds, mutant))
     }
 }
 
-/// Removes the known weaknesses that do not concern progress.
-fn progress_only(mut plan: Plan) -> Plan {
+fn convergence_check(spec: &'static Spec, bounds: Option<Bounds>) -> Result<Check> {
+    let name = spec.setting.name;
+    let checks = match bounds {
+        Some(bounds) if bounds.por => {
+            let problem = "--por skips states, but check live must start from every state";
+            return Err(Error::usage(problem));
+        }
+        Some(bounds) => vec![report::Check::Convergence(spec, spec.validate(bounds)?)],
+        None => report::default_checks(Some(name)),
+    };
+    if checks.is_empty() {
+        let problem = format!("the model {name} has no default bounds for check live; give bounds");
+        return Err(Error::Usage(problem));
+    }
+    Ok(Check::Zab(checks))
+}
+
+fn service_check(bounds: Option<service::bounds::Bounds>) -> Check {
+    Check::Search(Plan::within(bounds, service::BOUNDS, service::converging))
+}
+
+/// Plans the searches of other protocols, with only the known weaknesses that concern progress.
+fn progress_check<'a>(protocols: impl Iterator<Item = &'a str>) -> Result<Check> {
+    let mut plan = Plan::recorded(protocols)?;
     plan.claims
         .retain(|claimed| claimed.property.category == PropertyKind::Progress);
-    plan
+    Ok(Check::Search(plan))
 }
 
 /// Runs the selected checks until one does not pass. Returns `Ok(true)` if all properties hold, or
@@ -190,14 +173,8 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool> {
                 conclusion
             }
             Check::Search(plan) => {
-                run::run_all(
-                    plan,
-                    Engine::Check,
-                    limits,
-                    Format::Tables,
-                    &OutputFiles::default(),
-                )?
-                .conclusion
+                let files = OutputFiles::default();
+                run::run_all(plan, Engine::Check, limits, Format::Tables, &files)?.conclusion
             }
         };
         conclusion.print();

@@ -1,96 +1,158 @@
 //! `check mutants`: verifies that the invariants detect deliberately broken code.
 
+use crate::controls::Controls;
 use crate::error::{Error, Result};
-use crate::report::{cases, json};
+use crate::limits::SearchLimits;
+use crate::report::cases::{self, Search};
+use crate::report::json;
+use crate::select::hint;
+use clap::Args;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
-use models::bugs;
-use models::mutants::controls::{Controls, find_violation};
-use models::mutants::{self, unbounded};
-use search::engine::{End, Limits, Outcome};
+use models::mutants::{self, Named, unbounded};
+use search::engine::End;
+use serde_json::Value;
 
-/// Searches each mutant, or the mutant called `name`, for a violation of its invariant. Returns
-/// `Ok(true)` if all are caught.
-pub fn run(
-    name: Option<&str>,
+/// The options of `check mutants`.
+#[derive(Args)]
+pub struct Mutants {
+    /// Search only this mutant and print its counterexample
+    pub name: Option<String>,
+    /// Search the mutants and the reproduced bugs in the unbounded model
+    #[arg(long, conflicts_with = "smallest")]
+    unbounded: bool,
+    #[command(flatten)]
+    options: CaseOptions,
+}
+
+/// The options that `check mutants` and `check bugs` share.
+#[derive(Args)]
+pub struct CaseOptions {
+    /// Also verify that the next smaller bounds have no violation
+    #[arg(long)]
     smallest: bool,
-    in_unbounded_model: bool,
-    limits: Limits,
-    output: &OutputOptions,
-) -> Result<bool> {
-    let mut selected: Vec<_> = if in_unbounded_model {
-        unbounded::all().collect()
-    } else {
-        mutants::everywhere().collect()
-    };
-    if let Some(name) = name {
-        if !selected.iter().any(|(known, _)| *known == name) {
-            return Err(Error::usage(
-                if in_unbounded_model && mutants::find(name).is_some() {
-                    format!(
-                        "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
-                    )
-                } else if bugs::find(name).is_some() {
-                    format!("{name} is a historical bug: check bugs {name}")
-                } else {
-                    display::unknown::unknown(
-                        "mutant",
-                        name,
-                        selected.iter().map(|(name, _)| *name),
-                    )
-                },
-            ));
-        }
-        selected.retain(|(known, _)| *known == name);
+    #[command(flatten, next_help_heading = "Output (--save and --svg need a name)")]
+    pub output: OutputOptions,
+    #[command(flatten, next_help_heading = "Limits")]
+    pub limits: SearchLimits,
+}
+
+impl Mutants {
+    /// Searches each selected mutant for a violation of its invariant. Returns `Ok(true)` if all
+    /// are caught.
+    pub fn run(&self) -> Result<bool> {
+        let options = &self.options;
+        options.require_name_for_files("mutants", self.name.is_some())?;
+        let selected = self.selected()?;
+        let planned = selected.len();
+        let (searches, traces) = options.search("mutant", selected, self.name.is_some());
+        options.show(&traces)?;
+        options.print("");
+        let searches = Vec::from_iter(&searches);
+        let conclusion = caught(&searches, planned, "mutant cases");
+        let fields = json::mutants(&searches, &traces);
+        Ok(options.finish("mutants", fields, &searches, conclusion))
     }
-    let table = cases::table(
-        "mutant",
-        selected.iter().map(|(name, case)| (*name, &**case)),
-    );
-    if !output.json {
-        outln!("{}\n{}", cases::LEGEND, table.header());
-    }
-    let planned = selected.len();
-    let (mut results, mut traces) = (Vec::new(), Vec::new());
-    for (mutant, case) in selected {
-        let (outcome, trace) = find_violation(mutant, &*case, limits, name.is_some());
-        if !output.json {
-            outln!("{}", table.row(cases::row(mutant, &*case, &outcome)));
-        }
-        traces.extend(trace);
-        results.push((mutant, case, outcome));
-        if interrupted() {
-            break;
+
+    fn selected(&self) -> Result<Vec<Named>> {
+        let all: Vec<_> = if self.unbounded {
+            unbounded::all().collect()
+        } else {
+            mutants::everywhere().collect()
+        };
+        let Some(name) = &self.name else {
+            return Ok(all);
+        };
+        let (selected, others): (Vec<_>, _) = all.into_iter().partition(|(known, _)| known == name);
+        if !selected.is_empty() {
+            Ok(selected)
+        } else if self.unbounded && mutants::find(name).is_some() {
+            Err(Error::usage(format!(
+                "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
+            )))
+        } else {
+            let known = others.iter().map(|(name, _)| *name);
+            Err(hint(name).map_or_else(|| Error::unknown("mutant", name, known), Error::Usage))
         }
     }
-    output.files.write(traces.first())?;
-    if !output.json {
-        traces.iter().for_each(TraceReport::print);
+}
+
+impl CaseOptions {
+    /// Rejects `--save` and `--svg` without a name, because there would be many counterexamples.
+    pub fn require_name_for_files(&self, command: &str, has_name: bool) -> Result<()> {
+        if !has_name && self.output.files.are_wanted() {
+            return Err(Error::usage(format!(
+                "--save and --svg need a single counterexample: check {command} NAME --save FILE"
+            )));
+        }
+        Ok(())
     }
-    let mut conclusion = caught(
-        results.iter().map(|(_, _, outcome)| outcome),
-        planned,
-        "mutant cases",
-    );
-    let cases = results.iter().map(|(name, case, _)| (*name, &**case));
-    let smaller = smallest.then(|| Controls::smaller(cases, limits));
-    if let Some(smaller) = &smaller {
-        conclusion = conclusion.and(smaller.smaller_conclusion());
+
+    /// Prints a line, unless the report is JSON.
+    pub fn print(&self, text: &str) {
+        if !self.output.json {
+            outln!("{text}");
+        }
     }
-    if output.json {
-        outln!(
-            "{:#}",
-            json::mutants(&results, &traces, smaller.as_ref(), &conclusion)
-        );
-    } else {
-        outln!();
-        smaller.iter().for_each(Controls::print_failures);
-        conclusion.print();
+
+    /// Searches `selected` until an interrupt, and prints a table whose first column is `title`.
+    /// Also returns the counterexamples if `with_traces` is set.
+    pub fn search(
+        &self,
+        title: &'static str,
+        selected: Vec<Named>,
+        with_traces: bool,
+    ) -> (Vec<Search>, Vec<TraceReport>) {
+        let (table, limits) = (cases::table(title, &selected), self.limits.get());
+        self.print(&format!("{}\n{}", cases::LEGEND, table.header()));
+        let (mut searches, mut traces) = (Vec::new(), Vec::new());
+        for named in selected {
+            let (search, trace) = Search::run(named, limits, with_traces);
+            self.print(&table.row(search.row()));
+            searches.push(search);
+            traces.extend(trace);
+            if interrupted() {
+                break;
+            }
+        }
+        (searches, traces)
     }
-    Ok(conclusion.is_passed())
+
+    /// Prints the counterexamples, and writes the first one to the requested files.
+    pub fn show(&self, traces: &[TraceReport]) -> Result<()> {
+        self.output.files.write(traces.first())?;
+        if !self.output.json {
+            traces.iter().for_each(TraceReport::print);
+        }
+        Ok(())
+    }
+
+    /// With `--smallest`, repeats `searches` within smaller bounds. Then prints the verdict, or the
+    /// JSON report of the given `kind` with `fields`. Returns whether the check passed.
+    pub fn finish(
+        &self,
+        kind: &str,
+        mut fields: Value,
+        searches: &[&Search],
+        mut conclusion: Conclusion,
+    ) -> bool {
+        let limits = self.limits.get();
+        let smaller = self.smallest.then(|| Controls::smaller(searches, limits));
+        if let Some(smaller) = &smaller {
+            conclusion = conclusion.and(smaller.conclusion("the next smaller bounds"));
+        }
+        if self.output.json {
+            fields["smaller"] = serde_json::json!(smaller);
+            outln!("{:#}", json::report(kind, &conclusion, fields));
+        } else {
+            smaller.iter().for_each(Controls::print_failures);
+            conclusion.print();
+        }
+        conclusion.is_passed()
+    }
 }
 
 /// Returns the verdict for `planned` searches that must each find a violation. `noun` names what
@@ -98,19 +160,12 @@ pub fn run(
 ///
 /// A mutant survives only if its search is complete. A search that stopped early makes the verdict
 /// incomplete.
-pub fn caught<'a>(
-    outcomes: impl Iterator<Item = &'a Outcome>,
-    planned: usize,
-    noun: &str,
-) -> Conclusion {
-    let ends: Vec<End> = outcomes.map(|outcome| outcome.end).collect();
-    let count = |wanted| ends.iter().filter(|end| **end == wanted).count();
+pub fn caught(searches: &[&Search], planned: usize, noun: &str) -> Conclusion {
+    let count = |end| searches.iter().filter(|s| s.outcome.end == end).count();
     let (caught, survived) = (count(End::Violation), count(End::Complete));
     if survived > 0 {
-        Conclusion::new(
-            Verdict::Failed,
-            format!("{survived} of {planned} {noun} were not caught"),
-        )
+        let reason = format!("{survived} of {planned} {noun} were not caught");
+        Conclusion::new(Verdict::Failed, reason)
     } else if caught < planned {
         let reason =
             format!("the search stopped early, {caught} of {planned} {noun} were caught so far");

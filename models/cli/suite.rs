@@ -1,5 +1,6 @@
 //! `check` without a subcommand: the quick suite, or every recorded configuration with `--all`.
 
+use super::bounds::model_names;
 use super::limits::SearchLimits;
 use super::run::{self, Engine, Format};
 use super::select::Plan;
@@ -53,7 +54,7 @@ pub struct Suite {
     #[command(flatten, next_help_heading = "Output")]
     output: OutputOptions,
     #[command(flatten, next_help_heading = "Limits")]
-    pub limits: SearchLimits,
+    limits: SearchLimits,
 }
 
 impl Suite {
@@ -65,7 +66,7 @@ impl Suite {
         } else {
             Format::Overview
         };
-        let mut plan = Plan::all();
+        let mut plan = Plan::recorded(model_names())?;
         let recorded = plan.runs.len();
         if !self.all {
             plan.runs.retain(|model| is_quick(&**model));
@@ -125,13 +126,15 @@ fn is_quick(model: &dyn Exploration) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::select;
     use super::*;
 
     #[test]
     fn quick_suite_covers_every_model_with_a_sixth_of_the_recorded_states() {
         let (mut all_states, mut quick_states, mut quick) = (0, 0, Vec::new());
-        for model in Plan::all().runs {
+        for model in Plan::recorded(model_names())
+            .expect("the models exist")
+            .runs
+        {
             let info = model.model_info();
             let states = recorded_states(&info.heading());
             let states =
@@ -146,7 +149,7 @@ mod tests {
             quick_states * 6 <= all_states,
             "{quick_states} of {all_states}"
         );
-        for name in select::models() {
+        for name in model_names() {
             assert!(quick.iter().any(|info| info.name == name), "{name}");
         }
         for extra in QUICK_EXTRAS {

@@ -3,15 +3,15 @@
 use crate::bugs::{self, case::Case};
 use crate::liveness::convergence;
 use crate::zab::bounds::Bounds;
-use crate::zab::catalogue;
+use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use explore::exploration::{Exploration, MutantCase};
 use verification::Mutant;
 
 /// Returns the name and the case of every mutant and every reproduced bug of the Zab actor.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
-    let mutants = super::ALL.iter().map(|mutant| (mutant.name, &mutant.case));
-    mutants.chain(bugs::found())
+    let all = super::ALL.iter().chain(bugs::REPRODUCED);
+    all.map(|case| (case.name, case))
 }
 
 /// Builds a model that runs `variant` and knows the mutant's name on the command line. `ids` are
@@ -31,9 +31,9 @@ pub fn environment(
 }
 
 impl Case {
-    /// Returns the model and its bounds, for display.
-    pub fn configuration(&self) -> String {
-        format!("{} {}", self.model, self.bounds)
+    /// Returns this case with its name and with its type erased.
+    pub fn named(&self) -> super::Named {
+        (self.name, Box::new(*self))
     }
 
     /// Returns this case within each of the next smaller bounds.
@@ -42,22 +42,21 @@ impl Case {
         self.bounds.smaller().into_iter().map(with)
     }
 
+    /// Returns the model in which the mutant is searched.
+    pub fn spec(&self) -> &'static Spec {
+        catalogue::find(self.model).expect("the model of a case exists")
+    }
+
     /// Builds the model of the mutant. It checks only the invariant of this case.
     pub fn environment(&self) -> Environment {
-        let spec = catalogue::find(self.model).expect("the model of a case exists");
-        environment(
-            spec.setting,
-            self.bounds,
-            self.variant,
-            &[self.invariant],
-            false,
-        )
+        let (setting, ids) = (self.spec().setting, [self.invariant]);
+        environment(setting, self.bounds, self.variant, &ids, false)
     }
 
     /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if
     /// this case is about liveness, and otherwise every invariant.
     pub fn unmodified(&self) -> Environment {
-        let spec = catalogue::find(self.model).expect("the model of a case exists");
+        let spec = self.spec();
         if convergence::IDS.contains(&self.invariant) {
             return convergence::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified).model;
         }
@@ -67,7 +66,7 @@ impl Case {
 
 impl MutantCase for Case {
     fn configuration(&self) -> String {
-        Self::configuration(self)
+        format!("{} {}", self.model, self.bounds)
     }
 
     fn invariant(&self) -> &'static str {
@@ -79,9 +78,6 @@ impl MutantCase for Case {
     }
 
     fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let smaller = self.smaller();
-        smaller
-            .map(|case| Box::new(case) as Box<dyn MutantCase>)
-            .collect()
+        self.smaller().map(|case| case.named().1).collect()
     }
 }

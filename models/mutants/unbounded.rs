@@ -14,8 +14,10 @@ use verification::Mutant;
 /// The case of a mutant or a reproduced bug in the unbounded model.
 #[derive(Clone, Copy)]
 pub struct Case {
+    /// The name of the mutant or the bug on the command line.
     pub name: &'static str,
     variant: Mutant,
+    /// The bounds of the search.
     pub bounds: Bounds,
     invariant: &'static str,
 }
@@ -51,7 +53,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
 }
 
 /// Returns the same cases as [`cases()`], each with its name.
-pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+pub fn all() -> impl Iterator<Item = super::Named> {
     cases().map(|case| (case.name, Box::new(case) as Box<dyn MutantCase>))
 }
 

@@ -89,7 +89,7 @@ fn a_search_ends_when_it_has_used_its_memory() {
 fn a_counterexample_does_not_depend_on_the_number_of_threads() {
     let mut mutants = mutants::ALL.iter();
     let mutant = mutants.find(|m| m.name == "keep_own_history");
-    let case = &mutant.expect("the name is known").case;
+    let case = mutant.expect("the name is known");
     let address = |threads| {
         let environment = case.environment();
         let outcome = explore(&environment, threads);
@@ -233,11 +233,7 @@ fn renaming_servers_changes_no_verdict_and_no_depth() {
 
 #[test]
 fn renaming_servers_hides_no_mutant() {
-    for mutant in mutants::ALL
-        .iter()
-        .filter(|mutant| mutant.case.model == "zab")
-    {
-        let case = &mutant.case;
+    for case in mutants::ALL.iter().filter(|case| case.model == "zab") {
         if case.bounds.timeouts > 1 || case.bounds.crashes > 0 {
             continue; // Too many states without the reduction.
         }
@@ -253,11 +249,11 @@ fn renaming_servers_hides_no_mutant() {
             )
         };
         let (reduced, full) = (explore_with(true), explore_with(false));
-        assert_eq!(reduced.end, End::Violation, "{}", mutant.name);
+        assert_eq!(reduced.end, End::Violation, "{}", case.name);
         assert_eq!(
             reduced.depth, full.depth,
             "{}: {}",
-            mutant.name, case.invariant
+            case.name, case.invariant
         );
     }
 }
@@ -352,7 +348,7 @@ fn a_counterexample_leads_to_a_state_that_breaks_its_invariant() {
         .iter()
         .find(|m| m.name == "keep_own_history")
         .expect("the name is known");
-    let environment = mutant.case.environment();
+    let environment = mutant.environment();
     let outcome = explore(&environment, 2);
     let path = outcome.path(&environment, &outcome.discoveries[0]);
     assert_eq!(
@@ -361,7 +357,7 @@ fn a_counterexample_leads_to_a_state_that_breaks_its_invariant() {
         "the path is a shortest one"
     );
     let (last, before) = path.steps.split_last().expect("it takes steps");
-    assert!(environment.broken(&last.state).eq([mutant.case.invariant]));
+    assert!(environment.broken(&last.state).eq([mutant.invariant]));
     assert!(
         before
             .iter()

@@ -338,6 +338,7 @@ fn reductions_preserve_counterexample_lengths() {
             model,
             bounds,
             invariant,
+            ..
         } = **case;
         let spec = catalogue::find(model).expect("a case names a model");
         let search_case = Search {

@@ -43,13 +43,7 @@ pub fn exploration() -> Box<dyn Exploration> {
         .flat_map(|(_, ids)| ids.iter().copied())
         .collect();
     let spec = catalogue::find(NAME).expect("zab is in the catalogue");
-    Box::new(Environment::new(
-        spec.setting,
-        BOUNDS,
-        Mutant::Unmodified,
-        &ids,
-        false,
-    ))
+    Environment::new(spec.setting, BOUNDS, Mutant::Unmodified, &ids, false).into()
 }
 
 /// Returns whether a write can be committed while `down` of three servers stay down.

@@ -1,19 +1,23 @@
 //! The text that `check bugs` prints about historical bugs.
 
-use super::cases::cost;
+use super::cases::Search;
 use display::style::wrapped;
 use display::table::{StreamingTable, align_right, grouped, number_column, table_of, text_column};
-use explore::exploration::MutantCase;
 use models::bugs::{Bug, Category};
 use models::mutants;
-use search::engine::Outcome;
 use std::rc::Rc;
 
 /// A bug and the result of searching its mutant.
 pub struct BugResult {
     pub bug: &'static Bug,
     /// `None` if the bug is not applicable or the command was interrupted before its search.
-    pub search: Option<(Box<dyn MutantCase>, Rc<Outcome>)>,
+    pub search: Option<Rc<Search>>,
+}
+
+/// Returns the number of bugs in each of [`Category::ALL`].
+pub fn count(results: &[BugResult]) -> [usize; 3] {
+    let categories = || results.iter().map(|result| result.bug.category());
+    Category::ALL.map(|wanted| categories().filter(|known| *known == wanted).count())
 }
 
 /// Returns the heading of the section for a category.
@@ -55,9 +59,9 @@ impl BugResult {
     /// Returns the cells of this bug in [`table`].
     pub fn cells(&self) -> Vec<String> {
         let mut cells = vec![self.bug.name.clone(), self.bug.title.clone()];
-        if let Some((case, outcome)) = &self.search {
-            cells.push(case.invariant().to_owned());
-            cells.extend(cost(outcome));
+        if let Some(search) = &self.search {
+            cells.push(search.case.invariant().to_owned());
+            cells.extend(search.cost());
         }
         cells
     }
@@ -77,15 +81,11 @@ pub fn explanation(bug: &Bug) -> String {
         ("Why it is not applicable", bug.not_applicable.as_ref()),
     ];
     let title = wrapped(&format!("{} ({}): ", bug.name, bug.system), 2, &bug.title);
-    let paragraphs = paragraphs
-        .into_iter()
-        .filter_map(|(label, text)| Some(wrapped(&format!("{label}: "), 2, text?)));
-    let paragraphs: Vec<_> = paragraphs.collect();
-    format!(
-        "{title}\n\n{}\n\n{}\n",
-        paragraphs.join("\n"),
-        heading(bug.category())
-    )
+    let mut text = title + "\n\n";
+    for (label, paragraph) in paragraphs {
+        text.extend(paragraph.map(|text| wrapped(&format!("{label}: "), 2, text) + "\n"));
+    }
+    format!("{text}\n{}\n", heading(bug.category()))
 }
 
 /// Compares the cost of each search with the published cost of finding the same bug with TLC.
@@ -95,22 +95,14 @@ pub fn comparison_with_tlc(results: &[BugResult]) -> Option<String> {
         "bug", "steps", "states", "time", "TLC:", "depth", "states", "time",
     ]);
     for BugResult { bug, search } in results {
-        let (Some(published), Some((_, outcome))) = (&bug.published, search) else {
+        let (Some(published), Some(search)) = (&bug.published, search) else {
             continue;
         };
-        let [steps, states, time] = cost(outcome);
-        table.add_row([
-            bug.name.clone(),
-            steps,
-            states,
-            time,
-            String::new(),
-            published.depth.to_string(),
-            grouped(published.states),
-            published
-                .seconds
-                .map_or(String::new(), |seconds| format!("{seconds} s")),
-        ]);
+        let [steps, states, time] = search.cost();
+        let ours = [bug.name.clone(), steps, states, time, String::new()];
+        let time = published.seconds.map(|seconds| format!("{seconds} s"));
+        let theirs = [published.depth.to_string(), grouped(published.states)];
+        table.add_row(ours.into_iter().chain(theirs).chain(time));
     }
     align_right(&mut table, 1..8);
     let note = "TLC: published results for a TLA+ specification of ZooKeeper, with 16 workers";

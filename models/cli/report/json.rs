@@ -2,16 +2,17 @@
 //!
 //! Spec: `spec/8-reports.md`.
 
-use super::bugs::BugResult;
+use super::bugs::{BugResult, count};
+use super::cases::Search;
 use super::list::Filter;
+use crate::controls::Controls;
 use display::conclusion::Conclusion;
 use display::table;
-use explore::exploration::MutantCase;
 use explore::run::Run;
 use explore::summary;
 use explore::trace::TraceReport;
-use models::bugs::{Bug, Category};
-use models::mutants::{self, controls::Controls};
+use models::bugs::Bug;
+use models::mutants;
 use search::engine::{End, Outcome};
 use serde_json::{Value, json};
 
@@ -57,53 +58,29 @@ pub fn runs(runs: &[Run], planned: usize, conclusion: &Conclusion) -> Value {
     report("run", conclusion, fields)
 }
 
-/// Returns the report of `check mutants`.
-pub fn mutants(
-    results: &[(&str, Box<dyn MutantCase>, Outcome)],
-    traces: &[TraceReport],
-    smaller: Option<&Controls>,
-    conclusion: &Conclusion,
-) -> Value {
-    let rows = results.iter();
-    let rows = rows.map(|(name, case, outcome)| {
-        merged(json!({ "name": name }), mutant_search(&**case, outcome))
-    });
-    let fields = json!({
-        "mutants": Value::from_iter(rows),
+/// Returns the fields of the report of `check mutants`, except those for `--smallest`.
+pub fn mutants(searches: &[&Search], traces: &[TraceReport]) -> Value {
+    json!({
+        "mutants": Value::from_iter(searches.iter().copied().map(mutant_search)),
         "counterexamples": Value::from_iter(traces.iter().map(counterexample)),
-        "smaller": smaller,
-    });
-    report("mutants", conclusion, fields)
+    })
 }
 
-/// Returns the report of `check bugs`.
-pub fn bugs(
-    results: &[BugResult],
-    traces: &[TraceReport],
-    unmodified: &Controls,
-    smaller: Option<&Controls>,
-    conclusion: &Conclusion,
-) -> Value {
+/// Returns the fields of the report of `check bugs`, except those for `--smallest`.
+pub fn bugs(results: &[BugResult], traces: &[TraceReport], unmodified: &Controls) -> Value {
     let rows = results.iter().map(|result| match &result.search {
-        Some((case, outcome)) => merged(bug(result.bug), mutant_search(&**case, outcome)),
+        Some(search) => merged(mutant_search(search), bug(result.bug)),
         None => bug(result.bug),
     });
-    let count = |category| {
-        results
-            .iter()
-            .filter(|result| result.bug.category() == category)
-            .count()
-    };
-    let fields = json!({
-        "reproduced": count(Category::Reproduced),
-        "analogous": count(Category::Analogous),
-        "not_applicable": count(Category::NotApplicable),
+    let [reproduced, analogous, not_applicable] = count(results);
+    json!({
+        "reproduced": reproduced,
+        "analogous": analogous,
+        "not_applicable": not_applicable,
         "bugs": Value::from_iter(rows),
         "counterexamples": Value::from_iter(traces.iter().map(counterexample)),
         "unmodified": unmodified,
-        "smaller": smaller,
-    });
-    report("bugs", conclusion, fields)
+    })
 }
 
 /// Returns the report of `check list`.
@@ -140,9 +117,16 @@ fn search(outcome: &Outcome) -> Value {
     })
 }
 
-fn mutant_search(case: &dyn MutantCase, outcome: &Outcome) -> Value {
+fn mutant_search(
+    Search {
+        name,
+        case,
+        outcome,
+    }: &Search,
+) -> Value {
     let violation = outcome.discoveries.first();
     let fields = json!({
+        "name": name,
         "configuration": case.configuration(),
         "invariant": case.invariant(),
         "caught": violation.is_some(),
@@ -161,25 +145,11 @@ fn counterexample(report: &TraceReport) -> Value {
 }
 
 fn bug(bug: &Bug) -> Value {
-    json!({
-        "name": bug.name,
-        "system": bug.system,
-        "category": bug.category(),
-        "title": bug.title,
-        "happened": bug.happened,
-        "decision": bug.decision,
-        "violation": bug.violation,
-        "bounds": bug.bounds,
-        "prevention": bug.prevention,
-        "found_by": bug.found_by,
-        "address": bug.address,
-        "mutant": bug.mutant(),
-        "cannot_happen": bug.not_applicable,
-        "published": bug.published,
-    })
+    let derived = json!({ "category": bug.category(), "mutant": bug.mutant() });
+    merged(json!(bug), derived)
 }
 
-/// Returns an object with the fields of both objects.
+/// Returns an object with the fields of both objects. If both have a field, `more` provides it.
 fn merged(mut object: Value, more: Value) -> Value {
     if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
         object.extend(more);

@@ -4,7 +4,7 @@
 mod traces;
 
 use super::*;
-use clap::CommandFactory;
+use crate::bounds::Target;
 use explore::checked::Checked;
 use models::mutants::cases;
 use models::service;
@@ -17,12 +17,14 @@ fn command_definition_is_consistent() {
 }
 
 /// Parses `check explore MODEL FLAGS` and returns the mutant and the bounds.
-fn opened(model: &str, flags: &str) -> (Option<String>, Option<Bounds>, Option<Options>) {
+fn opened(model: &str, flags: &str) -> (Option<String>, Target) {
     let arguments = ["check", "explore", model].into_iter();
     let cli = Cli::try_parse_from(arguments.chain(flags.split_whitespace()));
     let cli = cli.unwrap_or_else(|error| panic!("{model} {flags}: {error}"));
     match cli.command {
-        Some(Command::Explore { mutant, bounds, .. }) => (mutant, bounds.shared, bounds.service),
+        Some(Command::Explore { mutant, bounds, .. }) => {
+            (mutant, bounds.target(model).expect(flags))
+        }
         _ => panic!("{model} {flags}: not the explorer"),
     }
 }
@@ -31,9 +33,10 @@ fn opened(model: &str, flags: &str) -> (Option<String>, Option<Bounds>, Option<O
 fn printed_command_opens_the_same_bounds_variant_and_invariant() {
     for (name, case) in cases::all() {
         let flags = case.environment().info().flags;
-        let (mutant, bounds, options) = opened(case.model, &flags);
-        let bounds = bounds::not_of_service(bounds, options).expect("bounds of the protocol");
-        let again = select::to_explore(case.model, mutant.as_deref(), bounds).expect(name);
+        let (mutant, Target::Zab(spec, bounds)) = opened(case.model, &flags) else {
+            panic!("{name}: not a Zab model");
+        };
+        let again = select::open_zab(spec, mutant.as_deref(), bounds).expect(name);
         let variant = again.zab.mutant();
         assert_eq!(
             (again.bounds, variant),
@@ -50,8 +53,9 @@ fn printed_command_opens_the_same_bounds_variant_and_invariant() {
     for spec in catalogue::ALL {
         for bounds in spec.bounds {
             let name = spec.setting.name;
-            let (mutant, again, _) = opened(name, &spec.unmodified(*bounds).info().flags);
-            assert_eq!((mutant, again), (None, Some(*bounds)), "{name} {bounds}");
+            let again = opened(name, &spec.unmodified(*bounds).info().flags);
+            let is_same = matches!(again, (None, Target::Zab(_, Some(again))) if again == *bounds);
+            assert!(is_same, "{name} {bounds}");
         }
     }
 }
@@ -60,9 +64,11 @@ fn printed_command_opens_the_same_bounds_variant_and_invariant() {
 fn printed_command_opens_the_same_model_of_the_service() {
     for mutant in service::mutants::ALL {
         let case = mutant.case();
-        let (name, bounds, options) = opened(service::NAME, &case.model().info().flags);
-        let bounds = bounds::of_service(bounds, options).expect("bounds of the service");
-        let again = select::service_to_explore(name.as_deref(), bounds).expect(mutant.name);
+        let (name, Target::Service(bounds)) = opened(service::NAME, &case.model().info().flags)
+        else {
+            panic!("{}: not the service", mutant.name);
+        };
+        let again = select::open_service(name.as_deref(), bounds).expect(mutant.name);
         let found = (again.bounds, again.mutant);
         assert_eq!(found, (case.bounds, case.mutant), "{}", mutant.name);
         let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
@@ -73,9 +79,9 @@ fn printed_command_opens_the_same_model_of_the_service() {
         );
     }
     for bounds in service::BOUNDS {
-        let (_, again, options) = opened(service::NAME, &service::unmodified(*bounds).info().flags);
-        let again = bounds::of_service(again, options).expect("bounds of the service");
-        assert_eq!(again, Some(*bounds));
+        let (_, again) = opened(service::NAME, &service::unmodified(*bounds).info().flags);
+        let is_same = matches!(again, Target::Service(Some(again)) if again == *bounds);
+        assert!(is_same, "{bounds}");
     }
 }
 
@@ -89,13 +95,9 @@ fn printed_command_opens_the_same_protocol_bounds_and_claim() {
             info.bounds[0].partitions(2).timely(),
         ]);
         for bounds in all {
-            let arguments = format!("check explore {} {}", info.name, bounds.flags());
-            let cli = Cli::try_parse_from(arguments.split_whitespace()).expect(&arguments);
-            let Some(Command::Explore { bounds: given, .. }) = cli.command else {
-                panic!("{arguments}: not the explorer");
-            };
-            let again = bounds::of_protocol(&info, given.shared, given.others.as_ref());
-            assert_eq!(again.expect(&arguments), Some(bounds), "{arguments}");
+            let (_, again) = opened(info.name, &bounds.flags());
+            let is_same = matches!(again, Target::Protocol(_, Some(again)) if again == bounds);
+            assert!(is_same, "{} {bounds}", info.name);
         }
     }
 }
@@ -125,14 +127,14 @@ fn assert_valid(example: &str) {
         .unwrap_or_else(|error| panic!("{example}: {error}"));
     let is_known = match cli.command {
         Some(Command::Run { scope, .. } | Command::Exact { scope, .. }) => scope.plan().map(|_| ()),
-        Some(Command::Bugs {
+        Some(Command::Bugs(bugs::Bugs {
             name: Some(name), ..
-        }) => models::bugs::find(&name)
+        })) => models::bugs::find(&name)
             .map(|_| ())
             .ok_or(Error::Usage(name)),
-        Some(Command::Mutants {
+        Some(Command::Mutants(mutants::Mutants {
             name: Some(name), ..
-        }) => models::mutants::find(&name)
+        })) => models::mutants::find(&name)
             .map(|_| ())
             .ok_or(Error::Usage(name)),
         Some(Command::Live { options, .. }) => options.checks().map(|_| ()),
@@ -141,7 +143,7 @@ fn assert_valid(example: &str) {
             mutant,
             bounds,
             ..
-        }) => select::to_open(&model, mutant.as_deref(), bounds).map(|_| ()),
+        }) => select::open(&model, mutant.as_deref(), &bounds).map(|_| ()),
         _ => Ok(()),
     };
     is_known.unwrap_or_else(|error| panic!("{example}: {error}"));

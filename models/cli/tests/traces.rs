@@ -1,24 +1,24 @@
 //! Tests that the counterexample of every mutant and bug is explained, readable, and can be saved
 //! and replayed.
 
-use crate::AllBounds;
+use crate::bounds::AllBounds;
+use crate::controls::Controls;
 use crate::files;
-use crate::reopen::model_of;
 use crate::report::bugs::BugResult;
+use crate::report::cases::Search;
 use crate::report::list::Filter;
 use crate::report::{self, cases, json, list};
-use crate::select::plan;
-use display::conclusion::{Conclusion, Verdict};
+use crate::select::Plan;
 use display::style::{Palette, columns};
 use explore::checked::Checked;
 use explore::erased::AnyModel;
-use explore::exploration::{Exploration, MutantCase};
+use explore::exploration::Exploration;
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
 use explore::trace::{Trace, TraceReport};
 use explore::trace_file;
 use models::bugs;
-use models::mutants::{self, controls::Controls};
+use models::mutants::{self, Named};
 use models::service;
 use models::zab::bounds::Bounds;
 use models::zab::catalogue;
@@ -33,11 +33,8 @@ use std::sync::{Mutex, OnceLock};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-type Named = (&'static str, Box<dyn MutantCase>);
-
 fn of_zab() -> impl Iterator<Item = Named> {
-    let bugs = bugs::found().map(|(name, case)| (name, Box::new(*case) as Box<dyn MutantCase>));
-    mutants::all().chain(bugs)
+    mutants::cases::all().map(|(_, case)| case.named())
 }
 
 fn of_others() -> impl Iterator<Item = Named> {
@@ -197,8 +194,7 @@ fn saved_counterexamples_replay_identically() {
     for (name, counterexample) in all_counterexamples() {
         let file = folder.path().join(name);
         trace_file::save(&file, &counterexample.trace).expect("it can be written");
-        let (_, again) =
-            files::file(&file, model_of).unwrap_or_else(|error| panic!("{name}: {error}"));
+        let (_, again) = files::file(&file).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(again.trace, counterexample.trace, "{name}");
         assert_eq!(again.address, counterexample.address, "{name}");
         assert_eq!(again.diagram, counterexample.diagram, "{name}");
@@ -217,7 +213,7 @@ fn replay_error(change: impl FnOnce(&mut Value)) -> String {
     let mut value: Value = serde_json::from_str(&text).expect("it is JSON");
     change(&mut value);
     std::fs::write(&file, value.to_string()).expect("it can be written");
-    match files::file(&file, model_of) {
+    match files::file(&file) {
         Ok(_) => "the file was accepted".to_owned(),
         Err(error) => {
             let (error, named) = (error.to_string(), file.display().to_string());
@@ -316,7 +312,7 @@ fn rejects_unknown_names_and_fields() {
 #[test]
 fn rejects_missing_and_invalid_files_and_reports_the_path() {
     let folder = tempfile::tempdir().expect("a folder");
-    let error_text = |path: PathBuf| match files::file(&path, model_of) {
+    let error_text = |path: PathBuf| match files::file(&path) {
         Ok(_) => panic!("{} was taken", path.display()),
         Err(error) => {
             let error = error.to_string();
@@ -332,7 +328,7 @@ fn rejects_missing_and_invalid_files_and_reports_the_path() {
     std::fs::write(&file, "[1, 2]").expect("a file");
     assert!(error_text(file).contains("not a trace file"));
     let output = explore::output::OutputFiles::default();
-    let result = files::run(&[folder.path().to_owned()], model_of, None, &output);
+    let result = files::run(&[folder.path().to_owned()], None, &output);
     assert!(
         result
             .expect_err("a directory")
@@ -420,28 +416,18 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
         &claims,
         short(),
     )));
-    let rows: Vec<_> = mutants::everywhere()
-        .map(|(name, case)| {
-            let (outcome, _) = case.exploration().find_violation(name, short(), false);
-            (name, case, outcome)
-        })
-        .collect();
-    let table = cases::table(
-        "mutant",
-        rows.iter().map(|(name, case, _)| (*name, &**case)),
-    );
+    let selected: Vec<_> = mutants::everywhere().collect();
+    let table = cases::table("mutant", &selected);
     assert_narrow(&table.header());
-    for (name, case, outcome) in &rows {
-        assert_narrow(&table.row(cases::row(name, &**case, outcome)));
+    for named in selected {
+        assert_narrow(&table.row(Search::run(named, short(), false).0.row()));
     }
     let all: Vec<_> = bugs::all().iter().collect();
     let table = report::bugs::table(&all);
     assert_narrow(&table.header());
     let search = |bug: &'static bugs::Bug| {
-        let search = bug.mutant().and_then(mutants::find).map(|case| {
-            let (outcome, _) = case.exploration().find_violation(&bug.name, short(), false);
-            (case, outcome.into())
-        });
+        let case = bug.mutant().and_then(mutants::find);
+        let search = case.map(|case| Search::run((&bug.name, case), short(), false).0.into());
         BugResult { bug, search }
     };
     let results: Vec<_> = all.into_iter().map(search).collect();
@@ -472,7 +458,7 @@ fn vacuous_invariants_fail_only_with_default_bounds() {
             shared: bounds,
             ..AllBounds::default()
         };
-        plan(Some("zab"), all).ok().map(|plan| plan.witnesses)
+        Plan::new(Some("zab"), &all).ok().map(|plan| plan.witnesses)
     };
     assert_eq!(
         asked(Some(Bounds::new(3, 1, 0, 0))),
@@ -511,17 +497,11 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
 
 #[test]
 fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
-    let (name, case) = mutants::all().next().expect("there are mutants");
-    let (outcome, counterexample) = case.exploration().find_violation(name, LIMITS, true);
-    let (invariant, steps) = (case.invariant(), outcome.depth - 1);
+    let (search, counterexample) = Search::run(mutants::ALL[0].named(), LIMITS, true);
+    let (name, invariant) = (search.name, search.case.invariant());
+    let steps = search.outcome.depth - 1;
     let counterexamples: Vec<_> = counterexample.into_iter().collect();
-    let passed = Conclusion::new(Verdict::Passed, "");
-    let report = parsed(&json::mutants(
-        &[(name, case, outcome)],
-        &counterexamples,
-        None,
-        &passed,
-    ));
+    let report = parsed(&json::mutants(&[&search], &counterexamples));
     let row = &report["mutants"][0];
     assert_eq!(
         (&row["name"], &row["invariant"]),
@@ -539,13 +519,7 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
         .iter()
         .map(|bug| BugResult { bug, search: None })
         .collect();
-    let report = parsed(&json::bugs(
-        &results,
-        &[],
-        &Controls::default(),
-        None,
-        &passed,
-    ));
+    let report = parsed(&json::bugs(&results, &[], &Controls::default()));
     let rows = report["bugs"].as_array().expect("a list");
     assert_eq!(rows.len(), results.len());
     for (row, bug) in rows.iter().zip(bugs::all()) {
@@ -559,7 +533,7 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
             .map(|published| published.states as u64);
         assert_eq!(row["published"]["states"].as_u64(), published);
     }
-    assert_eq!(report["reproduced"], bugs::found().count());
+    assert_eq!(report["reproduced"], bugs::REPRODUCED.len());
 }
 
 #[test]

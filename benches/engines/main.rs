@@ -8,9 +8,13 @@
 
 #![allow(clippy::disallowed_macros)] // A benchmark may print directly.
 
+mod measure;
+
 use clap::Parser;
 use comfy_table::{CellAlignment, Table, presets};
-use serde::Deserialize;
+use measure::{Engine as Kind, Measurement, measure};
+use models::zab::bounds::Bounds;
+use models::zab::catalogue;
 use std::error::Error;
 use std::process::{Command, ExitCode};
 
@@ -26,20 +30,22 @@ struct Options {
     /// The flag that cargo bench passes
     #[arg(long, hide = true)]
     bench: bool,
+    /// Run only the search with these indices of an engine and of bounds, and print it as JSON
+    #[arg(long, hide = true, num_args = 2)]
+    measure: Vec<usize>,
 }
 
-/// The bounds of the model `zab` as options of `check`, smallest first.
-const BOUNDS: [&str; 3] = [
-    "--writes 1 --timeouts 1 --crashes 0",
-    "--writes 2 --timeouts 1 --crashes 1",
-    "--writes 2 --timeouts 2 --crashes 0",
+/// The bounds of the model `zab`, smallest first.
+const BOUNDS: [Bounds; 3] = [
+    Bounds::new(3, 1, 1, 0),
+    Bounds::new(3, 2, 1, 1),
+    Bounds::new(3, 2, 2, 0),
 ];
 
 /// A search engine with a number of threads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Engine {
-    /// The engine's name in `check bench`.
-    name: &'static str,
+    kind: Kind,
     shown: &'static str,
     threads: usize,
     /// Whether the engine visits states in order of depth, and so reports the exact depth.
@@ -47,9 +53,9 @@ struct Engine {
 }
 
 impl Engine {
-    const fn new(name: &'static str, shown: &'static str, threads: usize, by_depth: bool) -> Self {
+    const fn new(kind: Kind, shown: &'static str, threads: usize, by_depth: bool) -> Self {
         Self {
-            name,
+            kind,
             shown,
             threads,
             by_depth,
@@ -61,12 +67,12 @@ impl Engine {
     }
 }
 
-const CHECK: Engine = Engine::new("check", "check", 1, true);
-const CHECK_2: Engine = Engine::new("check", "check", 2, true);
-const BFS: Engine = Engine::new("bfs", "stateright bfs", 1, true);
+const CHECK: Engine = Engine::new(Kind::Check, "check", 1, true);
+const CHECK_2: Engine = Engine::new(Kind::Check, "check", 2, true);
+const BFS: Engine = Engine::new(Kind::Bfs, "stateright bfs", 1, true);
 /// With two threads, the order is nondeterministic, so some paths are longer than necessary.
-const BFS_2: Engine = Engine::new("bfs", "stateright bfs", 2, false);
-const DFS: Engine = Engine::new("dfs", "stateright dfs", 1, false);
+const BFS_2: Engine = Engine::new(Kind::Bfs, "stateright bfs", 2, false);
+const DFS: Engine = Engine::new(Kind::Dfs, "stateright dfs", 1, false);
 
 const ENGINES: [Engine; 5] = [CHECK, CHECK_2, BFS, BFS_2, DFS];
 
@@ -79,17 +85,7 @@ const PAIRS: [(Engine, Engine); 5] = [
     (BFS_2, BFS),
 ];
 
-/// The output of `check bench`.
-#[derive(Clone, Debug, Deserialize)]
-struct Measured {
-    distinct: u64,
-    generated: u64,
-    depth: u64,
-    seconds: f64,
-    peak_bytes: u64,
-}
-
-impl Measured {
+impl Measurement {
     fn states_per_second(&self) -> f64 {
         self.distinct as f64 / self.seconds
     }
@@ -100,30 +96,32 @@ impl Measured {
 }
 
 /// One search of each engine, in the order of [`ENGINES`].
-struct Round(Vec<Measured>);
+struct Round(Vec<Measurement>);
 
 impl Round {
     /// Runs each engine once. Each round starts with a different engine.
-    fn run(number: usize, bounds: &str) -> Result<Self, Box<dyn Error>> {
+    fn run(number: usize, size: usize) -> Result<Self, Box<dyn Error>> {
         let mut all: Vec<_> = ENGINES.iter().map(|_| None).collect();
         for turn in 0..ENGINES.len() {
             let index = (number + turn) % ENGINES.len();
-            all[index] = Some(explore(ENGINES[index], bounds)?);
+            all[index] = Some(explore(index, size)?);
         }
         Ok(Self(all.into_iter().flatten().collect()))
     }
 
-    fn of(&self, engine: Engine) -> &Measured {
+    fn of(&self, engine: Engine) -> &Measurement {
         let index = ENGINES.iter().position(|known| *known == engine);
         &self.0[index.expect("every engine is in ENGINES")]
     }
 }
 
-fn explore(engine: Engine, bounds: &str) -> Result<Measured, Box<dyn Error>> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
-    command.args(["bench", "zab", "--engine", engine.name]);
-    command.args(["--threads", &engine.threads.to_string()]);
-    let output = command.args(bounds.split(' ')).output()?;
+/// Runs one search in a new process. `engine` and `size` are indices of [`ENGINES`] and [`BOUNDS`].
+fn explore(engine: usize, size: usize) -> Result<Measurement, Box<dyn Error>> {
+    let arguments = ["--measure", &engine.to_string(), &size.to_string()];
+    let output = Command::new(std::env::current_exe()?)
+        .args(arguments)
+        .output()?;
+    let (engine, bounds) = (ENGINES[engine], BOUNDS[size]);
     if output.status.success() {
         Ok(serde_json::from_slice(&output.stdout)?)
     } else {
@@ -133,7 +131,7 @@ fn explore(engine: Engine, bounds: &str) -> Result<Measured, Box<dyn Error>> {
 }
 
 /// Returns the first measurement, or an error if two searches counted different states.
-fn check_counts(rounds: &[Round]) -> Result<&Measured, Box<dyn Error>> {
+fn check_counts(rounds: &[Round]) -> Result<&Measurement, Box<dyn Error>> {
     let first = rounds[0].of(CHECK);
     for (number, round) in (1..).zip(rounds) {
         for (engine, measured) in ENGINES.iter().zip(&round.0) {
@@ -239,18 +237,18 @@ fn ratios(rounds: &[Round]) -> Table {
     table(&head, rows)
 }
 
-fn compare(rounds: u16, bounds: &str) -> Result<(), Box<dyn Error>> {
+fn compare(rounds: u16, size: usize) -> Result<(), Box<dyn Error>> {
     let mut done = Vec::new();
     for number in 0..rounds.into() {
-        done.push(Round::run(number, bounds)?);
+        done.push(Round::run(number, size)?);
     }
-    let Measured {
+    let Measurement {
         distinct,
         generated,
         depth,
         ..
     } = check_counts(&done)?;
-    println!("zab {bounds}");
+    println!("zab {}", BOUNDS[size]);
     println!(
         "{distinct} distinct states, {generated} generated, depth {depth}; rounds: {rounds}\n"
     );
@@ -258,17 +256,31 @@ fn compare(rounds: u16, bounds: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn main() -> ExitCode {
-    let options = Options::parse();
+/// Runs the search that [`explore`] has asked this process for.
+fn measure_here(engine: Engine, bounds: Bounds) -> Result<(), Box<dyn Error>> {
+    let model = catalogue::find("zab").ok_or("zab is not in the catalogue")?;
+    let measured = measure(model.unmodified(bounds), engine.kind, engine.threads)?;
+    println!("{}", serde_json::to_string(&measured)?);
+    Ok(())
+}
+
+fn run(options: &Options) -> Result<(), Box<dyn Error>> {
+    if let [engine, size] = options.measure[..] {
+        return measure_here(ENGINES[engine], BOUNDS[size]);
+    }
     // Without `cargo bench`, run a quick smoke test.
-    let (rounds, bounds) = match (options.bench, options.small) {
-        (false, _) => (1, &BOUNDS[..1]),
-        (true, true) => (options.rounds, &BOUNDS[..1]),
-        (true, false) => (options.rounds, &BOUNDS[..]),
+    let (rounds, sizes) = match (options.bench, options.small) {
+        (false, _) => (1, 1),
+        (true, true) => (options.rounds, 1),
+        (true, false) => (options.rounds, BOUNDS.len()),
     };
     println!("Each search runs in its own process, and the peak memory is that of the process.");
     println!("Each ratio compares two runs of the same round.\n");
-    match bounds.iter().try_for_each(|bounds| compare(rounds, bounds)) {
+    (0..sizes).try_for_each(|size| compare(rounds, size))
+}
+
+fn main() -> ExitCode {
+    match run(&Options::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("engines: {error}");

@@ -1,34 +1,34 @@
-//! Measures one exhaustive search with one engine. `benches/engines.rs` runs this in a new process.
+//! Measures one exhaustive search with one engine. `main.rs` runs this in a new process.
 //!
 //! Every engine checks the same model and properties. Only complete searches are reported.
 
-use crate::error::{Error, Result};
-use clap::ValueEnum;
 use models::zab::model::Environment;
 use search::engine::{self, End, Limits, Progress};
 use search::memory;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use stateright::{Checker, DiscoveryClassification, HasDiscoveries, Model};
+use std::error::Error;
 use std::time::Instant;
 
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
 /// The engine to measure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
-    /// keepright's parallel breadth-first search
+    /// keepright's parallel breadth-first search.
     Check,
-    /// Stateright's breadth-first search
+    /// Stateright's breadth-first search.
     Bfs,
-    /// Stateright's depth-first search
+    /// Stateright's depth-first search.
     Dfs,
 }
 
 /// The size and the cost of a search.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 pub struct Measurement {
-    pub engine: Engine,
-    pub threads: usize,
+    /// The number of distinct states.
     pub distinct: usize,
+    /// The number of states, including duplicates.
     pub generated: usize,
     /// The number of states on the longest path followed. Only breadth-first search uses shortest
     /// paths.
@@ -39,19 +39,20 @@ pub struct Measurement {
     pub peak_bytes: u64,
 }
 
-/// Searches a model without limits and measures the search. Fails if an invariant is violated.
+/// Searches a model without limits and measures the search.
+///
+/// # Errors
+/// Fails if an invariant is violated or the peak memory is unknown.
 pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Measurement> {
     let started = Instant::now();
     let measured = |distinct, generated, depth| {
         let seconds = started.elapsed().as_secs_f64();
         Ok(Measurement {
-            engine,
-            threads,
             distinct,
             generated,
             depth,
             seconds,
-            peak_bytes: memory::peak().map_err(Error::io("cannot measure the peak memory"))?,
+            peak_bytes: memory::peak()?,
         })
     };
     let stateright = |model: Environment| {
@@ -94,47 +95,6 @@ fn by_stateright(
     }
 }
 
-fn incomplete() -> Error {
-    Error::usage("an invariant is violated, so the search is incomplete; see check run")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use models::mutants;
-    use models::zab::bounds::Bounds;
-    use models::zab::catalogue;
-
-    const ENGINES: [(Engine, usize); 5] = [
-        (Engine::Check, 1),
-        (Engine::Check, 2),
-        (Engine::Bfs, 1),
-        (Engine::Bfs, 2),
-        (Engine::Dfs, 1),
-    ];
-
-    #[test]
-    fn all_engines_count_the_same_states() {
-        let zab = catalogue::find("zab").expect("zab is in the catalogue");
-        let bounds = Bounds::new(3, 1, 0, 1);
-        for (engine, threads) in ENGINES {
-            let measured =
-                measure(zab.unmodified(bounds), engine, threads).expect("the invariants hold");
-            let counts = (measured.distinct, measured.generated);
-            assert_eq!(counts, (6_073, 15_912), "{engine:?} {threads}");
-            assert!(measured.seconds > 0.0 && measured.peak_bytes > 1 << 20);
-        }
-    }
-
-    #[test]
-    fn search_with_a_violation_is_not_measured() {
-        for (engine, threads) in ENGINES {
-            let broken = mutants::ALL[0].case.environment();
-            let error = measure(broken, engine, threads).expect_err("the mutant is caught");
-            assert!(
-                error.to_string().contains("an invariant is violated"),
-                "{engine:?}: {error}"
-            );
-        }
-    }
+fn incomplete() -> Box<dyn Error> {
+    "an invariant is violated, so the search is incomplete; see check run".into()
 }

@@ -1,0 +1,30 @@
+//! Converts the models to trait objects.
+//!
+//! The conversion instantiates the generic search for the model. It must happen here and not in the
+//! `check` program, whose crate is built without optimization.
+
+use crate::service;
+use crate::unbounded::Unbounded;
+use crate::zab::model::Environment;
+use explore::exploration::Exploration;
+
+impl From<Environment> for Box<dyn Exploration> {
+    #[inline(never)]
+    fn from(model: Environment) -> Self {
+        Box::new(model)
+    }
+}
+
+impl From<Unbounded> for Box<dyn Exploration> {
+    #[inline(never)]
+    fn from(model: Unbounded) -> Self {
+        Box::new(model)
+    }
+}
+
+impl From<service::Model> for Box<dyn Exploration> {
+    #[inline(never)]
+    fn from(model: service::Model) -> Self {
+        Box::new(model)
+    }
+}
