@@ -161,14 +161,19 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads a buffer without copying it. Null is treated as empty.
+    pub(super) fn slice(&mut self) -> Result<&'a [u8], DecodeError> {
+    let len = self.length()?;
+    self.take(len)
+    }
+
     /// Reads a buffer, treating null as empty. The bytes are copied, so they do not keep the whole
     /// message in memory.
     ///
     /// # Errors
     /// Fails if the input is truncated or the length is invalid.
     pub fn buffer(&mut self) -> Result<Bytes, DecodeError> {
-        let len = self.length()?;
-        Ok(Bytes::copy_from_slice(self.take(len)?))
+    Ok(Bytes::copy_from_slice(self.slice()?))
     }
 
     /// Reads the data of a znode, which is a buffer that may be null.
@@ -188,8 +193,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// Fails if the input is truncated or the length is invalid.
     pub fn string(&mut self) -> Result<String, DecodeError> {
-        let len = self.length()?;
-        Ok(text(self.take(len)?).into_owned())
+        Ok(text(self.slice()?).into_owned())
     }
 
     /// Reads a string like [`Self::string`], but returns `None` for null.
@@ -226,6 +230,11 @@ impl<'a> Reader<'a> {
             items.push(item(self)?);
         }
         Ok(items)
+    }
+
+    /// Reads a vector of strings, treating null as empty.
+    pub(super) fn strings(&mut self) -> Result<Vec<String>, DecodeError> {
+    self.vector(Self::string)
     }
 
     /// Reads a vector of strings.
@@ -273,16 +282,15 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// Fails if the input is truncated or a length is invalid.
     pub fn acl(&mut self) -> Result<Vec<Acl>, DecodeError> {
-        self.vector(|reader| {
-            Ok(Acl {
-                perms: Perms(reader.i32()?),
-                who: AuthId {
-                    scheme: reader.string()?,
-                    id: reader.string()?,
-                },
-            })
-        })
-    }
+        self.vector(Self::acl_entry)
+        }
+
+        /// Reads one entry of an access control list.
+        pub(super) fn acl_entry(&mut self) -> Result<Acl, DecodeError> {
+        let perms = Perms(self.i32()?);
+        let who = AuthId::new(self.string()?, self.string()?);
+        Ok(Acl { perms, who })
+        }
 
     /// Reads the stat of a znode.
     ///
@@ -361,8 +369,7 @@ impl Writer {
 
     /// Writes a boolean as one byte.
     pub fn bool(&mut self, value: bool) -> &mut Self {
-        self.bytes.push(u8::from(value));
-        self
+        self.u8(value.into())
     }
 
     /// Writes one byte.
@@ -398,7 +405,7 @@ impl Writer {
     /// Writes the data of a znode: a buffer, or the length -1 for null.
     pub fn data<'a>(&mut self, value: impl Into<DataRef<'a>>) -> &mut Self {
         match value.into() {
-            DataRef::Null => self.i32(-1),
+            DataRef::Null => self.null(),
             data => self.buffer(&data),
         }
     }
@@ -414,12 +421,12 @@ impl Writer {
     }
 
     /// Writes the number of elements, and then calls `item` for each element.
-    pub fn vector<T>(&mut self, items: &[T], mut item: impl FnMut(&mut Self, &T)) -> &mut Self {
-        self.length(items.len());
-        for value in items {
-            item(self, value);
-        }
-        self
+    pub fn vector<T>(
+    &mut self,
+    items: &[T],
+    item: impl for<'w> FnMut(&'w mut Self, &T) -> &'w mut Self,
+    ) -> &mut Self {
+    items.iter().fold(self.length(items.len()), item)
     }
 
     /// Writes a vector of strings.
@@ -454,13 +461,25 @@ impl Writer {
         self.i32(error.map_or(0, ErrorCode::code))
     }
 
+    /// Writes the header that precedes each operation of a multi, and each of its results.
+    pub(super) fn multi_header(&mut self, opcode: i32, error: i32) -> &mut Self {
+        self.i32(opcode).bool(false).i32(error)
+    }
+
+    /// Writes the header of a successful result of a multi.
+    pub(super) fn success(&mut self, opcode: i32) -> &mut Self {
+        self.multi_header(opcode, 0)
+    }
+
+    /// Writes the header that ends the operations or the results of a multi.
+    pub(super) fn end_multi(&mut self) -> &mut Self {
+        self.i32(-1).bool(true).i32(-1)
+    }
+
     /// Writes an access control list.
     pub fn acl(&mut self, acl: &[Acl]) -> &mut Self {
-        self.vector(acl, |writer, entry| {
-            writer
-                .i32(entry.perms.0)
-                .string(&entry.who.scheme)
-                .string(&entry.who.id);
+        self.vector(acl, |writer, Acl { perms, who }| {
+        writer.i32(perms.0).string(&who.scheme).string(&who.id)
         })
     }
 

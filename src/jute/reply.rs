@@ -13,7 +13,7 @@ use super::records::{
     ClientInfo, ConnectResponse, EventType, MultiResult, Reply, Request, Response, WatchEvent,
 };
 use types::Zxid;
-use znode::Stat;
+use znode::{ErrorCode, Stat};
 
 /// The xid of a watch event.
 const EVENT_XID: i32 = -1;
@@ -46,10 +46,8 @@ pub fn decode_connect_response(message: &[u8]) -> Result<ConnectResponse, Decode
         timeout_ms: reader.i32()?,
         session: reader.session()?,
         password: reader.buffer()?,
-        read_only: match reader.remaining() {
-            0 => None,
-            _ => Some(reader.bool()?),
-        },
+        // Old releases end the message before this flag.
+read_only: reader.bool().ok(),
     })
 }
 
@@ -60,10 +58,8 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     writer.i32(reply.xid).zxid(reply.zxid);
     match &reply.result {
         Ok(response) => encode_response(response, writer.error(None)),
-        Err(error) => {
-            writer.error(Some(*error));
-        }
-    }
+        Err(error) => writer.error(Some(*error)),
+        };
     writer.into_message()
 }
 
@@ -83,107 +79,47 @@ pub fn encode_children<'a>(
     writer.into_message()
 }
 
-fn encode_response(response: &Response, writer: &mut Writer) {
-    match response {
-        Response::Empty => {}
-        Response::Path(path) => {
-            writer.string(path);
-        }
-        Response::NoPath => {
-            writer.null();
-        }
-        Response::PathAndStat(path, stat) => {
-            writer.string(path).stat(stat);
-        }
-        Response::Stat(stat) => {
-            writer.stat(stat);
-        }
-        Response::Data(data, stat) => {
-            writer.data(data).stat(stat);
-        }
-        Response::Acl(acl, stat) => {
-            writer.acl(acl).stat(stat);
-        }
-        Response::Children(names) | Response::Ephemerals(names) => {
-            writer.strings(names);
-        }
-        Response::ChildrenAndStat(names, stat) => {
-            writer.strings(names).stat(stat);
-        }
-        Response::Sasl(token) => {
-            writer.data(token);
-        }
-        Response::Multi(results) => {
-            for result in results {
-                encode_result(result, writer);
-            }
-            writer.i32(-1).bool(true).i32(-1);
-        }
-        Response::WatchAdded => {
-            writer.error(None);
-        }
-        Response::Count(count) => {
-            writer.i32(*count);
-        }
-        Response::Listed(listed) => listed.encode(writer),
-        Response::WhoAmI(infos) => {
-            writer.vector(infos, |writer, info| {
-                writer.string(&info.scheme).string(&info.user);
-            });
-        }
-    }
+fn encode_response<'w>(response: &Response, writer: &'w mut Writer) -> &'w mut Writer {
+match response {
+Response::Empty => writer,
+Response::Path(path) => writer.string(path),
+Response::NoPath => writer.null(),
+Response::PathAndStat(path, stat) => writer.string(path).stat(stat),
+Response::Stat(stat) => writer.stat(stat),
+Response::Data(data, stat) => writer.data(data).stat(stat),
+Response::Acl(acl, stat) => writer.acl(acl).stat(stat),
+Response::Children(names) | Response::Ephemerals(names) => writer.strings(names),
+Response::ChildrenAndStat(names, stat) => writer.strings(names).stat(stat),
+Response::Sasl(token) => writer.data(token),
+Response::Multi(results) => results.iter().fold(writer, encode_result).end_multi(),
+Response::WatchAdded => writer.error(None),
+Response::Count(count) => writer.i32(*count),
+Response::Listed(listed) => listed.encode(writer),
+Response::WhoAmI(infos) => writer.vector(infos, |writer, info| {
+writer.string(&info.scheme).string(&info.user)
+}),
+}
 }
 
-fn encode_result(result: &MultiResult, writer: &mut Writer) {
-    let mut header = |opcode, error| {
-        writer.i32(opcode).bool(false).error(error);
-    };
-    match result {
-        MultiResult::Create(path) => {
-            header(opcode::CREATE, None);
-            writer.string(path);
-        }
-        MultiResult::Create2(path, stat) => {
-            header(opcode::CREATE2, None);
-            writer.string(path).stat(stat);
-        }
-        MultiResult::Delete => header(opcode::DELETE, None),
-        MultiResult::SetData(stat) => {
-            header(opcode::SET_DATA, None);
-            writer.stat(stat);
-        }
-        MultiResult::Check => header(opcode::CHECK, None),
-        MultiResult::Data(data, stat) => {
-            header(opcode::GET_DATA, None);
-            writer.data(data).stat(stat);
-        }
-        MultiResult::Children(names) => {
-            header(opcode::GET_CHILDREN, None);
-            writer.strings(names);
-        }
-        MultiResult::Error(error) => {
-            header(opcode::ERROR, *error);
-            writer.error(*error);
-        }
-        MultiResult::Stat(stat) => {
-            header(opcode::EXISTS, None);
-            writer.stat(stat);
-        }
-        MultiResult::ChildrenAndStat(names, stat) => {
-            header(opcode::GET_CHILDREN2, None);
-            writer.strings(names).stat(stat);
-        }
-        MultiResult::Listed(listed) => {
-            header(opcode::FILTERED_LIST_WITH_STATS_AND_DATA, None);
-            listed.encode(writer);
-        }
-        MultiResult::CreateIfNotExists(path) => {
-            header(opcode::CREATE_IF_NOT_EXISTS, None);
-            writer.string(path);
-        }
-        MultiResult::Done(opcode) => header(*opcode, None),
-        MultiResult::Failed(opcode, error) => header(*opcode, Some(*error)),
-    }
+/// Encodes one result of a multi: a header with an opcode and an error code, and then the body.
+fn encode_result<'w>(writer: &'w mut Writer, result: &MultiResult) -> &'w mut Writer {
+match result {
+MultiResult::Create(path) => writer.success(opcode::CREATE).string(path),
+MultiResult::Create2(path, stat) => writer.success(opcode::CREATE2).string(path).stat(stat),
+MultiResult::Delete => writer.success(opcode::DELETE),
+MultiResult::SetData(stat) => writer.success(opcode::SET_DATA).stat(stat),
+MultiResult::Check => writer.success(opcode::CHECK),
+MultiResult::Data(data, stat) => writer.success(opcode::GET_DATA).data(data).stat(stat),
+MultiResult::Children(names) => writer.success(opcode::GET_CHILDREN).strings(names),
+MultiResult::Error(error) => { let code = error.map_or(0, ErrorCode::code);
+writer.multi_header(opcode::ERROR, code).i32(code) },
+MultiResult::Stat(stat) => writer.success(opcode::EXISTS).stat(stat),
+MultiResult::ChildrenAndStat(names, stat) => writer.success(opcode::GET_CHILDREN2).strings(names).stat(stat),
+MultiResult::Listed(listed) => listed.encode(writer.success(opcode::FILTERED_LIST_WITH_STATS_AND_DATA)),
+MultiResult::CreateIfNotExists(path) => writer.success(opcode::CREATE_IF_NOT_EXISTS).string(path),
+MultiResult::Done(opcode) => writer.success(*opcode),
+MultiResult::Failed(opcode, error) => writer.multi_header(*opcode, error.code()),
+}
 }
 
 /// Decodes the xid, zxid and error code (0 for success) of a reply. A watch event has the same
@@ -214,16 +150,12 @@ pub fn decode_reply(message: &[u8], request: &Request) -> Result<Reply, DecodeEr
 
 fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Response, DecodeError> {
     Ok(match request {
-        Request::Create {
-            with_stat: false, ..
-        } => Response::Path(reader.string()?),
+        Request::Create { with_stat, .. } if *with_stat => Response::PathAndStat(reader.string()?, reader.stat()?),
+        Request::Create { .. } | Request::KeeperWrite(KeeperWrite::CreateIfNotExists { .. }) => Response::Path(reader.string()?),
         Request::Sync { .. } => {
-            let path = reader.string_or_null()?;
-            path.map_or(Response::NoPath, Response::Path)
+        let path = reader.string_or_null()?;
+        path.map_or(Response::NoPath, Response::Path)
         }
-        Request::Create {
-            with_stat: true, ..
-        } => Response::PathAndStat(reader.string()?, reader.stat()?),
         Request::Exists { .. } | Request::SetData { .. } | Request::SetAcl { .. } => {
             Response::Stat(reader.stat()?)
         }
@@ -231,37 +163,24 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
             Response::Data(reader.data()?, reader.stat()?)
         }
         Request::GetAcl { .. } => Response::Acl(reader.acl()?, reader.stat()?),
-        Request::GetChildren {
-            with_stat: false, ..
-        } => Response::Children(reader.vector(Reader::string)?),
-        Request::GetChildren {
-            with_stat: true, ..
-        } => Response::ChildrenAndStat(reader.vector(Reader::string)?, reader.stat()?),
+        Request::GetChildren { with_stat, .. } if *with_stat => Response::ChildrenAndStat(reader.strings()?, reader.stat()?),
+        Request::GetChildren { .. } => Response::Children(reader.strings()?),
         Request::Sasl { .. } => Response::Sasl(reader.data()?),
         Request::Multi(_) | Request::MultiRead(_) => Response::Multi(decode_results(reader)?),
         Request::AddWatch { .. } => {
             reader.i32()?;
             Response::WatchAdded
         }
-        Request::GetEphemerals { .. } => Response::Ephemerals(reader.vector(Reader::string)?),
+        Request::GetEphemerals { .. } => Response::Ephemerals(reader.strings()?),
         Request::GetAllChildrenNumber { .. } => Response::Count(reader.i32()?),
         Request::WhoAmI => Response::WhoAmI(reader.vector(|reader| {
-            Ok(ClientInfo {
-                scheme: reader.string()?,
-                user: reader.string()?,
-            })
+            let (scheme, user) = (reader.string()?, reader.string()?);
+            Ok(ClientInfo { scheme, user })
         })?),
-        Request::KeeperWrite(KeeperWrite::CreateIfNotExists { .. }) => {
-            Response::Path(reader.string()?)
-        }
         Request::KeeperRead(KeeperRead { list, .. }) => match list {
-            KeeperList::Filtered(_) => {
-                Response::ChildrenAndStat(reader.vector(Reader::string)?, reader.stat()?)
-            }
-            KeeperList::WithStatsAndData { .. } => {
-                Response::Listed(Box::new(Listed::decode(reader)?))
-            }
-            KeeperList::Recursive { .. } => Response::Children(reader.vector(Reader::string)?),
+        KeeperList::Filtered(_) => Response::ChildrenAndStat(reader.strings()?, reader.stat()?),
+        KeeperList::WithStatsAndData { .. } => Response::Listed(Listed::decode(reader)?),
+        KeeperList::Recursive { .. } => Response::Children(reader.strings()?),
         },
         Request::KeeperWrite(_)
         | Request::Delete { .. }
@@ -300,15 +219,11 @@ fn decode_results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeErr
             opcode::SET_DATA => MultiResult::SetData(reader.stat()?),
             opcode::CHECK => MultiResult::Check,
             opcode::GET_DATA => MultiResult::Data(reader.data()?, reader.stat()?),
-            opcode::GET_CHILDREN => MultiResult::Children(reader.vector(Reader::string)?),
+            opcode::GET_CHILDREN => MultiResult::Children(reader.strings()?),
             opcode::ERROR => MultiResult::Error(reader.error()?),
             opcode::EXISTS => MultiResult::Stat(reader.stat()?),
-            opcode::GET_CHILDREN2 => {
-                MultiResult::ChildrenAndStat(reader.vector(Reader::string)?, reader.stat()?)
-            }
-            opcode::FILTERED_LIST_WITH_STATS_AND_DATA => {
-                MultiResult::Listed(Box::new(Listed::decode(reader)?))
-            }
+            opcode::GET_CHILDREN2 => MultiResult::ChildrenAndStat(reader.strings()?, reader.stat()?),
+            opcode::FILTERED_LIST_WITH_STATS_AND_DATA => MultiResult::Listed(Listed::decode(reader)?),
             opcode::CREATE_IF_NOT_EXISTS => MultiResult::CreateIfNotExists(reader.string()?),
             _ if opcode::KEEPER_WRITES.contains(&opcode) => MultiResult::Done(opcode),
             _ => return Err(unknown),
@@ -320,13 +235,9 @@ fn decode_results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeErr
 /// releases send -1.
 pub fn encode_event(event: &WatchEvent) -> Vec<u8> {
     let mut writer = Writer::message();
-    writer
-        .i32(EVENT_XID)
-        .zxid(event.zxid)
-        .error(None)
-        .i32(event.kind as i32)
-        .i32(SYNC_CONNECTED)
-        .string(&event.path);
+    writer.i32(EVENT_XID).zxid(event.zxid).error(None);
+    writer.i32(event.kind as i32).i32(SYNC_CONNECTED);
+    writer.string(&event.path);
     writer.into_message()
 }
 

@@ -30,10 +30,8 @@ pub fn decode_connect(message: &[u8]) -> Result<ConnectRequest, DecodeError> {
         timeout_ms: reader.i32()?,
         session: reader.session()?,
         password: reader.buffer()?,
-        read_only: match reader.remaining() {
-            0 => None,
-            _ => Some(reader.bool()?),
-        },
+        // Old releases end the message before this flag.
+read_only: reader.bool().ok(),
     })
 }
 
@@ -87,20 +85,15 @@ pub enum Dialect {
 pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Request), DecodeError> {
     let mut reader = Reader::new(message);
     let (xid, opcode) = (reader.i32()?, reader.i32()?);
-    let request = match (
-        opcode,
-        decode_body(opcode, Nesting::Alone, dialect, &mut reader),
-    ) {
-        (_, Ok(request)) => request,
-        (opcode::AUTH | opcode::SASL, Err(error)) => return Err(error),
-        (_, Err(_)) => Request::Malformed(opcode),
+    let request = match decode_body(opcode, Nesting::Alone, dialect, &mut reader) {
+    Ok(request) => request,
+    Err(error) if matches!(opcode, opcode::AUTH | opcode::SASL) => return Err(error),
+    Err(_) => Request::Malformed(opcode),
     };
     // Client libraries recognize a ping reply by its fixed xid, whichever xid the request had.
-    let xid = if opcode == opcode::PING {
-        PING_XID
-    } else {
-        xid
-    };
+    if opcode == opcode::PING {
+    return Ok((PING_XID, request));
+    }
     Ok((xid, request))
 }
 
@@ -150,14 +143,7 @@ fn decode_body(
     dialect: Dialect,
     reader: &mut Reader<'_>,
 ) -> Result<Request, DecodeError> {
-    if dialect == Dialect::Keeper {
-        if let Some(write) = KeeperWrite::decode(opcode, reader)? {
-            return Ok(Request::KeeperWrite(write));
-        }
-        if let Some(read) = KeeperRead::decode(opcode, reader)? {
-            return Ok(Request::KeeperRead(read));
-        }
-    }
+    let is_keeper = dialect == Dialect::Keeper;
     Ok(match opcode {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => {
             let (path, data, acl) = (reader.some_string()?, reader.data()?, decode_acl(reader)?);
@@ -208,18 +194,8 @@ fn decode_body(
             path: path_of(nesting, reader)?,
             version: reader.i32()?,
         },
-        opcode::MULTI => {
-            let others = &opcode::KEEPER_WRITES;
-            Request::Multi(decode_operations(
-                (&MULTI_OPCODES, others),
-                dialect,
-                reader,
-            )?)
-        }
-        opcode::MULTI_READ => {
-            let served = (&MULTI_READ_OPCODES[..], &KEEPER_MULTI_READ_OPCODES[..]);
-            Request::MultiRead(decode_operations(served, dialect, reader)?)
-        }
+        opcode::MULTI => Request::Multi(decode_operations(opcode, dialect, reader)?),
+        opcode::MULTI_READ => Request::MultiRead(decode_operations(opcode, dialect, reader)?),
         opcode::RECONFIG => Request::Reconfig(Reconfiguration {
             joining: reader.string()?,
             leaving: reader.string()?,
@@ -283,6 +259,8 @@ fn decode_body(
                 )),
             },
         },
+        _ if is_keeper && opcode::KEEPER_WRITES.contains(&opcode) => Request::KeeperWrite(KeeperWrite::decode(opcode, reader)?),
+        _ if is_keeper && opcode::KEEPER_READS.contains(&opcode) => Request::KeeperRead(KeeperRead::decode(opcode, reader)?),
         other => Request::Unimplemented(other),
     })
 }
@@ -326,8 +304,8 @@ fn decode_mode(
         (opcode::CREATE | opcode::CREATE2, 4) if nesting == Nesting::Alone => {
             CreateMode::Persistent
         }
-        (opcode::CREATE | opcode::CREATE2, 0..=4) => plain_mode(flags),
-        (opcode::CREATE_TTL, 0..=4) if nesting == Nesting::InMulti => plain_mode(flags),
+        (opcode::CREATE | opcode::CREATE2, 0..=4) => CreateMode::from_flags(flags),
+        (opcode::CREATE_TTL, 0..=4) if nesting == Nesting::InMulti => CreateMode::from_flags(flags),
         _ => CreateMode::Other(flags),
     };
     if opcode == opcode::CREATE_TTL {
@@ -338,31 +316,12 @@ fn decode_mode(
     Ok(mode)
 }
 
-/// Returns the mode for the given flags, regardless of the opcode.
-fn plain_mode(flags: i32) -> CreateMode {
-    match flags {
-        0 => CreateMode::Persistent,
-        1 => CreateMode::Ephemeral,
-        2 => CreateMode::PersistentSequential,
-        3 => CreateMode::EphemeralSequential,
-        4 => CreateMode::Container,
-        other => CreateMode::Other(other),
-    }
-}
-
 /// Returns whether the response to a create includes the stat. Inside a multi, this depends on the
 /// mode, except for `create2`.
 fn has_stat(opcode: i32, nesting: Nesting, mode: CreateMode) -> bool {
-    let is_plain = matches!(
-        mode,
-        CreateMode::Persistent
-            | CreateMode::Ephemeral
-            | CreateMode::PersistentSequential
-            | CreateMode::EphemeralSequential
-    );
     match nesting {
         Nesting::Alone => opcode != opcode::CREATE,
-        Nesting::InMulti => opcode == opcode::CREATE2 || !is_plain,
+        Nesting::InMulti => opcode == opcode::CREATE2 || !mode.is_plain(),
     }
 }
 
@@ -379,39 +338,26 @@ fn decode_acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
     })
 }
 
-/// The operations that a multi may contain.
-const MULTI_OPCODES: [i32; 7] = [
-    opcode::CREATE,
-    opcode::CREATE2,
-    opcode::CREATE_CONTAINER,
-    opcode::CREATE_TTL,
-    opcode::DELETE,
-    opcode::SET_DATA,
-    opcode::CHECK,
-];
+/// Returns whether a multi or multiRead, which has the opcode `multi`, may contain an operation.
+fn may_contain(multi: i32, operation: i32, dialect: Dialect) -> bool {
+let (writes, is_keeper) = (multi == opcode::MULTI, dialect == Dialect::Keeper);
+match operation {
+opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => writes,
+opcode::DELETE | opcode::SET_DATA | opcode::CHECK => writes,
+opcode::GET_DATA | opcode::GET_CHILDREN => !writes,
+opcode::EXISTS | opcode::GET_CHILDREN2 => is_keeper && !writes,
+_ if writes => is_keeper && opcode::KEEPER_WRITES.contains(&operation),
+_ => is_keeper && opcode::KEEPER_READS.contains(&operation),
+}
+}
 
-/// The operations that a multiRead may contain.
-const MULTI_READ_OPCODES: [i32; 2] = [opcode::GET_DATA, opcode::GET_CHILDREN];
-
-/// The additional operations that a multiRead may contain in ClickHouse Keeper.
-const KEEPER_MULTI_READ_OPCODES: [i32; 5] = [
-    opcode::EXISTS,
-    opcode::GET_CHILDREN2,
-    opcode::FILTERED_LIST,
-    opcode::FILTERED_LIST_WITH_STATS_AND_DATA,
-    opcode::LIST_RECURSIVE,
-];
-
-/// Decodes the operations of a multi. `served` has the allowed ZooKeeper opcodes and the allowed
-/// Keeper opcodes. Any other opcode makes the whole request malformed.
+/// Decodes the operations of a multi or multiRead, which has the opcode `multi`. An operation that
+/// it may not contain makes the whole request malformed.
 fn decode_operations(
-    served: (&[i32], &[i32]),
-    dialect: Dialect,
-    reader: &mut Reader<'_>,
+multi: i32,
+dialect: Dialect,
+reader: &mut Reader<'_>,
 ) -> Result<Vec<Request>, DecodeError> {
-    let is_served = |opcode| {
-        served.0.contains(&opcode) || dialect == Dialect::Keeper && served.1.contains(&opcode)
-    };
     let mut requests = Vec::new();
     loop {
         let opcode = reader.i32()?;
@@ -420,7 +366,7 @@ fn decode_operations(
         if done {
             return Ok(requests);
         }
-        if !is_served(opcode) {
+        if !may_contain(multi, opcode, dialect) {
             return Err(unserved);
         }
         requests.push(decode_body(opcode, Nesting::InMulti, dialect, reader)?);
@@ -454,12 +400,8 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::SetData { .. } => opcode::SET_DATA,
         Request::GetAcl { .. } => opcode::GET_ACL,
         Request::SetAcl { .. } => opcode::SET_ACL,
-        Request::GetChildren {
-            with_stat: false, ..
-        } => opcode::GET_CHILDREN,
-        Request::GetChildren {
-            with_stat: true, ..
-        } => opcode::GET_CHILDREN2,
+        Request::GetChildren { with_stat, .. } if *with_stat => opcode::GET_CHILDREN2,
+        Request::GetChildren { .. } => opcode::GET_CHILDREN,
         Request::Sync { .. } => opcode::SYNC,
         Request::Ping => opcode::PING,
         Request::Check { .. } => opcode::CHECK,
@@ -484,124 +426,63 @@ pub fn opcode_of(request: &Request) -> i32 {
     }
 }
 
-fn encode_body(request: &Request, writer: &mut Writer) {
-    match request {
-        Request::Create {
-            path,
-            data,
-            acl,
-            mode,
-            with_stat: _,
-        } => {
-            writer.string(path).data(data).acl(acl).i32(flags_of(*mode));
-            if let CreateMode::Ttl(ttl) | CreateMode::SequentialTtl(ttl) = mode {
-                writer.i64(*ttl);
-            }
-        }
-        Request::Exists { path, watch }
-        | Request::GetData { path, watch }
-        | Request::GetChildren {
-            path,
-            watch,
-            with_stat: _,
-        } => {
-            writer.string(path).bool(*watch);
-        }
-        Request::SetData {
-            path,
-            data,
-            version,
-        } => {
-            writer.string(path).data(data).i32(*version);
-        }
-        Request::Sync { path: None } => {
-            writer.null();
-        }
-        Request::GetAcl { path }
-        | Request::Sync { path: Some(path) }
-        | Request::GetAllChildrenNumber { path }
-        | Request::GetEphemerals { prefix: path } => {
-            writer.string(path);
-        }
-        Request::SetAcl { path, acl, version } => {
-            writer.string(path).acl(acl).i32(*version);
-        }
-        Request::Delete { path, version }
-        | Request::Check { path, version }
-        | Request::AddWatch {
-            path,
-            mode: version,
-        }
-        | Request::CheckWatches {
-            path,
-            kind: version,
-        }
-        | Request::RemoveWatches {
-            path,
-            kind: version,
-        } => {
-            writer.string(path).i32(*version);
-        }
-        Request::Multi(requests) | Request::MultiRead(requests) => {
-            for request in requests {
-                writer.i32(opcode_of(request)).bool(false).i32(-1);
-                encode_body(request, writer);
-            }
-            writer.i32(-1).bool(true).i32(-1);
-        }
-        Request::Reconfig(asked) => {
-            for list in [&asked.joining, &asked.leaving, &asked.members] {
-                // ZooKeeper rejects an empty list, so an unused list must be null.
-                if list.is_empty() {
-                    writer.null();
-                } else {
-                    writer.string(list);
-                }
-            }
-            writer.i64(asked.version);
-        }
-        Request::Auth { scheme, auth } => {
-            writer.i32(0).string(scheme).data(auth);
-        }
-        Request::Sasl { token } => {
-            writer.buffer(token);
-        }
-        Request::SetWatches(watches) => {
-            writer
-                .zxid(watches.relative_zxid)
-                .strings(&watches.data)
-                .strings(&watches.exists)
-                .strings(&watches.children);
-            if watches.has_persistent() {
-                writer
-                    .strings(&watches.persistent)
-                    .strings(&watches.recursive);
-            }
-        }
-        Request::KeeperWrite(write) => write.encode(writer),
-        Request::KeeperRead(read) => read.encode(writer),
-        Request::MoveLeader { to } => {
-            writer.i32(to.map_or(ANY_SERVER, |ServerId(id)| id.into()));
-        }
-        Request::Ping
-        | Request::CloseSession
-        | Request::WhoAmI
-        | Request::Unimplemented(_)
-        | Request::Malformed(_) => {}
-    }
+fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer {
+match request {
+Request::Create { path, data, acl, mode, with_stat: _ } => {
+writer.string(path).data(data).acl(acl).i32(mode.flags());
+match mode {
+CreateMode::Ttl(ttl) | CreateMode::SequentialTtl(ttl) => writer.i64(*ttl),
+_ => writer,
 }
-
-fn flags_of(mode: CreateMode) -> i32 {
-    match mode {
-        CreateMode::Persistent => 0,
-        CreateMode::Ephemeral => 1,
-        CreateMode::PersistentSequential => 2,
-        CreateMode::EphemeralSequential => 3,
-        CreateMode::Container => 4,
-        // The opcode already identifies the znode as a container.
-        CreateMode::SequentialContainer => 2,
-        CreateMode::Ttl(_) => 5,
-        CreateMode::SequentialTtl(_) => 6,
-        CreateMode::Other(flags) => flags,
-    }
+}
+Request::Exists { path, watch }
+| Request::GetData { path, watch }
+| Request::GetChildren { path, watch, .. } => writer.string(path).bool(*watch),
+Request::SetData { path, data, version } => writer.string(path).data(data).i32(*version),
+Request::Sync { path: None } => writer.null(),
+Request::GetAcl { path }
+| Request::Sync { path: Some(path) }
+| Request::GetAllChildrenNumber { path }
+| Request::GetEphemerals { prefix: path } => writer.string(path),
+Request::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
+Request::Delete { path, version } | Request::Check { path, version } => writer.string(path).i32(*version),
+Request::AddWatch { path, mode: kind }
+| Request::CheckWatches { path, kind }
+| Request::RemoveWatches { path, kind } => writer.string(path).i32(*kind),
+Request::Multi(requests) | Request::MultiRead(requests) => {
+for request in requests {
+encode_body(request, writer.multi_header(opcode_of(request), -1));
+}
+writer.end_multi()
+}
+Request::Reconfig(asked) => {
+for list in [&asked.joining, &asked.leaving, &asked.members] {
+// ZooKeeper rejects an empty list, so an unused list must be null.
+match list.as_str() {
+"" => writer.null(),
+list => writer.string(list),
+};
+}
+writer.i64(asked.version)
+}
+Request::Auth { scheme, auth } => writer.i32(0).string(scheme).data(auth),
+Request::Sasl { token } => writer.buffer(token),
+Request::SetWatches(watches) => {
+writer.zxid(watches.relative_zxid).strings(&watches.data);
+writer.strings(&watches.exists).strings(&watches.children);
+if watches.has_persistent() {
+writer.strings(&watches.persistent);
+writer.strings(&watches.recursive);
+}
+writer
+}
+Request::KeeperWrite(write) => write.encode(writer),
+Request::KeeperRead(read) => read.encode(writer),
+Request::MoveLeader { to } => writer.i32(to.map_or(ANY_SERVER, |ServerId(id)| id.into())),
+Request::Ping
+| Request::CloseSession
+| Request::WhoAmI
+| Request::Unimplemented(_)
+| Request::Malformed(_) => writer,
+}
 }

@@ -12,7 +12,7 @@
 //!    zxid, with another trailer. ZooKeeper 3.9 then appends the zxid again.
 //!
 //! The reader never returns a tree whose checksum does not match, and it holds only a few chunks of
-//! the file in memory. It verifies the digest if the digest's zxid is the one in the file name. A
+//! znodes in memory. It verifies the digest if the digest's zxid is the one in the file name. A
 //! fuzzy snapshot has the digest of a later zxid, which cannot be verified here.
 //!
 //! ZooKeeper writes the ACLs before the znodes while it keeps applying transactions, so a znode may
@@ -26,12 +26,9 @@ use simd_adler32::Adler32;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::ops::Range;
 use thiserror::Error;
 use types::Zxid;
-use znode::{
-    AclList, BuildError, DataRef, Metadata, Node, SessionId, Tree, TreeBuilder, acl, digest,
-};
+use znode::{AclList, BuildError, DataRef, Metadata, Node, Tree, TreeBuilder, acl, digest};
 
 const MAGIC: i32 = i32::from_be_bytes(*b"ZKSN");
 const VERSION: i32 = 2;
@@ -46,7 +43,7 @@ const OPEN_ACL: i64 = -1;
 const END_BYTES: usize = 13;
 /// The maximum size of the appendix: a zxid, version and digest with a trailer (3.8), and a zxid
 /// with a trailer (3.9).
-const MAX_APPENDIX_BYTES: u64 = 33 + 21;
+const MAX_APPENDIX_BYTES: usize = 33 + 21;
 /// The number of bytes that are read, written and checksummed at a time.
 const BUFFER_BYTES: usize = 64 << 10;
 /// The approximate size of a chunk of znodes that one thread decodes.
@@ -58,7 +55,7 @@ pub enum SnapshotError {
     /// Reading the file failed, or the file is truncated.
     #[error("the snapshot cannot be read at byte {at}: {source}")]
     Io {
-        /// The byte offset of the field that was being read.
+        /// The byte offset of the record that was being read.
         at: u64,
         /// The I/O error.
         #[source]
@@ -72,18 +69,10 @@ pub enum SnapshotError {
         /// The format version in the file.
         version: i32,
     },
-    /// A length or a count is less than -1.
-    #[error("the length {length} before byte {at} of the snapshot is negative")]
-    NegativeLength {
-        /// The byte offset after the length.
-        at: u64,
-        /// The invalid length.
-        length: i32,
-    },
     /// A record is malformed.
-    #[error("the record before byte {at} of the snapshot is malformed: {source}")]
+    #[error("the record at byte {at} of the snapshot is malformed: {source}")]
     Record {
-        /// The byte offset at which decoding stopped.
+    /// The byte offset of the record. The offsets in `source` are relative to it.
         at: u64,
         /// The decoding error.
         #[source]
@@ -140,12 +129,12 @@ pub enum SnapshotError {
 /// # Errors
 /// Returns any error from writing to or flushing `out`.
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
-    let mut stream = Output::new(out);
-    let writer = &mut stream.writer;
+    let (writer, checksum) = (Writer::new(), Adler32::new());
+    let mut stream = Output { out, writer, checksum };
     let database = if with_digest { OWN_DATABASE } else { DATABASE };
-    writer.i32(MAGIC).i32(VERSION).i64(database);
+    stream.writer.i32(MAGIC).i32(VERSION).i64(database);
 
-    writer.length(tree.sessions().len());
+    stream.writer.length(tree.sessions().len());
     for (session, timeout_ms) in tree.sessions() {
         stream.writer.session(*session).i32(*timeout_ms);
         stream.flush_if_full()?;
@@ -214,22 +203,23 @@ pub fn read_snapshot_by(
     ) -> Vec<ChunkResult>,
 ) -> Result<Tree, SnapshotError> {
     let mut input = Input::new(input);
-    let (magic, version) = (input.i32()?, input.i32()?);
+    let (magic, version) = input.next(|record| Ok((record.i32()?, record.i32()?)))?;
     if (magic, version) != (MAGIC, VERSION) {
         return Err(SnapshotError::Header { magic, version });
     }
-    let is_own = input.i64()? == OWN_DATABASE;
+    let is_own = input.next(|record| record.i64())? == OWN_DATABASE;
 
     let mut tree = TreeBuilder::new(zxid);
-    for _ in 0..input.length()? {
-        let session = SessionId(input.i64()?);
-        tree.session(session, input.i32()?);
+    for _ in 0..input.count()? {
+    let (session, timeout_ms) = input.next(|record| Ok((record.session()?, record.i32()?)))?;
+    tree.session(session, timeout_ms);
     }
 
     let mut acls = BTreeMap::from([(OPEN_ACL, acl::open_unsafe())]);
-    for _ in 0..input.length()? {
-        let number = input.i64()?;
-        acls.insert(number, input.acl()?);
+    for _ in 0..input.count()? {
+    let number = input.next(|record| record.i64())?;
+    let entries = (0..input.count()?).map(|_| input.next(|record| record.acl_entry()));
+    acls.insert(number, entries.collect::<Result<_, _>>()?);
     }
 
     let mut failure = None;
@@ -272,14 +262,6 @@ struct Output<W> {
 }
 
 impl<W: Write> Output<W> {
-    fn new(out: W) -> Self {
-        Self {
-            out,
-            writer: Writer::new(),
-            checksum: Adler32::new(),
-        }
-    }
-
     fn flush_if_full(&mut self) -> io::Result<()> {
         match self.writer.as_bytes().len() {
             0..BUFFER_BYTES => Ok(()),
@@ -328,132 +310,64 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// Consumes the next `len` bytes.
-    fn take(&mut self, len: usize) -> Result<&[u8], SnapshotError> {
-        self.sum_if_full();
-        let bytes = self.find(len)?;
-        Ok(&self.bytes[bytes])
+    /// Decodes and consumes the next record. If it extends beyond the buffer, more of the file is
+    /// read and `decode` starts again.
+    fn next<T>(
+    &mut self,
+    decode: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+    ) -> Result<T, SnapshotError> {
+    let at = self.at;
+    loop {
+    let mut reader = Reader::new(&self.bytes[self.taken..]);
+    match decode(&mut reader) {
+    Ok(record) => {
+    self.taken += reader.position();
+    self.at += reader.position() as u64;
+    return Ok(record);
+    }
+    Err(DecodeError::Truncated { missing, .. }) => {
+    if self.read(missing.max(BUFFER_BYTES))? < missing {
+    let source = io::ErrorKind::UnexpectedEof.into();
+    return Err(SnapshotError::Io { at, source });
+    }
+    }
+    Err(source) => return Err(SnapshotError::Record { at, source }),
+    }
+    }
     }
 
-    /// Consumes the next `len` bytes and returns their range, which is valid until [`Self::sum`].
-    fn find(&mut self, len: usize) -> Result<Range<usize>, SnapshotError> {
-        let (start, end) = (self.taken, self.taken.saturating_add(len));
-        if end > self.bytes.len() {
-            self.read((end - self.bytes.len()).max(BUFFER_BYTES))?;
-        }
-        if end > self.bytes.len() {
-            return Err(SnapshotError::Io {
-                at: self.at,
-                source: io::ErrorKind::UnexpectedEof.into(),
-            });
-        }
-        self.taken = end;
-        self.at += len as u64;
-        Ok(start..end)
+    /// Consumes the number of elements of a list.
+    fn count(&mut self) -> Result<usize, SnapshotError> {
+    self.next(|record| record.length())
     }
 
-    /// Reads up to `len` more bytes. A corrupt length cannot allocate more than the file contains.
-    fn read(&mut self, len: usize) -> Result<(), SnapshotError> {
-        let read = (&mut self.input)
-            .take(len as u64)
-            .read_to_end(&mut self.bytes);
-        let at = self.at;
-        read.map(drop)
-            .map_err(|source| SnapshotError::Io { at, source })
+    /// Reads up to `len` more bytes into the buffer, and returns their number. A corrupt length
+    /// cannot allocate more than the file contains.
+    fn read(&mut self, len: usize) -> Result<usize, SnapshotError> {
+    let (at, mut input) = (self.at, self.input.by_ref().take(len as u64));
+    let read = input.read_to_end(&mut self.bytes);
+    read.map_err(|source| SnapshotError::Io { at, source })
     }
 
-    /// Updates the checksum in chunks, because updating it for each field would dominate the time.
-    fn sum_if_full(&mut self) {
-        if self.taken >= BUFFER_BYTES {
-            self.sum();
-        }
-    }
-
+    /// Adds the consumed bytes to the checksum and drops them. Updating the checksum for each
+    /// record instead would dominate the time.
     fn sum(&mut self) {
-        self.checksum.write(&self.bytes[..self.taken]);
-        self.bytes.drain(..self.taken);
-        self.taken = 0;
-    }
-
-    fn malformed(&self, source: DecodeError) -> SnapshotError {
-        SnapshotError::Record {
-            at: self.at,
-            source,
-        }
-    }
-
-    fn i32(&mut self) -> Result<i32, SnapshotError> {
-        let mut array = [0; 4];
-        array.copy_from_slice(self.take(4)?);
-        Ok(i32::from_be_bytes(array))
-    }
-
-    fn i64(&mut self) -> Result<i64, SnapshotError> {
-        let mut array = [0; 8];
-        array.copy_from_slice(self.take(8)?);
-        Ok(i64::from_be_bytes(array))
-    }
-
-    fn length(&mut self) -> Result<usize, SnapshotError> {
-        let length = self.i32()?;
-        Ok(self.length_or_null(length)?.unwrap_or(0))
-    }
-
-    /// Validates a length. Null (-1) is returned as `None`.
-    fn length_or_null(&self, length: i32) -> Result<Option<usize>, SnapshotError> {
-        match length {
-            -1 => Ok(None),
-            length => match usize::try_from(length) {
-                Ok(length) => Ok(Some(length)),
-                Err(_) => Err(SnapshotError::NegativeLength {
-                    at: self.at,
-                    length,
-                }),
-            },
-        }
-    }
-
-    /// Consumes a length-prefixed field. Returns its range, or `None` if it is null.
-    fn field(&mut self) -> Result<Option<Range<usize>>, SnapshotError> {
-        let length = self.find(size_of::<i32>())?;
-        let length = Reader::new(&self.bytes[length]).i32();
-        let length = length.map_err(|source| self.malformed(source))?;
-        let length = self.length_or_null(length)?;
-        length.map(|length| self.find(length)).transpose()
-    }
-
-    fn string(&mut self) -> Result<String, SnapshotError> {
-        let len = self.length()?;
-        Ok(String::from_utf8_lossy(self.take(len)?).into_owned())
-    }
-
-    fn acl(&mut self) -> Result<AclList, SnapshotError> {
-        let mut acl = Vec::new();
-        for _ in 0..self.length()? {
-            let perms = acl::Perms(self.i32()?);
-            let who = acl::AuthId {
-                scheme: self.string()?,
-                id: self.string()?,
-            };
-            acl.push(acl::Acl { perms, who });
-        }
-        Ok(acl.into())
+    self.checksum.write(&self.bytes[..self.taken]);
+    self.bytes.drain(..self.taken);
+    self.taken = 0;
     }
 
     /// Returns the next chunk of znodes, or `None` after the last one.
     fn part(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
-        self.sum();
-        let (at, mut end, mut count) = (self.at, 0, 0);
-        while end < CHUNK_BYTES && !self.at_end {
-            let path = self.field()?.unwrap_or_default();
-            self.at_end = self.bytes[path] == *b"/";
-            if !self.at_end {
-                self.field()?;
-                self.find(NODE_BYTES)?;
-                end = self.taken;
-                count += 1;
-            }
-        }
+    self.sum();
+    let (at, mut end, mut count) = (self.at, 0, 0);
+    while end < CHUNK_BYTES && !self.at_end {
+    self.at_end = !self.next(skip_znode)?;
+    if !self.at_end {
+    end = self.taken;
+    count += 1;
+    }
+    }
         if end == 0 {
             return Ok(None);
         }
@@ -470,32 +384,31 @@ impl<R: Read> Input<R> {
     fn finish(mut self) -> Result<Vec<u8>, SnapshotError> {
         self.end()?;
         self.sum();
-        self.read(MAX_APPENDIX_BYTES as usize + 1)?;
-        let rest = std::mem::take(&mut self.bytes);
-        match rest.split_last_chunk::<END_BYTES>() {
-            None if rest.is_empty() => Ok(rest),
-            Some((appendix, end)) if rest.len() as u64 <= MAX_APPENDIX_BYTES => {
-                self.checksum.write(appendix);
-                if *end == end_of(&self.checksum) {
-                    Ok(appendix.to_vec())
-                } else {
-                    Err(SnapshotError::Appendix { at: self.at })
-                }
-            }
-            None | Some(_) => Err(SnapshotError::Appendix { at: self.at }),
+        self.read(MAX_APPENDIX_BYTES + 1)?;
+        if self.bytes.is_empty() {
+        return Ok(Vec::new());
         }
-    }
+        if self.bytes.len() <= MAX_APPENDIX_BYTES
+        && let Some((appendix, end)) = self.bytes.split_last_chunk::<END_BYTES>()
+        {
+        self.checksum.write(appendix);
+        if *end == end_of(&self.checksum) {
+        return Ok(appendix.to_vec());
+        }
+        }
+        Err(SnapshotError::Appendix { at: self.at })
+        }
 
     /// Reads and verifies a trailer.
     fn end(&mut self) -> Result<(), SnapshotError> {
         self.sum();
         let found = self.checksum.finish();
-        let expected = self.i64()?;
+        let expected = self.next(|record| record.i64())?;
         if expected != i64::from(found) {
             return Err(SnapshotError::Checksum { expected, found });
         }
         let at = self.at;
-        match self.string()?.as_str() {
+        match self.next(|record| record.string())?.as_str() {
             "/" => Ok(()),
             _ => Err(SnapshotError::NoEnd { at }),
         }
@@ -523,16 +436,8 @@ impl SnapshotChunk {
         tree.reserve(self.count);
         let mut reader = Reader::new(&self.bytes);
         while reader.remaining() > 0 {
-            let znode = read_znode(&mut reader);
-            let (path, data, number, numbers) = znode.map_err(|source| SnapshotError::Record {
-                at: self.at + reader.position() as u64,
-                source,
-            })?;
-            let node = Node {
-                data,
-                acl: acls.get(&number).unwrap_or(&deny_all),
-                numbers,
-            };
+            let (path, node) = read_znode(&mut reader, acls, &deny_all)
+            .map_err(|source| SnapshotError::Record { at: self.at, source })?;
             tree.node(&path, node)?;
         }
         tree.sort();
@@ -543,40 +448,46 @@ impl SnapshotChunk {
 /// The size of a znode's ACL number and persisted stat.
 const NODE_BYTES: usize = 68;
 
-/// Reads a znode's path, data, ACL number and persisted stat.
-fn read_znode<'a>(
-    reader: &mut Reader<'a>,
-) -> Result<(Cow<'a, str>, DataRef<'a>, i64, Metadata), DecodeError> {
-    let length = reader.length()?;
-    let path = match reader.take(length)? {
-        [] => "/".into(),
-        path => text(path),
-    };
-    let data = match reader.length_or_null()? {
-        Some(length) => DataRef::Bytes(reader.take(length)?),
-        None => DataRef::Null,
-    };
-    let (number, numbers) = stat_of(reader.take(NODE_BYTES)?)?;
-    Ok((path, data, number, numbers))
+/// Skips a znode. Returns `false` for the path that ends the list of znodes.
+fn skip_znode(reader: &mut Reader<'_>) -> Result<bool, DecodeError> {
+if reader.slice()? == b"/" {
+return Ok(false);
+}
+reader.slice()?;
+reader.take(NODE_BYTES)?;
+Ok(true)
 }
 
-/// Decodes a znode's ACL number and persisted stat.
-fn stat_of(bytes: &[u8]) -> Result<(i64, Metadata), DecodeError> {
-    let mut reader = Reader::new(bytes);
-    let acl = reader.i64()?;
-    let numbers = Metadata {
-        czxid: reader.zxid()?,
-        mzxid: reader.zxid()?,
-        ctime: reader.i64()?,
-        mtime: reader.i64()?,
-        version: reader.i32()?,
-        cversion: reader.i32()?,
-        aversion: reader.i32()?,
-        ephemeral_owner: reader.session()?,
-        pzxid: reader.zxid()?,
-        num_children: 0,
-    };
-    Ok((acl, numbers))
+/// Reads a znode and its path. If its ACL number is not in `acls`, it gets `default_acl`.
+fn read_znode<'a>(
+reader: &mut Reader<'a>,
+acls: &'a BTreeMap<i64, AclList>,
+default_acl: &'a AclList,
+) -> Result<(Cow<'a, str>, Node<'a>), DecodeError> {
+let path = match reader.slice()? {
+[] => "/".into(),
+path => text(path),
+};
+let data = match reader.length_or_null()? {
+Some(length) => DataRef::Bytes(reader.take(length)?),
+None => DataRef::Null,
+};
+// The compiler can omit the bounds checks of a reader with a constant length.
+let mut reader = Reader::new(reader.take(NODE_BYTES)?);
+let acl = acls.get(&reader.i64()?).unwrap_or(default_acl);
+let numbers = Metadata {
+czxid: reader.zxid()?,
+mzxid: reader.zxid()?,
+ctime: reader.i64()?,
+mtime: reader.i64()?,
+version: reader.i32()?,
+cversion: reader.i32()?,
+aversion: reader.i32()?,
+ephemeral_owner: reader.session()?,
+pzxid: reader.zxid()?,
+num_children: 0,
+};
+Ok((path, Node { data, acl, numbers }))
 }
 
 /// Returns the last zxid that the snapshot may reflect. For a fuzzy snapshot it can be later than

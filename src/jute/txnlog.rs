@@ -67,7 +67,7 @@ fn type_of(body: &TxnBody) -> i32 {
     }
 }
 
-fn encode_body(body: &TxnBody, writer: &mut Writer) {
+fn encode_body<'w>(body: &TxnBody, writer: &'w mut Writer) -> &'w mut Writer {
     match body {
         TxnBody::Create {
             path,
@@ -82,55 +82,30 @@ fn encode_body(body: &TxnBody, writer: &mut Writer) {
                 Lifetime::Ephemeral => writer.bool(true).i32(*parent_cversion),
                 Lifetime::Container => writer.i32(*parent_cversion),
                 Lifetime::Ttl(ttl) => writer.i32(*parent_cversion).i64(ttl.ms()),
-            };
-        }
-        TxnBody::Delete { path } => {
-            writer.string(path);
-        }
-        TxnBody::SetData {
-            path,
-            data,
-            version,
-        } => {
-            writer.string(path).data(data).i32(*version);
-        }
-        TxnBody::Reconfigure { data } => {
-            writer.string(CONFIG).data(data).i32(-1);
-        }
-        TxnBody::Activate => {
-            writer.i32(ACTIVATE_CODE);
-        }
-        TxnBody::SetAcl { path, acl, version } => {
-            writer.string(path).acl(acl).i32(*version);
-        }
-        TxnBody::Check { path, version } => {
-            writer.string(path).i32(*version);
-        }
-        TxnBody::CreateSession { timeout_ms } => {
-            writer.i32(*timeout_ms);
-        }
-        TxnBody::CloseSession { ephemerals } => {
-            writer.strings(ephemerals);
-        }
-        TxnBody::Error(error) => {
-            writer.error(*error);
-        }
-        TxnBody::Multi(bodies) => {
-            writer.vector(bodies, |writer, body| {
-                let mut record = Writer::new();
-                encode_body(body, &mut record);
-                writer.i32(type_of(body)).buffer(record.as_bytes());
-            });
-        }
-        TxnBody::FailedMulti(results) => {
-            writer.vector(results, |writer, result| {
-                let mut record = Writer::new();
-                record.error(*result);
-                writer.i32(opcode::ERROR).buffer(record.as_bytes());
-            });
-        }
-    }
-}
+            }
+            }
+            TxnBody::Delete { path } => writer.string(path),
+            TxnBody::SetData { path, data, version } => writer.string(path).data(data).i32(*version),
+            TxnBody::Reconfigure { data } => writer.string(CONFIG).data(data).i32(-1),
+            TxnBody::Activate => writer.i32(ACTIVATE_CODE),
+            TxnBody::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
+            TxnBody::Check { path, version } => writer.string(path).i32(*version),
+            TxnBody::CreateSession { timeout_ms } => writer.i32(*timeout_ms),
+            TxnBody::CloseSession { ephemerals } => writer.strings(ephemerals),
+            TxnBody::Error(error) => writer.error(*error),
+            TxnBody::Multi(bodies) => writer.vector(bodies, encode_operation),
+            TxnBody::FailedMulti(results) => writer.vector(results, |writer, result| {
+            encode_operation(writer, &TxnBody::Error(*result))
+            }),
+            }
+            }
+
+            /// Encodes one operation of a multi: its type, and then its record as a buffer.
+            fn encode_operation<'w>(writer: &'w mut Writer, body: &TxnBody) -> &'w mut Writer {
+            let mut record = Writer::new();
+            encode_body(body, &mut record);
+            writer.i32(type_of(body)).buffer(record.as_bytes())
+            }
 
 /// Decodes a transaction and its zxid.
 ///
@@ -173,38 +148,7 @@ pub fn decode_txn(bytes: &[u8]) -> Result<(Zxid, Txn), DecodeError> {
 /// Decodes the body of any transaction except a multi. `kind` is the type from its header.
 fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
     Ok(match kind {
-        opcode::CREATE | opcode::CREATE2 => TxnBody::Create {
-            path: reader.string()?,
-            data: reader.data()?,
-            acl: reader.acl()?.into(),
-            lifetime: if reader.bool()? {
-                Lifetime::Ephemeral
-            } else {
-                Lifetime::Persistent
-            },
-            parent_cversion: match reader.remaining() {
-                0 => -1,
-                _ => reader.i32()?,
-            },
-        },
-        opcode::CREATE_CONTAINER => TxnBody::Create {
-            path: reader.string()?,
-            data: reader.data()?,
-            acl: reader.acl()?.into(),
-            parent_cversion: reader.i32()?,
-            lifetime: Lifetime::Container,
-        },
-        opcode::CREATE_TTL => TxnBody::Create {
-            path: reader.string()?,
-            data: reader.data()?,
-            acl: reader.acl()?.into(),
-            parent_cversion: reader.i32()?,
-            lifetime: {
-                let ms = reader.i64()?;
-                let unknown = reader.unknown(ms, "a valid TTL");
-                Lifetime::Ttl(Ttl::new(ms).ok_or(unknown)?)
-            },
-        },
+        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => decode_create(kind, reader)?,
         opcode::DELETE | opcode::DELETE_CONTAINER => TxnBody::Delete {
             path: reader.string()?,
         },
@@ -235,15 +179,15 @@ fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeErro
             ephemerals: match reader.remaining() {
                 0 => Vec::new(),
                 _ if is_digest(reader)? => Vec::new(),
-                _ => reader.vector(Reader::string)?,
+                _ => reader.strings()?,
             },
         },
-        opcode::ERROR => match reader.clone().i32()? {
-            ACTIVATE_CODE => {
-                reader.i32()?;
-                TxnBody::Activate
-            }
-            _ => TxnBody::Error(failure(reader)?),
+        opcode::ERROR => match reader.i32()? {
+        ACTIVATE_CODE => TxnBody::Activate,
+        0 => TxnBody::Error(None),
+        // The request changed nothing, so a code from a later release does not make the log
+        // unreadable.
+        code => TxnBody::Error(ErrorCode::from_code(code).or(Some(ErrorCode::SystemError))),
         },
         other => return Err(reader.unknown(other, "a supported transaction type")),
     })
@@ -255,13 +199,25 @@ fn is_digest(reader: &Reader<'_>) -> Result<bool, DecodeError> {
     Ok(reader.remaining() == DIGEST_BYTES && reader.clone().i32()? == DIGEST_VERSION)
 }
 
-/// Reads the error code of a failed request. The request changed nothing, so a code from a later
-/// release does not make the log unreadable.
-fn failure(reader: &mut Reader<'_>) -> Result<Option<ErrorCode>, DecodeError> {
-    Ok(match reader.i32()? {
-        0 => None,
-        code => Some(ErrorCode::from_code(code).unwrap_or(ErrorCode::SystemError)),
-    })
+/// Decodes a create, whose fields after the ACL depend on its type `kind`.
+fn decode_create(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
+let (path, data, acl) = (reader.string()?, reader.data()?, reader.acl()?.into());
+let (parent_cversion, lifetime) = match kind {
+opcode::CREATE_CONTAINER => (reader.i32()?, Lifetime::Container),
+opcode::CREATE_TTL => {
+let (parent_cversion, ms) = (reader.i32()?, reader.i64()?);
+let ttl = Ttl::new(ms).ok_or(reader.unknown(ms, "a valid TTL"))?;
+(parent_cversion, Lifetime::Ttl(ttl))
+}
+_ => {
+let lifetime = if reader.bool()? { Lifetime::Ephemeral } else { Lifetime::Persistent };
+match reader.remaining() {
+0 => (-1, lifetime),
+_ => (reader.i32()?, lifetime),
+}
+}
+};
+Ok(TxnBody::Create { path, data, acl, lifetime, parent_cversion })
 }
 
 /// Decodes a multi. If any operation is an error, the multi failed and no operation takes effect.
