@@ -2,7 +2,7 @@
 //!
 //! Each method returns only after its change is durable, unless its documentation states otherwise.
 //! Every change is a single [`Call`], so tests can make any call fail or complete partially, and
-//! can compute the states that a power loss may leave (`faults.rs`).
+//! can compute the states that a power loss may leave (`testing.rs`).
 //!
 //! The methods fail if a data directory or an open file was moved or replaced. See
 //! [`crate::identity`].
@@ -11,7 +11,7 @@
 
 use crate::error::StorageError;
 #[cfg(any(test, feature = "simulation"))]
-use crate::faults::Faults;
+use crate::testing::Faults;
 use crate::identity::{PinnedDir, ensure_same_file};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};

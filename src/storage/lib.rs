@@ -31,8 +31,6 @@ mod diff;
 mod disk;
 pub mod dump;
 mod error;
-#[cfg(any(test, feature = "simulation"))]
-mod faults;
 mod flushed;
 pub mod format;
 mod high_water;
@@ -47,10 +45,10 @@ mod purge_lock;
 mod recovery;
 mod save;
 mod segment;
-#[cfg(any(test, feature = "simulation"))]
-pub mod simulated;
 mod snapshots;
 mod store;
+#[cfg(any(test, feature = "simulation"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod writer;

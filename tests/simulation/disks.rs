@@ -7,7 +7,7 @@ use super::World;
 use super::machine::Machine;
 use super::oracle::Oracle;
 use storage::inspect::{FileState, fsck};
-use storage::simulated::{oldest, open};
+use storage::testing::{oldest, open};
 use types::Zxid;
 
 impl World {

@@ -10,7 +10,7 @@ use super::{CLIENTS, FLUSH, Failure, Options, Settings, World, simulate};
 use jute::{CreateMode, Request};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use storage::simulated::{Fault, Plan};
+use storage::testing::{Fault, Plan};
 use types::ServerId;
 use types::quorum::ServerSet;
 use znode::acl;

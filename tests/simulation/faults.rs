@@ -9,7 +9,7 @@ use super::network::Network;
 use super::{THINK_TIMES_MS, World, run_log};
 use server::rng::Rng;
 use std::time::Duration;
-use storage::simulated::{Fault, Plan};
+use storage::testing::{Fault, Plan};
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -27,7 +27,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use storage::simulated::{Fault, Faults, Log, Plan, open};
+use storage::testing::{Fault, Faults, Log, Plan, open};
 use storage::{Save, StorageError};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};

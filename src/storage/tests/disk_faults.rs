@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::disk::Disk;
-use crate::faults::{Fault, Faults, Plan};
+use crate::testing::{Fault, Faults, Plan};
 use proptest::prelude::*;
 use std::fs;
 use std::sync::Arc;

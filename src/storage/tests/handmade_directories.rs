@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::disk::Disk;
-use crate::faults::{Fault, Faults, Plan};
+use crate::testing::{Fault, Faults, Plan};
 use crate::format::{HEADER, append_record};
 use std::fs;
 use std::sync::Arc;

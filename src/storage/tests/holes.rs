@@ -2,7 +2,7 @@
 //! reports a hole in flushed data as corruption.
 
 use super::*;
-use crate::faults::{Faults, Plan};
+use crate::testing::{Faults, Plan};
 use crate::format::SECTOR_BYTES;
 use std::fs;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ mod stored_files;
 mod threads;
 mod zookeeper_files;
 
-use crate::faults::{Fault, Faults, Plan};
+use crate::testing::{Fault, Faults, Plan};
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
 use crate::*;

@@ -1,7 +1,7 @@
 //! Tests of the state that startup recovers, and of the marker files that it relies on.
 
 use super::*;
-use crate::faults::{Fault, Faults, Plan};
+use crate::testing::{Fault, Faults, Plan};
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;

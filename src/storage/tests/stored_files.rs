@@ -2,7 +2,7 @@
 //! repairs one file from another and would hide a mistake.
 
 use super::*;
-use crate::faults::{Fault, Faults, Plan};
+use crate::testing::{Fault, Faults, Plan};
 use crate::high_water::HighWaterMark;
 use std::fs;
 use std::sync::Arc;

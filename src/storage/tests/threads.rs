@@ -2,7 +2,7 @@
 //! must not delay them.
 
 use super::*;
-use crate::faults::{Fault, Faults, Plan};
+use crate::testing::{Fault, Faults, Plan};
 use std::fs;
 use std::io::{Read, Write};
 use std::sync::mpsc::{Receiver, channel};
