@@ -154,7 +154,7 @@ fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
     let bytes = fs::read(&log).unwrap();
     // Simulate a last record that was never durable, so no high-water mark may cover it.
     fs::write(&log, &bytes[..bytes.len() - 3]).unwrap();
-    fs::remove_file(dir.path().join("version-2/keepright.reached")).unwrap();
+    fs::remove_file(dir.path().join("version-2/keepright.highwater")).unwrap();
     let lock = fs::File::open(dir.path().join("keepright.lock")).unwrap();
     lock.try_lock().unwrap();
     let (code, out, _) = on("fsck", dir.path());

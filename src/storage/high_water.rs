@@ -1,7 +1,7 @@
 //! The durable high-water mark, which lets recovery detect a missing log tail.
 //!
 //! A missing file in the middle of the log leaves a gap in the zxids, but a missing tail looks like
-//! a shorter history. The file `keepright.reached` therefore stores one checksummed line: the
+//! a shorter history. The file `keepright.highwater` therefore stores one checksummed line: the
 //! accepted epoch, the current epoch, a zxid up to which everything was durable (hexadecimal), and
 //! the name of the file that contained it.
 //!
@@ -167,7 +167,7 @@ mod tests {
             }
             for _ in 0..2 {
                 let text = recovery_error(&layout);
-                for word in ["log.200000001", "keepright reset-data", "keepright.reached"] {
+                for word in ["log.200000001", "keepright reset-data", "keepright.highwater"] {
                     assert!(text.contains(word), "{text}");
                 }
             }
@@ -224,7 +224,7 @@ mod tests {
             with_checksum("1 2 100000001 log.100000001"),
         )
         .unwrap();
-        assert!(recovery_error(&layout).contains("keepright.reached"));
+        assert!(recovery_error(&layout).contains("keepright.highwater"));
     }
 
     /// Overwrites an epoch file like a program that does not maintain the mark.

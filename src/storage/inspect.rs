@@ -276,7 +276,7 @@ fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
 fn corrupt_log(file: &Path, offset: u64, problem: &str) -> FileState {
     let hint = format!(
         "{RESYNC_OR_RESTORE_HINT}. As a last resort, discard all later transactions, even acknowledged ones: run `truncate -s {offset} {}`, \
-                 then remove the later logs and snapshots, and keepright.reached in the snapshot directory",
+                 then remove the later logs and snapshots, and keepright.highwater in the snapshot directory",
         file.display()
     );
     corrupt(Some(offset), &problem, hint)

@@ -69,7 +69,7 @@ impl Layout {
     }
 
     pub(crate) fn high_water_mark(&self) -> PathBuf {
-        self.snapshots().join("keepright.reached")
+        self.snapshots().join("keepright.highwater")
     }
 
     pub(crate) fn flushed(&self) -> PathBuf {

@@ -9,7 +9,7 @@
 //! dataDir/version-2/acceptedEpoch         a decimal number, then a checksum line
 //! dataDir/version-2/currentEpoch          a decimal number, then a checksum line
 //! dataDir/version-2/keepright.lineage     the ids of the epochs (lineage.rs)
-//! dataDir/version-2/keepright.reached     the durable high-water mark (high_water.rs)
+//! dataDir/version-2/keepright.highwater   the durable high-water mark (high_water.rs)
 //! dataDir/version-2/keepright.snapshots   pairs dataDir with its dataLogDir (pairing.rs)
 //! dataDir/version-2/snapshot.<zxid>       the state up to that zxid, optionally .gz or .snappy
 //! dataLogDir/version-2/log.<zxid>         the transactions from that zxid on

@@ -115,7 +115,7 @@ const FILES: [&str; 15] = [
     "acceptedEpoch",
     "currentEpoch",
     "keepright.lineage",
-    "keepright.reached",
+    "keepright.highwater",
     "keepright.flushed",
     "keepright.snapshots",
     "keepright.logs",
