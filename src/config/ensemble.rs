@@ -2,11 +2,12 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::error::ConfigError;
+use crate::error::{ConfigError, Origin};
 use crate::parser::Parser;
-use crate::{requests, values};
-use members::Members;
+use crate::values::is_same_host;
+use members::{Endpoint, Members};
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use types::ServerId;
 
@@ -14,125 +15,130 @@ use types::ServerId;
 pub(crate) const MY_ID: &str = "myid";
 
 impl Parser {
-    /// Builds the member list, and checks this server's `server.N` line against the other keys.
-    /// Returns `None` for a standalone server.
-    pub(crate) fn finish_ensemble(
+    /// Returns this server's id and the member list, which is `None` for a standalone server. It also
+    /// checks this server's `server.N` line against the other keys.
+    pub(crate) fn ensemble(
         &mut self,
-        my_id: ServerId,
-    ) -> Result<Option<Members>, ConfigError> {
-        let alone = self.is_standalone();
-        let servers = self.members.servers();
-        if servers.is_empty() {
-            return Ok(None);
+        data_dir: &Path,
+    ) -> Result<(ServerId, Option<Members>), ConfigError> {
+        let has_no_servers = self.members.servers().is_empty();
+        if has_no_servers && !self.standalone_enabled() {
+            let problem = "standaloneEnabled is false, but there is no server line";
+            let hint = "add this server's line, or remove standaloneEnabled";
+            return Err(self.error(problem, hint));
         }
+        if has_no_servers && self.members.has_groups() {
+            let problem = "there are groups or weights, but no server line";
+            return Err(self.error(problem, "add a server line for each member"));
+        }
+        let my_id = self.my_id(&data_dir.join(MY_ID))?;
+        if has_no_servers {
+            return Ok((my_id, None));
+        }
+        let (alone, servers) = (self.is_standalone(), self.members.servers());
         // A standalone server uses the only line, whatever its id.
         let only = servers.values().next().filter(|_| alone);
         let Some(own) = servers.get(&my_id).or(only).cloned() else {
             let problem =
                 format!("this server has id {my_id} (myid), but there is no server.{my_id}");
-            return Err(self.error(None, problem, "add that line, or correct myid"));
+            return Err(self.error(&problem, "add that line, or correct myid"));
         };
         let members = std::mem::take(&mut self.members).finish();
-        let members = members.map_err(|error| self.members_error(None, error))?;
-        if let Some(observer) = self.observer
-            && observer != own.observer
-        {
+        let members = members.map_err(|error| self.error(&error.problem, &error.hint))?;
+        let role = self.text("peerType");
+        if role.is_some_and(|role| (role == "observer") != own.observer) {
             self.warnings.push(format!(
                 "peerType and the line of server.{my_id} disagree; using the server line"
             ));
         }
         if let Some(client) = own.client {
-            let host = self.client_address.as_deref().unwrap_or_default();
-            let is_wildcard = values::is_same_host(host, "");
-            let is_same = |port| {
-                port == client.port && (is_wildcard || values::is_same_host(host, &client.host))
-            };
-            if self.client_port.is_some_and(|port| !is_same(port)) {
-                let problem = format!(
-                    "clientPort and clientPortAddress disagree with the line of server.{my_id}"
-                );
-                let hint =
-                    "remove these two keys, or end the server line with the same ;ADDRESS:PORT";
-                return Err(self.error(None, problem, hint));
-            }
-            self.client_port = Some(client.port);
-            if !client.host.is_empty() {
-                self.client_address = Some(client.host);
-            }
+            self.use_client_address(my_id, client)?;
         }
         if alone {
-            self.warnings
-                .push("there is only one server line, so this server runs standalone".to_owned());
-            return Ok(None);
+            let warning = "there is only one server line, so this server runs standalone";
+            self.warnings.push(warning.to_owned());
         }
-        Ok(Some(members))
+        Ok((my_id, (!alone).then_some(members)))
+    }
+
+    /// Sets `clientPort` and `clientPortAddress` from this server's line, unless they disagree with it.
+    fn use_client_address(&mut self, my_id: ServerId, client: Endpoint) -> Result<(), ConfigError> {
+        let host = self.get_or("clientPortAddress", String::new());
+        let has_host = is_same_host(&host, "") || is_same_host(&host, &client.host);
+        if let Some(port) = self.get::<u16>("clientPort")
+            && (port != client.port || !has_host)
+        {
+            let problem = format!(
+                "clientPort and clientPortAddress disagree with the line of server.{my_id}"
+            );
+            let hint = "remove these two keys, or end the server line with the same ;ADDRESS:PORT";
+            return Err(self.error(&problem, hint));
+        }
+        self.set("clientPort", client.port.to_string());
+        if !client.host.is_empty() {
+            self.set("clientPortAddress", client.host);
+        }
+        Ok(())
+    }
+
+    /// Returns the value of `standaloneEnabled`. If it is false, a server without peers runs as a
+    /// one-member ensemble that others can join.
+    pub(crate) fn standalone_enabled(&self) -> bool {
+        self.get_or("standaloneEnabled", true)
     }
 
     /// Returns whether the configuration describes a standalone server.
     fn is_standalone(&self) -> bool {
         let count = self.members.servers().len();
-        count == 0 || count == 1 && requests::standalone_enabled(&self.values)
+        count == 0 || count == 1 && self.standalone_enabled()
     }
 
     /// Returns this server's id from the command line or the `myid` file. If both exist, they must
     /// agree.
-    pub(crate) fn my_id(&mut self, data_dir: &Path) -> Result<ServerId, ConfigError> {
-        let Some(given) = self.values.get(MY_ID).map(|id| ServerId(*id as u8)) else {
-            return self.id_in_file(data_dir);
-        };
-        if data_dir.join(MY_ID).exists() {
-            let found = self.id_in_file(data_dir)?;
-            if found != given {
-                let problem = format!(
-                    "the server id is {given} on the command line, but {found} in {}",
-                    data_dir.join(MY_ID).display()
-                );
-                return Err(self.error(None, problem, "check that dataDir belongs to this server"));
-            }
+    fn my_id(&mut self, file: &Path) -> Result<ServerId, ConfigError> {
+        if let Some(given) = self.given_id.filter(|_| !file.exists()) {
+            return Ok(given);
         }
-        Ok(given)
+        let found = self.id_in_file(file)?;
+        if let Some(given) = self.given_id.filter(|given| *given != found) {
+            let problem = format!(
+                "the server id is {given} on the command line, but {found} in {}",
+                file.display()
+            );
+            return Err(self.error(&problem, "check that dataDir belongs to this server"));
+        }
+        Ok(found)
     }
 
-    /// Reads the id in the first line of `myid`. For a standalone server, the file may be missing
-    /// and the id may be out of range.
-    fn id_in_file(&mut self, data_dir: &Path) -> Result<ServerId, ConfigError> {
-        let file = data_dir.join(MY_ID);
-        let error = |problem: String, hint: &str| ConfigError {
-            file: file.clone(),
-            line: None,
-            problem,
-            hint: hint.to_owned(),
-        };
-        let text = match fs::read_to_string(&file) {
+    /// Reads the id in the first line of `myid`. For a standalone server, the file may be missing and
+    /// the id may be out of range.
+    fn id_in_file(&mut self, file: &Path) -> Result<ServerId, ConfigError> {
+        let error = |problem: String, hint| Err(Origin::file(file).error(&problem, hint));
+        let text = match fs::read_to_string(file) {
             Ok(text) => text,
-            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound && self.is_standalone() => {
-                return Ok(self.standalone_id());
-            }
-            Err(cause) if cause.kind() == std::io::ErrorKind::NotADirectory => {
-                let problem = format!("cannot be read: {cause}");
-                return Err(error(problem, "dataDir must be a directory"));
-            }
             Err(cause) => {
-                let hint = "write this server's id (the N of its server.N line) into that file";
-                return Err(error(format!("cannot be read: {cause}"), hint));
+                let hint = match cause.kind() {
+                    ErrorKind::NotFound if self.is_standalone() => return Ok(self.standalone_id()),
+                    ErrorKind::NotADirectory => "dataDir must be a directory",
+                    _ => "write this server's id (the N of its server.N line) into that file",
+                };
+                return error(format!("cannot be read: {cause}"), hint);
             }
         };
         let number = text.trim().lines().next().unwrap_or_default().trim();
-        match (number.parse::<u8>(), number.parse::<i64>()) {
-            (Ok(id), _) => Ok(ServerId(id)),
-            (_, Ok(_)) if self.is_standalone() => {
-                let id = self.standalone_id();
-                let warning = format!(
-                    "myid is {number}, so this standalone server uses id {id}; an ensemble requires an id from 0 to 255"
-                );
-                self.warnings.push(warning);
-                Ok(id)
-            }
-            _ => Err(error(
-                format!("`{number}` is not a server id"),
-                "write a number from 0 to 255",
-            )),
+        if let Ok(id) = number.parse() {
+            return Ok(ServerId(id));
         }
+        if number.parse::<i64>().is_err() || !self.is_standalone() {
+            let hint = "write a number from 0 to 255";
+            return error(format!("`{number}` is not a server id"), hint);
+        }
+        let id = self.standalone_id();
+        self.warnings.push(format!(
+            "myid is {number}, so this standalone server uses id {id}; an ensemble requires an id \
+             from 0 to 255"
+        ));
+        Ok(id)
     }
 
     /// Returns the default id of a standalone server: the id in its only server line, or else 1.

@@ -1,5 +1,6 @@
 //! The supported four-letter commands, and which of them are enabled (`4lw.commands.whitelist`).
 
+use crate::parser::Parser;
 use std::collections::BTreeSet;
 
 /// The four-letter commands that are enabled by default.
@@ -29,20 +30,17 @@ pub fn all_commands() -> Vec<&'static str> {
     .concat()
 }
 
-/// Returns the enabled commands, given the whitelist if the configuration has one.
-pub(crate) fn enabled_commands(
-    listed: Option<BTreeSet<String>>,
-    read_only_mode: bool,
-) -> BTreeSet<String> {
-    match listed {
-        // As in ZooKeeper, `srvr` is always enabled, because its scripts need it. In read-only mode
-        // `isro` is enabled too, because read-only clients use it to find a server that has a
-        // leader.
-        Some(items) => {
-            let always = [Some("srvr"), read_only_mode.then_some("isro")];
-            let always = always.into_iter().flatten().map(str::to_owned);
-            items.into_iter().chain(always).collect()
+impl Parser {
+    /// Returns the enabled commands.
+    pub(crate) fn enabled_commands(&self, read_only_mode: bool) -> BTreeSet<String> {
+        if !self.values.contains_key("4lw.commands.whitelist") {
+            return DEFAULT_COMMANDS.map(str::to_owned).into();
         }
-        None => DEFAULT_COMMANDS.map(str::to_owned).into(),
+        let mut commands = BTreeSet::from_iter(self.list("4lw.commands.whitelist"));
+        // As in ZooKeeper, `srvr` is always enabled, because its scripts need it. In read-only mode `isro`
+        // is enabled too, because read-only clients use it to find a server that has a leader.
+        commands.insert("srvr".to_owned());
+        commands.extend(read_only_mode.then(|| "isro".to_owned()));
+        commands
     }
 }

@@ -34,11 +34,12 @@ pub struct SyntaxError {
 /// # Errors
 /// Fails if any part of `text` has invalid syntax.
 pub fn users(text: &str, section: &str) -> Result<Option<Users>, SyntaxError> {
-    let mut reader = Reader::new(text);
+    let (chars, line) = (text.chars().peekable(), 1);
+    let mut reader = Reader { chars, line };
     let mut found = None;
     while let Some(name) = reader.next()? {
         let users = reader.section()?;
-        if name.text == section {
+        if name.into_text() == section {
             found = Some(users);
         }
     }
@@ -48,16 +49,20 @@ pub fn users(text: &str, section: &str) -> Result<Option<Users>, SyntaxError> {
 /// Maps user names to passwords.
 pub type Users = BTreeMap<String, Password>;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Token {
-    text: String,
-    /// Whether the token is one of `{`, `}`, `;` and `=`, rather than a word or a quoted string.
-    is_punctuation: bool,
+#[derive(PartialEq, Eq)]
+enum Token {
+    /// A word or a quoted string.
+    Text(String),
+    /// One of `{`, `}`, `;` and `=`.
+    Punctuation(char),
 }
 
 impl Token {
-    fn is(&self, sign: char) -> bool {
-        self.is_punctuation && self.text.starts_with(sign)
+    fn into_text(self) -> String {
+        match self {
+            Self::Text(text) => text,
+            Self::Punctuation(sign) => sign.into(),
+        }
     }
 }
 
@@ -66,14 +71,7 @@ struct Reader<'a> {
     line: usize,
 }
 
-impl<'a> Reader<'a> {
-    fn new(text: &'a str) -> Self {
-        Self {
-            chars: text.chars().peekable(),
-            line: 1,
-        }
-    }
-
+impl Reader<'_> {
     fn fail<T>(&self, problem: &'static str) -> Result<T, SyntaxError> {
         let line = self.line;
         Err(SyntaxError { line, problem })
@@ -87,85 +85,57 @@ impl<'a> Reader<'a> {
 
     /// Parses a section from its opening brace to the semicolon after its closing brace.
     fn section(&mut self) -> Result<Users, SyntaxError> {
-        let mut users = Users::new();
-        if !self.next()?.is_some_and(|token| token.is('{')) {
+        if self.next()? != Some(Token::Punctuation('{')) {
             return self.fail("the name of a section must be followed by {");
         }
-        let mut last: Option<String> = None;
+        let (mut users, mut last) = (Users::new(), None::<String>);
         loop {
             match self.next()? {
                 None => return self.fail("the section is not closed"),
-                Some(token) if token.is('}') => break,
-                Some(token) if token.is('=') => {
+                Some(Token::Punctuation('}')) => break,
+                Some(Token::Punctuation('=')) => {
                     let (Some(key), Some(value)) = (last.take(), self.next()?) else {
                         return self.fail("= must be between an option and its value");
                     };
                     if let Some(user) = key.strip_prefix("user_") {
-                        users.insert(user.to_owned(), Password(value.text));
+                        users.insert(user.to_owned(), Password(value.into_text()));
                     }
                 }
+                Some(Token::Punctuation(_)) => last = None,
                 // Remember a word in case it is an option name. Modules and flags are ignored.
-                Some(token) => last = (!token.is_punctuation).then_some(token.text),
+                Some(Token::Text(text)) => last = Some(text),
             }
         }
         match self.next()? {
-            Some(token) if token.is(';') => Ok(users),
+            Some(Token::Punctuation(';')) => Ok(users),
             _ => self.fail("a section must end with };"),
         }
     }
 
     /// Returns the next word, quoted string or punctuation character.
     fn next(&mut self) -> Result<Option<Token>, SyntaxError> {
-        loop {
-            let Some(first) = self.char() else {
-                return Ok(None);
-            };
-            let text = match first {
-                c if c.is_whitespace() => continue,
-                '#' => {
-                    self.skip_line();
-                    continue;
-                }
-                '/' if self.chars.peek() == Some(&'/') => {
-                    self.skip_line();
-                    continue;
-                }
-                '/' if self.chars.peek() == Some(&'*') => {
-                    self.skip_comment()?;
-                    continue;
-                }
-                '{' | '}' | ';' | '=' => {
-                    return Ok(Some(Token {
-                        text: first.into(),
-                        is_punctuation: true,
-                    }));
-                }
-                '"' | '\'' => self.quoted(first)?,
-                first => self.word(first),
-            };
-            return Ok(Some(Token {
-                text,
-                is_punctuation: false,
-            }));
-        }
-    }
-
-    fn skip_line(&mut self) {
-        while self.char().is_some_and(|c| c != '\n') {}
-    }
-
-    fn skip_comment(&mut self) -> Result<(), SyntaxError> {
-        self.char();
-        loop {
-            match self.char() {
-                Some('*') if self.chars.peek() == Some(&'/') => {
-                    self.char();
-                    return Ok(());
-                }
-                Some(_) => {}
-                None => return self.fail("a comment is not closed"),
+        while let Some(first) = self.char() {
+            match (first, self.chars.peek()) {
+                _ if first.is_whitespace() => {}
+                ('#', _) | ('/', Some('/')) => while self.char().is_some_and(|c| c != '\n') {},
+                ('/', Some('*')) => self.skip_comment()?,
+                ('{' | '}' | ';' | '=', _) => return Ok(Some(Token::Punctuation(first))),
+                ('"' | '\'', _) => return Ok(Some(Token::Text(self.quoted(first)?))),
+                _ => return Ok(Some(Token::Text(self.word(first)))),
             }
         }
+        Ok(None)
+    }
+
+    /// Skips a block comment after its first slash.
+    fn skip_comment(&mut self) -> Result<(), SyntaxError> {
+        self.char();
+        while let Some(c) = self.char() {
+            if c == '*' && self.chars.next_if_eq(&'/').is_some() {
+                return Ok(());
+            }
+        }
+        self.fail("a comment is not closed")
     }
 
     fn quoted(&mut self, end: char) -> Result<String, SyntaxError> {
@@ -181,12 +151,9 @@ impl<'a> Reader<'a> {
     }
 
     fn word(&mut self, first: char) -> String {
-        let mut text = String::from(first);
         let ends = |c: &char| c.is_whitespace() || "{};=\"'".contains(*c);
-        while let Some(c) = self.chars.next_if(|c| !ends(c)) {
-            text.push(c);
-        }
-        text
+        let rest = std::iter::from_fn(|| self.chars.next_if(|c| !ends(c)));
+        std::iter::once(first).chain(rest).collect()
     }
 }
 

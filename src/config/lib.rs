@@ -9,6 +9,7 @@ mod ensemble;
 mod error;
 mod four_letter;
 pub mod jaas;
+mod keys;
 mod load;
 mod monitoring;
 mod parser;

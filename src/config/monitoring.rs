@@ -7,50 +7,10 @@
 
 use crate::error::ConfigError;
 use crate::parser::Parser;
-use crate::peers::{KEY_STORE, RESTRICTIONS, TRUST_STORE};
+use crate::peers::{KEY_STORE, TRUST_STORE};
 use crate::security::{ClientAuth, Tls};
-use crate::values;
+use crate::values::{PROMETHEUS, is_same_host};
 use std::path::PathBuf;
-use tracing_subscriber::EnvFilter;
-
-/// The default port and URL prefix of ZooKeeper's AdminServer.
-const ADMIN_PORT: u16 = 8080;
-const COMMANDS: &str = "/commands";
-/// The default port of ZooKeeper's Prometheus endpoint.
-const METRICS_PORT: u16 = 7000;
-const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
-
-const ADMIN_ENABLED: &str = "admin.enableServer";
-const ADMIN_HOST: &str = "admin.serverAddress";
-const ADMIN_SERVER_PORT: &str = "admin.serverPort";
-const ADMIN_URL: &str = "admin.commandURL";
-const PROVIDER: &str = "metricsProvider.className";
-const METRICS_HOST: &str = "metricsProvider.httpHost";
-const METRICS_HTTP_PORT: &str = "metricsProvider.httpPort";
-const PROCESS: &str = "metricsProvider.exportJvmInfo";
-/// The AdminServer's TLS keys: TLS only, TLS and plaintext on one port, and mandatory client
-/// certificates.
-const FORCE_TLS: &str = "admin.forceHttps";
-const ALSO_TLS: &str = "admin.portUnification";
-const CLIENT_CERTIFICATES: &str = "admin.needClientAuth";
-/// The log filter, in the syntax of `RUST_LOG`.
-const LOG_LEVEL: &str = "logLevel";
-
-/// The keys of this module, for spelling suggestions.
-pub(crate) const KEYS: [&str; 12] = [
-    ADMIN_ENABLED,
-    ADMIN_HOST,
-    ADMIN_SERVER_PORT,
-    ADMIN_URL,
-    FORCE_TLS,
-    ALSO_TLS,
-    CLIENT_CERTIFICATES,
-    LOG_LEVEL,
-    PROVIDER,
-    METRICS_HOST,
-    METRICS_HTTP_PORT,
-    PROCESS,
-];
 
 /// The HTTP endpoints and the log level.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,138 +71,78 @@ pub struct HttpAddress {
 }
 
 impl Parser {
-    /// Records a monitoring key. Returns `false` if `key` is not one.
-    pub(crate) fn on_monitoring(
-        &mut self,
-        line: Option<usize>,
-        key: &str,
-        value: &str,
-    ) -> Result<bool, ConfigError> {
-        let port = |parser: &Self| Ok(Some(parser.number(line, key, value, 0, 65_535)? as u16));
-        match key {
-            ADMIN_ENABLED => self.monitoring.without_admin = !self.switch(line, key, value)?,
-            ADMIN_HOST => self.monitoring.admin_host = address(value),
-            ADMIN_SERVER_PORT => self.monitoring.admin_port = port(self)?,
-            ADMIN_URL => {
-                if !value.starts_with('/') || value.len() < 2 {
-                    let problem = format!("{key}: `{value}` is not a URL path");
-                    return Err(self.error(line, problem, "write a path such as /commands"));
-                }
-                self.monitoring.commands = Some(value.trim_end_matches('/').to_owned());
-            }
-            FORCE_TLS => self.monitoring.forces_tls = self.switch(line, key, value)?,
-            ALSO_TLS => self.monitoring.also_tls = self.switch(line, key, value)?,
-            CLIENT_CERTIFICATES => {
-                self.monitoring.client_certificates = self.switch(line, key, value)?;
-            }
-            LOG_LEVEL => {
-                if let Err(error) = EnvFilter::try_new(value) {
-                    let problem = format!("{key}: `{value}` is invalid: {error}");
-                    return Err(self.error(
-                        line,
-                        problem,
-                        "write error, warn, info, debug or trace",
-                    ));
-                }
-                self.monitoring.log_level = Some(value.to_owned());
-            }
-            PROVIDER => self.monitoring.for_prometheus = value == PROMETHEUS,
-            METRICS_HOST => self.monitoring.metrics_host = address(value),
-            METRICS_HTTP_PORT => self.monitoring.metrics_port = port(self)?,
-            PROCESS => self.monitoring.without_process = !self.switch(line, key, value)?,
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
-
     /// Builds the monitoring settings. Fails if the AdminServer's TLS keys are inconsistent.
-    pub(crate) fn finish_monitoring(&self) -> Result<Monitoring, ConfigError> {
-        let values = &self.monitoring;
-        let address = |host: &Option<String>, port: Option<u16>, default, key| HttpAddress {
-            host: host.clone(),
-            port: port.unwrap_or(default),
-            is_explicit: port.is_some(),
-            key,
-        };
-        let admin = |address: HttpAddress| -> Result<_, ConfigError> {
-            Ok(AdminServer {
-                tls: self.admin_tls(&address)?,
-                allow_plaintext: !values.forces_tls,
-                address,
-                commands: values.commands.clone().unwrap_or_else(|| COMMANDS.into()),
-            })
-        };
-        let admin_address = address(
-            &values.admin_host,
-            values.admin_port,
-            ADMIN_PORT,
-            ADMIN_SERVER_PORT,
-        );
+    pub(crate) fn monitoring(&self) -> Result<Monitoring, ConfigError> {
+        let has_admin = self.get_or("admin.enableServer", true);
+        let provider = self.text("metricsProvider.className");
         let metrics = || MetricsServer {
-            address: address(
-                &values.metrics_host,
-                values.metrics_port,
-                METRICS_PORT,
-                METRICS_HTTP_PORT,
-            ),
-            process: !values.without_process,
+            address: self.address("metricsProvider.httpHost", "metricsProvider.httpPort", 7000),
+            process: self.get_or("metricsProvider.exportJvmInfo", true),
         };
         Ok(Monitoring {
-            admin: if values.without_admin {
-                None
-            } else {
-                Some(admin(admin_address)?)
-            },
-            metrics: values.for_prometheus.then(metrics),
-            log_level: values.log_level.clone(),
+            admin: has_admin.then(|| self.admin_server()).transpose()?,
+            metrics: (provider.as_deref() == Some(PROMETHEUS)).then(metrics),
+            log_level: self.get("logLevel"),
+        })
+    }
+
+    fn admin_server(&self) -> Result<AdminServer, ConfigError> {
+        let address = self.address("admin.serverAddress", "admin.serverPort", 8080);
+        let commands = self.get_or("admin.commandURL", "/commands".to_owned());
+        let tls_only = self.get_or("admin.forceHttps", false);
+        let needs_certificates = self.get_or("admin.needClientAuth", false);
+        if needs_certificates && !tls_only {
+            return Err(self.error(
+                "admin.needClientAuth is true, but plaintext clients cannot present a certificate",
+                "write admin.forceHttps=true, or remove the line",
+            ));
+        }
+        let has_tls = tls_only || self.get_or("admin.portUnification", false);
+        let tls = has_tls.then(|| self.admin_tls(&address, needs_certificates));
+        Ok(AdminServer {
+            tls: tls.transpose()?,
+            allow_plaintext: !tls_only,
+            address,
+            commands: commands.trim_end_matches('/').to_owned(),
         })
     }
 
     /// Returns the AdminServer's TLS settings. As in ZooKeeper, it uses the `ssl.quorum`
     /// certificate.
-    fn admin_tls(&self, address: &HttpAddress) -> Result<Option<Tls>, ConfigError> {
-        let values = &self.monitoring;
-        if values.client_certificates && !values.forces_tls {
-            let problem = format!(
-                "{CLIENT_CERTIFICATES} is true, but plaintext clients cannot present a certificate"
-            );
-            let hint = format!("write {FORCE_TLS}=true, or remove the line");
-            return Err(self.error(None, problem, &hint));
-        }
-        if !values.forces_tls && !values.also_tls {
-            return Ok(None);
-        }
+    fn admin_tls(&self, at: &HttpAddress, needs_certificates: bool) -> Result<Tls, ConfigError> {
         let file = |key: &str, what: &str| {
-            let named = self.text(key).map(PathBuf::from);
-            let problem = || format!("TLS is enabled for the AdminServer, but {key} is not set");
-            named.ok_or_else(|| {
-                self.error(None, problem(), &format!("specify a PEM file with {what}"))
+            self.text(key).map(PathBuf::from).ok_or_else(|| {
+                let problem = format!("TLS is enabled for the AdminServer, but {key} is not set");
+                self.error(&problem, &format!("specify a PEM file with {what}"))
             })
         };
         let key_store = file(KEY_STORE, "a private key and its certificates")?;
-        let (trust_store, client_auth) = if values.client_certificates {
+        let (trust_store, client_auth) = if needs_certificates {
             let trust_store = file(TRUST_STORE, "the CA certificates for verifying clients")?;
             (Some(trust_store), ClientAuth::Need)
         } else {
             (None, ClientAuth::None)
         };
-        let [(protocol, _), (enabled, _), (suites, _)] = RESTRICTIONS;
-        Ok(Some(Tls {
-            port: address.port,
-            address: address.host.clone(),
+        Ok(Tls {
+            port: at.port,
+            address: at.host.clone(),
             key_prefix: "ssl.quorum",
             key_store,
             trust_store,
             client_auth,
-            offered: self.offered([enabled, protocol], suites),
-        }))
+            offered: self.offered("ssl.quorum"),
+        })
     }
-}
 
-/// Parses a listen host. Returns `None` for the wildcard address.
-fn address(value: &str) -> Option<String> {
-    let host = values::host(value);
-    (!values::is_same_host(&host, "")).then_some(host)
+    /// Reads a listen address from the keys for its host and its port.
+    fn address(&self, host_key: &str, port_key: &'static str, default_port: u16) -> HttpAddress {
+        HttpAddress {
+            host: self.text(host_key).filter(|host| !is_same_host(host, "")),
+            port: self.get_or(port_key, default_port),
+            is_explicit: self.values.contains_key(port_key),
+            key: port_key,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -267,8 +167,10 @@ mod tests {
         let admin = admin.unwrap();
         assert_eq!((admin.address.port, admin.address.host), (8080, None));
         assert_eq!((admin.commands.as_str(), metrics), ("/commands", None));
-        let text =
-            format!("admin.enableServer=false\n{PROVIDER}={PROMETHEUS}\n{METRICS_HOST}=::1\n");
+        let text = format!(
+            "admin.enableServer=false\nmetricsProvider.className={PROMETHEUS}\n\
+             metricsProvider.httpHost=::1\n"
+        );
         let Monitoring { admin, metrics, .. } = load(&text).unwrap();
         let address = metrics.unwrap().address;
         assert_eq!(

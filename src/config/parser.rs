@@ -1,158 +1,122 @@
-//! The state that accumulates while a configuration is read, and helpers for errors and warnings.
+//! The values that have been read from a configuration, and helpers for errors and warnings.
 //!
-//! The other modules each add the methods for their own keys.
+//! `load.rs` fills the [`Parser`]. The other modules then each build their own settings from it.
 
-use crate::error::ConfigError;
-use crate::snapshots::Compression;
-use members::{Draft, MembersError};
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use crate::error::{ConfigError, Origin};
+use crate::keys;
+use members::Draft;
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use types::ServerId;
 
-/// The values and warnings that have been collected from the configuration so far.
+/// The values, errors and warnings that have been collected from the configuration so far.
+#[derive(Default)]
 pub(crate) struct Parser {
-    pub(crate) file: PathBuf,
-    pub(crate) values: BTreeMap<&'static str, u64>,
-    pub(crate) data_dir: Option<PathBuf>,
-    pub(crate) data_log_dir: Option<PathBuf>,
-    pub(crate) client_port: Option<u16>,
-    pub(crate) client_address: Option<String>,
-    pub(crate) commands: Option<BTreeSet<String>>,
-    pub(crate) db_autocreate: bool,
-    pub(crate) compression: Compression,
-    pub(crate) observer: Option<bool>,
+    /// The line that is being read. After the last line, it is the main file as a whole.
+    pub(crate) origin: Origin,
+    /// The value of each key in [`keys::KEYS`] that is set, and the line that sets it.
+    pub(crate) values: BTreeMap<String, (String, Origin)>,
     pub(crate) members: Draft,
-    pub(crate) security: BTreeMap<String, RawValue>,
-    pub(crate) monitoring: MonitoringValues,
+    /// The server id from the command line.
+    pub(crate) given_id: Option<ServerId>,
+    /// The errors in individual lines.
+    pub(crate) errors: Vec<ConfigError>,
     pub(crate) warnings: Vec<String>,
     /// The warnings about keys that resemble a known key.
     pub(crate) misspelled: Vec<String>,
 }
 
-/// A raw value and its location in the configuration.
-#[derive(Clone, Debug)]
-pub(crate) struct RawValue {
-    pub(crate) file: PathBuf,
-    pub(crate) line: Option<usize>,
-    pub(crate) text: String,
-}
-
-/// The values of the monitoring keys that have been read so far.
-#[derive(Default)]
-pub(crate) struct MonitoringValues {
-    pub(crate) without_admin: bool,
-    pub(crate) admin_host: Option<String>,
-    pub(crate) admin_port: Option<u16>,
-    pub(crate) commands: Option<String>,
-    pub(crate) forces_tls: bool,
-    pub(crate) also_tls: bool,
-    pub(crate) client_certificates: bool,
-    pub(crate) log_level: Option<String>,
-    pub(crate) for_prometheus: bool,
-    pub(crate) metrics_host: Option<String>,
-    pub(crate) metrics_port: Option<u16>,
-    pub(crate) without_process: bool,
-}
-
 impl Parser {
-    pub(crate) fn new(file: &Path) -> Self {
-        Self {
-            file: file.to_owned(),
-            values: BTreeMap::new(),
-            data_dir: None,
-            data_log_dir: None,
-            client_port: None,
-            client_address: None,
-            commands: None,
-            db_autocreate: true,
-            compression: Compression::None,
-            observer: None,
-            members: Draft::default(),
-            security: BTreeMap::new(),
-            monitoring: MonitoringValues::default(),
-            warnings: Vec::new(),
-            misspelled: Vec::new(),
-        }
+    /// Sets a key to a value that has been validated.
+    pub(crate) fn set(&mut self, key: &str, value: String) {
+        let origin = self.origin.clone();
+        self.values.insert(key.to_owned(), (value, origin));
     }
 
-    pub(crate) fn members_error(&self, line: Option<usize>, error: MembersError) -> ConfigError {
-        self.error(line, error.problem, &error.hint)
+    /// Returns the value of a key, if it is set. Every value that the key accepts must fit `T`.
+    pub(crate) fn get<T: FromStr>(&self, key: &str) -> Option<T> {
+        assert!(
+            keys::kind(key).is_some(),
+            "{key} is missing from the list of keys"
+        );
+        let (text, _) = self.values.get(key)?;
+        let value = text.parse().ok();
+        Some(value.expect("the value was validated when it was read"))
     }
 
-    pub(crate) fn number(
+    /// Returns the value of a key like [`Self::get`], or `default` if it is not set.
+    pub(crate) fn get_or<T: FromStr>(&self, key: &str, default: T) -> T {
+        self.get(key).unwrap_or(default)
+    }
+
+    /// Returns the value of a key, unless it is missing or empty.
+    pub(crate) fn text(&self, key: &str) -> Option<String> {
+        self.get(key).filter(|text: &String| !text.is_empty())
+    }
+
+    /// Returns the items of a comma-separated list that are not empty.
+    pub(crate) fn list(&self, key: &str) -> Vec<String> {
+        let text = self.get_or(key, String::new());
+        items(&text).map(str::to_owned).collect()
+    }
+
+    /// Parses the value of a text key as a boolean, which defaults to false.
+    pub(crate) fn flag(&self, key: &str) -> Result<bool, ConfigError> {
+        let text = self.get_or(key, "false".to_owned()).to_ascii_lowercase();
+        let invalid =
+            |_| self.key_error(key, &format!("`{text}` is invalid"), "write true or false");
+        text.parse().map_err(invalid)
+    }
+
+    /// Like [`Self::flag`], but a value that is missing or empty means true.
+    pub(crate) fn flag_or_true(&self, key: &str) -> Result<bool, ConfigError> {
+        Ok(self.text(key).is_none() || self.flag(key)?)
+    }
+
+    /// Fails if one of these text keys is true, and thus asks for a feature that keepright lacks.
+    pub(crate) fn reject(
         &self,
-        line: Option<usize>,
-        key: &str,
-        value: &str,
-        least: u64,
-        most: u64,
-    ) -> Result<u64, ConfigError> {
-        let number = members::number(key, value, least, most);
-        number.map_err(|error| self.members_error(line, error))
-    }
-
-    pub(crate) fn warn(&mut self, line: Option<usize>, key: &str, what: &str) {
-        let file = self.file.display();
-        let line = line
-            .map(|line| format!(", line {line}"))
-            .unwrap_or_default();
-        self.warnings.push(format!("{file}{line}: {key} {what}"));
-    }
-
-    pub(crate) fn error(
-        &self,
-        line: impl Into<Option<usize>>,
-        problem: String,
+        keys: &[&str],
+        problem: &str,
         hint: &str,
-    ) -> ConfigError {
-        ConfigError {
-            file: self.file.clone(),
-            line: line.into(),
-            problem,
-            hint: hint.to_owned(),
-        }
-    }
-
-    /// Fails if one of these keys enables revocation checks, which are not supported.
-    pub(crate) fn reject_revocation(&self, keys: [&str; 2]) -> Result<(), ConfigError> {
+    ) -> Result<(), ConfigError> {
         for key in keys {
             if self.flag(key)? {
-                let problem = "certificate revocation checks are not supported".to_owned();
-                let hint = "remove the line, or use short-lived certificates";
                 return Err(self.key_error(key, problem, hint));
             }
         }
         Ok(())
     }
 
-    /// Returns the value of a security key, unless it is missing or empty.
-    pub(crate) fn text(&self, key: &str) -> Option<String> {
-        let value = self.security.get(key)?;
-        (!value.text.is_empty()).then(|| value.text.clone())
+    /// Fails if a key with this prefix enables revocation checks with CRLs or OCSP.
+    pub(crate) fn reject_revocation(&self, prefix: &str) -> Result<(), ConfigError> {
+        self.reject(
+            &[&format!("{prefix}.crl"), &format!("{prefix}.ocsp")],
+            "certificate revocation checks are not supported",
+            "remove the line, or use short-lived certificates",
+        )
     }
 
-    /// Returns the value of a boolean security key, which defaults to false.
-    pub(crate) fn flag(&self, key: &str) -> Result<bool, ConfigError> {
-        let Some(value) = self.security.get(key) else {
-            return Ok(false);
-        };
-        match value.text.to_ascii_lowercase().as_str() {
-            "false" => Ok(false),
-            "true" => Ok(true),
-            other => {
-                let problem = format!("`{other}` is invalid");
-                Err(self.key_error(key, problem, "write true or false"))
-            }
-        }
+    /// Adds a warning about the line that is being read.
+    pub(crate) fn warn(&mut self, key: &str, what: &str) {
+        self.warnings.push(format!("{}: {key} {what}", self.origin));
     }
 
-    /// Builds an error at the file and line of a security key.
-    pub(crate) fn key_error(&self, key: &str, problem: String, hint: &str) -> ConfigError {
-        let setting = self.security.get(key);
-        ConfigError {
-            file: setting.map_or_else(|| self.file.clone(), |value| value.file.clone()),
-            line: setting.and_then(|value| value.line),
-            problem: format!("{key}: {problem}"),
-            hint: hint.to_owned(),
-        }
+    /// Builds an error at [`Self::origin`].
+    pub(crate) fn error(&self, problem: &str, hint: &str) -> ConfigError {
+        self.origin.error(problem, hint)
     }
+
+    /// Builds an error at the line that sets `key`.
+    pub(crate) fn key_error(&self, key: &str, problem: &str, hint: &str) -> ConfigError {
+        let origin = self.values.get(key).map(|(_, origin)| origin);
+        let origin = origin.unwrap_or(&self.origin);
+        origin.error(&format!("{key}: {problem}"), hint)
+    }
+}
+
+/// Iterates over the items of a comma-separated list that are not empty.
+pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
+    let items = list.split(',').map(str::trim);
+    items.filter(|item| !item.is_empty())
 }

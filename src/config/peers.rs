@@ -6,7 +6,7 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::error::ConfigError;
-use crate::parser::Parser;
+use crate::parser::{Parser, items};
 use members::Members;
 use std::fs;
 use std::net::IpAddr;
@@ -55,11 +55,10 @@ pub struct Certificates {
 impl Credentials {
     /// Returns the modification time of each credential file, or `None` for an inaccessible file.
     pub fn modified(&self) -> Vec<Option<SystemTime>> {
-        let files = match self {
-            Self::Secret(file) => vec![file],
-            Self::Certificates(files) => vec![&files.key_store, &files.trust_store],
-        };
-        modified(files)
+        match self {
+            Self::Secret(file) => modified([file]),
+            Self::Certificates(files) => modified([&files.key_store, &files.trust_store]),
+        }
     }
 }
 
@@ -69,176 +68,104 @@ pub fn modified<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> Vec<Option<
     files.into_iter().map(modified).collect()
 }
 
-const SECRET: &str = "ensembleKeyFile";
-const TLS: &str = "sslQuorum";
-const ALLOW_PLAINTEXT: &str = "portUnification";
-const LISTEN_ON_ALL_IPS: &str = "quorumListenOnAllIPs";
-const MULTI_ADDRESS: &str = "multiAddress.enabled";
 pub(crate) const KEY_STORE: &str = "ssl.quorum.keyStore.location";
 pub(crate) const TRUST_STORE: &str = "ssl.quorum.trustStore.location";
-const NAMES: &str = "ssl.quorum.hostnameVerification";
-const CLIENT_NAMES: &str = "ssl.quorum.clientHostnameVerification";
 const SASL: [&str; 3] = [
     "quorum.auth.enableSasl",
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",
 ];
-/// The keys for certificate revocation checks with CRLs and OCSP.
-const REVOCATION: [&str; 2] = ["ssl.quorum.crl", "ssl.quorum.ocsp"];
 /// The keys that restrict TLS versions and cipher suites, each with the value that it must include.
-pub(crate) const RESTRICTIONS: [(&str, &str); 3] = [
+const RESTRICTIONS: [(&str, &str); 3] = [
     ("ssl.quorum.protocol", "TLSv1.3"),
     ("ssl.quorum.enabledProtocols", "TLSv1.3"),
     ("ssl.quorum.ciphersuites", "TLS_AES_256_GCM_SHA384"),
-];
-const CLIENT_AUTH: &str = "ssl.quorum.clientAuth";
-
-pub(crate) const KEYS: [&str; 18] = [
-    LISTEN_ON_ALL_IPS,
-    MULTI_ADDRESS,
-    SECRET,
-    TLS,
-    ALLOW_PLAINTEXT,
-    KEY_STORE,
-    TRUST_STORE,
-    NAMES,
-    CLIENT_NAMES,
-    SASL[0],
-    SASL[1],
-    SASL[2],
-    REVOCATION[0],
-    REVOCATION[1],
-    RESTRICTIONS[0].0,
-    RESTRICTIONS[1].0,
-    RESTRICTIONS[2].0,
-    CLIENT_AUTH,
-];
-
-/// Keys that are safe to ignore. For example, PEM files have no type or password, and are always
-/// reloaded when they change.
-pub(crate) const IGNORED: [&str; 15] = [
-    "multiAddress.reachabilityCheckEnabled",
-    "multiAddress.reachabilityCheckTimeoutMs",
-    "ssl.quorum.keyStore.type",
-    "ssl.quorum.keyStore.password",
-    "ssl.quorum.keyStore.passwordPath",
-    "ssl.quorum.trustStore.type",
-    "ssl.quorum.trustStore.password",
-    "ssl.quorum.trustStore.passwordPath",
-    "ssl.quorum.handshakeDetectionTimeoutMillis",
-    "ssl.quorum.allowReverseDnsLookup",
-    "sslQuorumReloadCertFiles",
-    "quorum.auth.learner.saslLoginContext",
-    "quorum.auth.server.saslLoginContext",
-    "quorum.auth.kerberos.servicePrincipal",
-    "quorum.cnxn.threads.size",
 ];
 
 const MAKE_KEY: &str = "create a key with `keepright keygen FILE`, copy it to all servers, and set ensembleKeyFile=FILE";
 
 impl Parser {
     /// Builds and validates the peer settings.
-    pub(crate) fn finish_peers(
+    pub(crate) fn peers(
         &mut self,
         me: ServerId,
         members: Option<&Members>,
     ) -> Result<Peers, ConfigError> {
-        for key in SASL {
-            if self.flag(key)? {
-                let problem = "SASL between servers is not supported".to_owned();
-                let hint = format!("remove the quorum.auth lines, and {MAKE_KEY}");
-                return Err(self.key_error(key, problem, &hint));
-            }
-        }
-        self.reject_revocation(REVOCATION)?;
-        let has_several = |members: &Members| {
-            let mut servers = members.servers().values();
-            servers.any(|server| server.addresses.len() > 1)
-        };
+        let hint = format!("remove the quorum.auth lines, and {MAKE_KEY}");
+        self.reject(&SASL, "SASL between servers is not supported", &hint)?;
+        self.reject_revocation("ssl.quorum")?;
+        let servers = || members.map(Members::servers).into_iter().flatten();
+        let has_several = servers().any(|(_, server)| server.addresses.len() > 1);
         // Multiple addresses are allowed by default, but the key can forbid them.
-        if self.text(MULTI_ADDRESS).is_some()
-            && !self.flag(MULTI_ADDRESS)?
-            && members.is_some_and(has_several)
-        {
-            let problem = "multiple addresses are disabled, but a server has several".to_owned();
-            return Err(self.key_error(
-                MULTI_ADDRESS,
-                problem,
-                "remove this line, or the extra addresses",
-            ));
+        if has_several && !self.get_or("multiAddress.enabled", true) {
+            let problem = "multiple addresses are disabled, but a server has several";
+            let hint = "remove this line, or the extra addresses";
+            return Err(self.key_error("multiAddress.enabled", problem, hint));
         }
-        let (credentials, allow_plaintext) = (self.credentials()?, self.flag(ALLOW_PLAINTEXT)?);
-        let plaintext_warning = match &credentials {
-            None => Some((
-                "peer traffic is sent in plaintext, and peers are identified only by their addresses",
-                MAKE_KEY,
-            )),
-            Some(_) if allow_plaintext => Some((
-                "unauthenticated peers may connect in plaintext (portUnification)",
-                "remove that line when all servers have their keys",
-            )),
-            Some(_) => None,
-        };
-        let others = members.map(Members::servers).into_iter().flatten();
-        let mut others = others.filter(|(id, _)| **id != me);
-        let plaintext_warning =
-            plaintext_warning.filter(|_| others.any(|(_, at)| !is_loopback(&at.peer().host)));
-        if let Some((what, hint)) = plaintext_warning {
-            self.warnings.push(format!("{what}; {hint}"));
+        let (credentials, allow_plaintext) = (self.credentials()?, self.flag("portUnification")?);
+        let has_remote = servers().any(|(id, at)| *id != me && !is_loopback(&at.peer().host));
+        let is_exposed = has_remote && (credentials.is_none() || allow_plaintext);
+        if is_exposed {
+            self.warnings.push(match credentials {
+                None => format!(
+                    "peer traffic is sent in plaintext, and peers are identified only by their \
+                     addresses; {MAKE_KEY}"
+                ),
+                Some(_) => "unauthenticated peers may connect in plaintext (portUnification); \
+                            remove that line when all servers have their keys"
+                    .to_owned(),
+            });
         }
         Ok(Peers {
             credentials,
             allow_plaintext,
-            is_exposed: plaintext_warning.is_some(),
-            listen_on_all_ips: self.flag(LISTEN_ON_ALL_IPS)?,
+            is_exposed,
+            listen_on_all_ips: self.flag("quorumListenOnAllIPs")?,
         })
     }
 
     fn credentials(&self) -> Result<Option<Credentials>, ConfigError> {
-        let secret = self.text(SECRET).map(PathBuf::from);
-        if !self.flag(TLS)? {
+        let secret = self.text("ensembleKeyFile").map(PathBuf::from);
+        if !self.flag("sslQuorum")? {
             return Ok(secret.map(Credentials::Secret));
         }
         if secret.is_some() {
-            let problem =
-                "servers authenticate either with a key or with certificates, not both".to_owned();
-            let hint = format!("remove this line or {TLS}=true");
-            return Err(self.key_error(SECRET, problem, &hint));
+            let problem = "servers authenticate either with a key or with certificates, not both";
+            let hint = "remove this line or sslQuorum=true";
+            return Err(self.key_error("ensembleKeyFile", problem, hint));
         }
         let file = |key: &str, what: &str| {
-            let named = self.text(key).map(PathBuf::from);
-            named.ok_or_else(|| {
-                let problem = format!("{key} is not set");
-                self.key_error(TLS, problem, &format!("specify a PEM file with {what}"))
+            self.text(key).map(PathBuf::from).ok_or_else(|| {
+                let hint = format!("specify a PEM file with {what}");
+                self.key_error("sslQuorum", &format!("{key} is not set"), &hint)
             })
         };
-        let key_store = file(
-            KEY_STORE,
-            "the private key of this server and its certificates",
-        )?;
+        let own = "the private key of this server and its certificates";
+        let key_store = file(KEY_STORE, own)?;
         let trust_store = file(TRUST_STORE, "the CA certificates for verifying peers")?;
         for (key, needed) in RESTRICTIONS {
-            if let Some(text) = self.text(key)
-                && !text.split(',').any(|one| one.trim() == needed)
+            if let Some(list) = self.text(key)
+                && !items(&list).any(|item| item == needed)
             {
                 let problem =
                     format!("the list lacks {needed}, which servers use between each other");
-                return Err(self.key_error(key, problem, "add it, or remove the line"));
+                return Err(self.key_error(key, &problem, "add it, or remove the line"));
             }
         }
-        if let Some(asked) = self.text(CLIENT_AUTH)
+        if let Some(asked) = self.text("ssl.quorum.clientAuth")
             && !asked.eq_ignore_ascii_case("need")
         {
             let problem = format!("`{asked}` is not supported, because peers must authenticate");
-            return Err(self.key_error(CLIENT_AUTH, problem, "write need, or remove the line"));
+            let hint = "write need, or remove the line";
+            return Err(self.key_error("ssl.quorum.clientAuth", &problem, hint));
         }
-        // Both keys default to true.
-        let is_on = |key: &str| Ok(self.text(key).is_none() || self.flag(key)?);
-        let verify_hostnames = is_on(NAMES)?;
+        let responders = self.flag_or_true("ssl.quorum.hostnameVerification")?;
+        let initiators =
+            responders && self.flag_or_true("ssl.quorum.clientHostnameVerification")?;
         Ok(Some(Credentials::Certificates(Certificates {
             key_store,
             trust_store,
-            verify_hostnames: [verify_hostnames && is_on(CLIENT_NAMES)?, verify_hostnames],
+            verify_hostnames: [initiators, responders],
         })))
     }
 }

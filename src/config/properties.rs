@@ -31,10 +31,8 @@ pub fn parse(text: &str) -> Vec<Property> {
         // An odd number of backslashes at the end continues the line.
         while logical.bytes().rev().take_while(|&b| b == b'\\').count() % 2 == 1 {
             logical.pop();
-            match lines.next() {
-                Some((_, next)) => logical.push_str(next.trim_start()),
-                None => break,
-            }
+            let Some((_, next)) = lines.next() else { break };
+            logical.push_str(next.trim_start());
         }
         let (key, value) = split(&logical);
         properties.push(Property {

@@ -5,59 +5,12 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use crate::parser::Parser;
 use jute::Dialect;
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
-
-/// Feature switches whose value is `true` or `false`. [`STANDALONE_ENABLED`] and [`DIGESTS`] default
-/// to true, and the others in this list to false.
-pub(crate) const SWITCHES: [&str; 11] = [
-    AUDIT,
-    "extendedTypesEnabled",
-    "enforceQuota",
-    "readsThroughQuorum",
-    "localSessionsEnabled",
-    "localSessionsUpgradingEnabled",
-    "reconfigEnabled",
-    STANDALONE_ENABLED,
-    DIGESTS,
-    super::throttling::WEIGHT_ENABLED,
-    KEEPER_OPERATIONS,
-];
-
-/// If `true`, clients may use ClickHouse Keeper's extensions.
-const KEEPER_OPERATIONS: &str = "keeper.operations";
-
-/// If `true`, the server writes an audit log of changes.
-pub(crate) const AUDIT: &str = "audit.enable";
-
-/// If `false`, tree digests are neither written nor verified.
-const DIGESTS: &str = "digest.enabled";
-
-/// If `false`, a server without peers runs as a one-member ensemble that others can join.
-const STANDALONE_ENABLED: &str = "standaloneEnabled";
-
-/// If `no`, the leader serves no clients.
-pub(crate) const LEADER_SERVES: &str = "leaderServes";
 
 /// The key that disables ACL checks if its value is `yes`.
 pub const SKIP_ACL: &str = "skipACL";
-
-/// The time in milliseconds within which a new connection must request a session.
-const SESSIONLESS_TIMEOUT: &str = "nio.sessionlessCnxnTimeout";
-
-/// The numeric keys, each with its minimum and maximum.
-pub(crate) const NUMBERS: [(&str, u64, u64); 4] = [
-    (SESSIONLESS_TIMEOUT, 1, i32::MAX as u64),
-    ("znode.container.checkIntervalMs", 1, i32::MAX as u64),
-    ("znode.container.maxPerMinute", 1, u32::MAX as u64),
-    ("znode.container.maxNeverUsedIntervalMs", 0, i64::MAX as u64),
-];
-
-/// The key for the maximum request size, and its valid range.
-pub(crate) const MAX_REQUEST: &str = "jute.maxbuffer";
-pub(crate) const REQUEST_BYTES: RangeInclusive<u64> = 1 << 10..=i32::MAX as u64;
 
 /// The features and limits of the service. Most fields correspond to those of [`service::Config`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,32 +54,33 @@ pub struct ServiceOptions {
     pub sessionless_timeout: Duration,
 }
 
-impl ServiceOptions {
-    /// Builds the options from the parsed values, with defaults for missing keys.
-    pub(crate) fn of(values: &BTreeMap<&'static str, u64>) -> Self {
-        let value = |key: &str, default: u64| values.get(key).copied().unwrap_or(default);
-        let switch = |key| value(key, 0) == 1;
-        Self {
-            extended_types: switch("extendedTypesEnabled"),
-            container_check_ms: value("znode.container.checkIntervalMs", 60_000) as i64,
-            containers_per_minute: value("znode.container.maxPerMinute", 10_000) as u32,
-            container_never_used_ms: value("znode.container.maxNeverUsedIntervalMs", 0) as i64,
-            enforce_quota: switch("enforceQuota"),
-            reads_through_quorum: switch("readsThroughQuorum"),
-            local_sessions: switch("localSessionsEnabled"),
-            local_sessions_upgrading: switch("localSessionsUpgradingEnabled"),
-            reconfig: switch("reconfigEnabled"),
-            standalone: standalone_enabled(values),
-            digests: value(DIGESTS, 1) == 1,
-            keeper_operations: switch(KEEPER_OPERATIONS),
+impl Parser {
+    /// Builds the options of the service, with defaults for missing keys.
+    pub(crate) fn service_options(&self) -> ServiceOptions {
+        let sessionless_ms = self.get_or("nio.sessionlessCnxnTimeout", 10_000);
+        ServiceOptions {
+            extended_types: self.get_or("extendedTypesEnabled", false),
+            container_check_ms: self.get_or("znode.container.checkIntervalMs", 60_000),
+            containers_per_minute: self.get_or("znode.container.maxPerMinute", 10_000),
+            container_never_used_ms: self.get_or("znode.container.maxNeverUsedIntervalMs", 0),
+            enforce_quota: self.get_or("enforceQuota", false),
+            reads_through_quorum: self.get_or("readsThroughQuorum", false),
+            local_sessions: self.get_or("localSessionsEnabled", false),
+            local_sessions_upgrading: self.get_or("localSessionsUpgradingEnabled", false),
+            reconfig: self.get_or("reconfigEnabled", false),
+            standalone: self.standalone_enabled(),
+            digests: self.get_or("digest.enabled", true),
+            keeper_operations: self.get_or("keeper.operations", false),
             // As in ZooKeeper, the leader serves clients unless the value is `no`.
-            leader_serves: value(LEADER_SERVES, 1) == 1,
-            skip_acl: switch(SKIP_ACL),
-            max_request: value(MAX_REQUEST, 0xf_ffff) as usize,
-            sessionless_timeout: Duration::from_millis(value(SESSIONLESS_TIMEOUT, 10_000)),
+            leader_serves: self.get_or("leaderServes", true),
+            skip_acl: self.get_or(SKIP_ACL, false),
+            max_request: self.get_or("jute.maxbuffer", 0xf_ffff),
+            sessionless_timeout: Duration::from_millis(sessionless_ms),
         }
     }
+}
 
+impl ServiceOptions {
     /// Returns the set of opcodes that clients may use.
     pub fn dialect(&self) -> Dialect {
         if self.keeper_operations {
@@ -157,11 +111,4 @@ impl ServiceOptions {
             ..config
         }
     }
-}
-
-/// Returns the value of `standaloneEnabled`, which defaults to true.
-pub(crate) fn standalone_enabled(values: &BTreeMap<&'static str, u64>) -> bool {
-    values
-        .get(STANDALONE_ENABLED)
-        .is_none_or(|value| *value == 1)
 }

@@ -8,86 +8,49 @@
 use crate::error::ConfigError;
 use crate::parser::Parser;
 
-/// An unsupported key, and the values with which it has no effect.
-struct Restriction {
-    key: &'static str,
-    harmless: &'static [&'static str],
-    /// The advice in the error message.
-    instead: &'static str,
-}
-
-const fn restriction(
-    key: &'static str,
-    harmless: &'static [&'static str],
-    instead: &'static str,
-) -> Restriction {
-    Restriction {
-        key,
-        harmless,
-        instead,
-    }
-}
-
-const NO_SUPPLIER: &str =
-    "remove the line, and specify PEM files in ssl.keyStore.location and the related keys";
-
-const RESTRICTIONS: [Restriction; 9] = [
-    restriction(
-        "audit.impl.class",
-        &["org.apache.zookeeper.audit.Slf4jAuditLogger"],
-        "remove the line: audit records are written to the server's log",
-    ),
-    restriction(
-        "fips-mode",
-        &["false"],
-        "remove the line: keepright has no FIPS 140 validated module",
-    ),
-    restriction(
-        "netty.server.outstandingHandshake.limit",
-        &["-1"],
-        "remove the line, and use connection_throttle_tokens to limit the rate of new connections",
-    ),
-    restriction("ssl.context.supplier.class", &[], NO_SUPPLIER),
-    restriction("ssl.quorum.context.supplier.class", &[], NO_SUPPLIER),
-    restriction(
-        "ssl.authProvider",
-        &["x509"],
-        "remove the line: client certificates always use the scheme x509",
-    ),
-    restriction(
-        "ssl.clientHostnameVerification",
-        &["false"],
-        "remove the line: keepright does not compare client certificates with client addresses",
-    ),
-    restriction(
-        "messageTracker.Enabled",
-        &["false"],
-        "remove the line, and start with --journal DIR, which records all messages",
-    ),
-    restriction(
-        "pathStats.enabled",
-        &["false"],
-        "remove the line: keepright does not count requests by path",
-    ),
-];
-
 impl Parser {
     /// Checks a restricting key. Returns `false` if `key` is not one, and fails if its value asks
     /// for an unsupported feature.
-    pub(crate) fn on_restriction(
-        &self,
-        line: Option<usize>,
-        key: &str,
-        value: &str,
-    ) -> Result<bool, ConfigError> {
-        let Some(known) = RESTRICTIONS.iter().find(|known| known.key == key) else {
-            return Ok(false);
+    pub(crate) fn on_restriction(&self, key: &str, value: &str) -> Result<bool, ConfigError> {
+        // Each key has no effect if its value is `harmless` or empty.
+        let (harmless, hint) = match key {
+            "audit.impl.class" => (
+                "org.apache.zookeeper.audit.Slf4jAuditLogger",
+                "remove the line: audit records are written to the server's log",
+            ),
+            "fips-mode" => (
+                "false",
+                "remove the line: keepright has no FIPS 140 validated module",
+            ),
+            "netty.server.outstandingHandshake.limit" => (
+                "-1",
+                "remove the line, and use connection_throttle_tokens to limit the rate of new connections",
+            ),
+            "ssl.context.supplier.class" | "ssl.quorum.context.supplier.class" => (
+                "",
+                "remove the line, and specify PEM files in ssl.keyStore.location and the related keys",
+            ),
+            "ssl.authProvider" => (
+                "x509",
+                "remove the line: client certificates always use the scheme x509",
+            ),
+            "ssl.clientHostnameVerification" => (
+                "false",
+                "remove the line: keepright does not compare client certificates with client addresses",
+            ),
+            "messageTracker.Enabled" => (
+                "false",
+                "remove the line, and start with --journal DIR, which records all messages",
+            ),
+            "pathStats.enabled" => (
+                "false",
+                "remove the line: keepright does not count requests by path",
+            ),
+            _ => return Ok(false),
         };
-        let mut harmless = known.harmless.iter();
-        if value.is_empty() || harmless.any(|word| word.eq_ignore_ascii_case(value)) {
+        if value.is_empty() || value.eq_ignore_ascii_case(harmless) {
             return Ok(true);
         }
-        let problem = format!("{key}: `{value}` is not supported");
-        Err(self.error(line, problem, known.instead))
+        Err(self.error(&format!("{key}: `{value}` is not supported"), hint))
     }
 }

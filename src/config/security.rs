@@ -4,10 +4,11 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::error::ConfigError;
+use crate::error::{ConfigError, Origin};
 use crate::jaas::{self, Users};
-use crate::parser::{Parser, RawValue};
-use crate::{peers, values};
+use crate::keys::AUTH_PROVIDER;
+use crate::parser::Parser;
+use crate::values;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -79,77 +80,11 @@ pub enum ClientAuth {
     Need,
 }
 
-const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
-const DIGEST_ENABLED: &str = "DigestAuthenticationProvider.enabled";
-const ENSEMBLE_NAMES: &str = "ensembleAuthName";
-const SUPER_SUBJECT: &str = "X509AuthenticationProvider.superUser";
-const SUPER_USER: &str = "superUser";
-const SUPER_PASSWORD: &str = "SASLAuthenticationProvider.superPassword";
 const JAAS_FILE: &str = "java.security.auth.login.config";
-const JAAS_SECTION: &str = "sasl.serverconfig";
-const ALLOW_SASL_FAILED: &str = "allowSaslFailedClients";
 const REQUIRE_SASL: &str = "sessionRequireClientSASLAuth";
-const ENFORCE: &str = "enforce.auth.enabled";
-const ENFORCE_SCHEMES: &str = "enforce.auth.schemes";
 const SECURE_PORT: &str = "secureClientPort";
-const SECURE_ADDRESS: &str = "secureClientPortAddress";
-const KEY_STORE: &str = "ssl.keyStore.location";
-const TRUST_STORE: &str = "ssl.trustStore.location";
-const CLIENT_AUTH: &str = "ssl.clientAuth";
-/// The keys for the enabled TLS versions. The second applies only if the first is not set.
-const VERSIONS: [&str; 2] = ["ssl.enabledProtocols", "ssl.protocol"];
-const SUITES: &str = "ssl.ciphersuites";
-/// If `true`, a server without a leader serves reads.
-pub(crate) const READ_ONLY_MODE: &str = "readonlymode.enabled";
-/// The keys for certificate revocation checks with CRLs and OCSP.
-const REVOCATION: [&str; 2] = ["ssl.crl", "ssl.ocsp"];
 
-pub(crate) const KEYS: [&str; 24] = [
-    READ_ONLY_MODE,
-    SUPER_DIGEST,
-    DIGEST_ALGORITHM,
-    DIGEST_ENABLED,
-    ENSEMBLE_NAMES,
-    SUPER_SUBJECT,
-    SUPER_USER,
-    SUPER_PASSWORD,
-    JAAS_FILE,
-    JAAS_SECTION,
-    ALLOW_SASL_FAILED,
-    REQUIRE_SASL,
-    ENFORCE,
-    ENFORCE_SCHEMES,
-    SECURE_PORT,
-    SECURE_ADDRESS,
-    KEY_STORE,
-    TRUST_STORE,
-    CLIENT_AUTH,
-    VERSIONS[0],
-    VERSIONS[1],
-    SUITES,
-    REVOCATION[0],
-    REVOCATION[1],
-];
-
-/// Keys that are safe to ignore, for example because PEM files have no type or password.
-const IGNORED: [&str; 11] = [
-    "serverCnxnFactory",
-    // The server does no reverse DNS lookups, host names are verified by clients, and a TLS port
-    // never accepts plaintext.
-    "ssl.allowReverseDnsLookup",
-    "ssl.hostnameVerification",
-    "ssl.handshakeDetectionTimeoutMillis",
-    "client.portUnification",
-    "ssl.keyStore.type",
-    "ssl.keyStore.password",
-    "ssl.keyStore.passwordPath",
-    "ssl.trustStore.type",
-    "ssl.trustStore.password",
-    "ssl.trustStore.passwordPath",
-];
-
-const PROVIDER: &str = "authProvider.";
 const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 const ENSEMBLE_PROVIDER: &str = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
 /// The providers that are available without an `authProvider` line.
@@ -160,97 +95,68 @@ const BUILT_IN: [&str; 3] = [
 ];
 
 impl Parser {
-    /// Records a client or peer security key. Returns `false` if `key` is not one.
-    pub(crate) fn on_security(&mut self, line: Option<usize>, key: &str, text: &str) -> bool {
-        let is_ours =
-            KEYS.contains(&key) || peers::KEYS.contains(&key) || key.starts_with(PROVIDER);
-        if is_ours {
-            let value = RawValue {
-                file: self.file.clone(),
-                line,
-                text: text.trim().to_owned(),
-            };
-            self.security.insert(key.to_owned(), value);
-        }
-        is_ours || IGNORED.contains(&key) || peers::IGNORED.contains(&key)
-    }
-
     /// Builds and validates the client security settings.
-    pub(crate) fn finish_security(&mut self) -> Result<Security, ConfigError> {
-        self.reject_revocation(REVOCATION)?;
+    pub(crate) fn security(&self) -> Result<Security, ConfigError> {
+        self.reject_revocation("ssl")?;
+        // Setting a name enables the check of the ensemble's name even without the provider.
+        let has_name = self.text("ensembleAuthName").is_some();
+        let checks_name = has_name || self.has_provider(ENSEMBLE_PROVIDER);
+        let sasl_users = self.sasl_users()?;
         let mut security = Security {
-            super_digest: self.text(SUPER_DIGEST),
-            super_subject: self.text(SUPER_SUBJECT),
-            super_user: self.text(SUPER_USER),
-            sasl_users: self.sasl_users()?,
-            sasl: false,
-            no_digest: self.text(DIGEST_ENABLED).is_some() && !self.flag(DIGEST_ENABLED)?,
-            ensemble: self.ensemble_names(),
-            allow_sasl_failed: self.flag(ALLOW_SASL_FAILED)?,
+            super_digest: self.text("DigestAuthenticationProvider.superDigest"),
+            super_subject: self.text("X509AuthenticationProvider.superUser"),
+            super_user: self.text("superUser"),
+            sasl: self.has_provider(SASL_PROVIDER) || !sasl_users.is_empty(),
+            sasl_users,
+            no_digest: !self.flag_or_true("DigestAuthenticationProvider.enabled")?,
+            ensemble: checks_name.then(|| BTreeSet::from_iter(self.list("ensembleAuthName"))),
+            allow_sasl_failed: self.flag("allowSaslFailedClients")?,
             enforced: BTreeSet::new(),
             tls: self.tls()?,
         };
-        if let Some(value) = self.security.get(DIGEST_ALGORITHM)
-            && !matches!(value.text.to_ascii_uppercase().as_str(), "SHA1" | "SHA-1")
-        {
-            let problem = format!("`{}` is not supported", value.text);
-            return Err(self.key_error(
-                DIGEST_ALGORITHM,
-                problem,
-                "write SHA1, or remove the line",
-            ));
+        let algorithm = self.get_or(DIGEST_ALGORITHM, "SHA1".to_owned());
+        if !matches!(algorithm.to_ascii_uppercase().as_str(), "SHA1" | "SHA-1") {
+            let problem = format!("`{algorithm}` is not supported");
+            let hint = "write SHA1, or remove the line";
+            return Err(self.key_error(DIGEST_ALGORITHM, &problem, hint));
         }
-        security.sasl = self.sasl_provider()? || !security.sasl_users.is_empty();
+        // An unknown provider is an error, because the checks that it performs would be skipped.
+        for (key, class) in self.providers() {
+            // A template with an unset variable leaves an empty value, which selects no provider.
+            if !matches!(class, SASL_PROVIDER | ENSEMBLE_PROVIDER | "")
+                && !BUILT_IN.contains(&class)
+            {
+                let problem = format!("the provider `{class}` is not supported");
+                let hint =
+                    "remove the line; the supported schemes are world, digest, ip, x509 and sasl";
+                return Err(self.key_error(key, &problem, hint));
+            }
+        }
         security.enforced = self.enforced(&security)?;
         Ok(security)
     }
 
-    /// Returns whether the SASL provider is configured. Fails on an unknown provider, because the
-    /// checks that it performs would be skipped.
-    fn sasl_provider(&self) -> Result<bool, ConfigError> {
-        let mut named = false;
-        let providers = self.security.iter();
-        for (key, value) in providers.filter(|(key, _)| key.starts_with(PROVIDER)) {
-            named |= value.text == SASL_PROVIDER;
-            // A template with an unset variable leaves an empty value, which selects no provider.
-            let asked = [SASL_PROVIDER, ENSEMBLE_PROVIDER, ""];
-            if ![&asked[..], &BUILT_IN].concat().contains(&&*value.text) {
-                let problem = format!("the provider `{}` is not supported", value.text);
-                let hint =
-                    "remove the line; the supported schemes are world, digest, ip, x509 and sasl";
-                return Err(self.key_error(key, problem, hint));
-            }
-        }
-        Ok(named)
+    /// Iterates over the `authProvider` keys and the classes that they name.
+    fn providers(&self) -> impl Iterator<Item = (&str, &str)> {
+        let values = self.values.iter().map(|(key, (text, _))| (&**key, &**text));
+        values.filter(|(key, _)| key.starts_with(AUTH_PROVIDER))
     }
 
-    /// Returns the ensemble's names. Setting a name enables the check even without the provider.
-    fn ensemble_names(&self) -> Option<BTreeSet<String>> {
-        let mut values = self.security.iter();
-        let is_asked =
-            values.any(|(key, value)| key.starts_with(PROVIDER) && value.text == ENSEMBLE_PROVIDER);
-        let names = self.text(ENSEMBLE_NAMES);
-        if !is_asked && names.is_none() {
-            return None;
-        }
-        let names = names.unwrap_or_default();
-        let names = names.split(',').map(str::trim);
-        let names = names.filter(|name| !name.is_empty());
-        Some(names.map(str::to_owned).collect())
+    fn has_provider(&self, class: &str) -> bool {
+        self.providers().any(|(_, named)| named == class)
     }
 
     fn enforced(&self, security: &Security) -> Result<BTreeSet<String>, ConfigError> {
         let (key, schemes) = if self.flag(REQUIRE_SASL)? {
             (REQUIRE_SASL, "sasl".to_owned())
-        } else if self.flag(ENFORCE)? {
-            let schemes = self.text(ENFORCE_SCHEMES).ok_or_else(|| {
-                let problem = "authentication is enforced, but no scheme is specified".to_owned();
-                let hint = format!("add a line such as {ENFORCE_SCHEMES}=sasl,x509");
-                self.key_error(ENFORCE, problem, &hint)
-            })?;
-            (ENFORCE_SCHEMES, schemes)
-        } else {
+        } else if !self.flag("enforce.auth.enabled")? {
             return Ok(BTreeSet::new());
+        } else if let Some(schemes) = self.text("enforce.auth.schemes") {
+            ("enforce.auth.schemes", schemes)
+        } else {
+            let problem = "authentication is enforced, but no scheme is specified";
+            let hint = "add a line such as enforce.auth.schemes=sasl,x509";
+            return Err(self.key_error("enforce.auth.enabled", problem, hint));
         };
         let schemes: BTreeSet<String> = schemes.split(',').map(|s| s.trim().to_owned()).collect();
         for scheme in &schemes {
@@ -265,7 +171,7 @@ impl Parser {
                 _ => "choose from digest, ip, sasl and x509",
             };
             let problem = format!("no client can authenticate with the scheme `{scheme}`");
-            return Err(self.key_error(key, problem, hint));
+            return Err(self.key_error(key, &problem, hint));
         }
         Ok(schemes)
     }
@@ -276,17 +182,19 @@ impl Parser {
         };
         let text = fs::read_to_string(&file).map_err(|error| {
             let problem = format!("{file} cannot be read: {error}");
-            self.key_error(JAAS_FILE, problem, "specify a readable file")
+            self.key_error(JAAS_FILE, &problem, "specify a readable file")
         })?;
-        let section = self.text(JAAS_SECTION).unwrap_or("Server".into());
-        let users = jaas::users(&text, &section).map_err(|error| ConfigError {
-            file: file.clone().into(),
-            line: Some(error.line),
-            problem: error.problem.to_owned(),
-            hint: format!(
+        let section = self.text("sasl.serverconfig").unwrap_or("Server".into());
+        let users = jaas::users(&text, &section).map_err(|error| {
+            let hint = format!(
                 "write {section} {{ org.apache.zookeeper.server.auth.DigestLoginModule required \
                  user_NAME=\"password\"; }};"
-            ),
+            );
+            let line = Some(error.line);
+            ConfigError {
+                line,
+                ..Origin::file(&file).error(error.problem, &hint)
+            }
         })?;
         // As in ZooKeeper, SASL is disabled if the file has no server section.
         let Some(mut users) = users else {
@@ -295,9 +203,9 @@ impl Parser {
         if users.is_empty() {
             let problem = format!("section {section} of {file} has no user_NAME=\"password\"");
             let hint = "use DigestLoginModule; Kerberos is not supported";
-            return Err(self.key_error(JAAS_FILE, problem, hint));
+            return Err(self.key_error(JAAS_FILE, &problem, hint));
         }
-        if let Some(password) = self.text(SUPER_PASSWORD)
+        if let Some(password) = self.text("SASLAuthenticationProvider.superPassword")
             && let Some(user) = users.get_mut("super")
         {
             user.0 = password;
@@ -306,44 +214,39 @@ impl Parser {
     }
 
     fn tls(&self) -> Result<Option<Tls>, ConfigError> {
-        let Some(value) = self.security.get(SECURE_PORT) else {
-            return match self.text(SECURE_ADDRESS) {
-                None => Ok(None),
-                Some(_) => {
-                    let problem =
-                        "the secure client port has an address but no port number".to_owned();
-                    let hint = format!("add a line {SECURE_PORT}=2281, or remove this one");
-                    Err(self.key_error(SECURE_ADDRESS, problem, &hint))
-                }
-            };
+        let address = self.text("secureClientPortAddress");
+        let Some(port) = self.get::<String>(SECURE_PORT) else {
+            if address.is_some() {
+                let problem = "the secure client port has an address but no port number";
+                let hint = "add a line secureClientPort=2281, or remove this one";
+                return Err(self.key_error("secureClientPortAddress", problem, hint));
+            }
+            return Ok(None);
         };
-        let port = value.text.parse::<u16>().map_err(|_| {
-            let problem = format!("`{}` is not a port", value.text);
-            self.key_error(SECURE_PORT, problem, "write a number from 1 to 65535")
-        })?;
-        let key_store = self.text(KEY_STORE).ok_or_else(|| {
-            let problem = "no private key is configured".to_owned();
-            let hint = format!("set {KEY_STORE} to a PEM file with the key and its certificates");
-            self.key_error(SECURE_PORT, problem, &hint)
-        })?;
-        let trust_store = self.text(TRUST_STORE).map(PathBuf::from);
-        let asked = self.text(CLIENT_AUTH).map(|text| text.to_ascii_lowercase());
-        let client_auth = match asked.as_deref() {
-            Some("none") => ClientAuth::None,
-            Some("want") => ClientAuth::Want,
-            Some("need") | None => ClientAuth::Need,
-            Some(other) => {
+        let Ok(port) = port.parse() else {
+            let problem = format!("`{port}` is not a port");
+            return Err(self.key_error(SECURE_PORT, &problem, "write a number from 1 to 65535"));
+        };
+        let Some(key_store) = self.text("ssl.keyStore.location") else {
+            let hint = "set ssl.keyStore.location to a PEM file with the key and its certificates";
+            return Err(self.key_error(SECURE_PORT, "no private key is configured", hint));
+        };
+        let trust_store = self.text("ssl.trustStore.location").map(PathBuf::from);
+        let asked = self.get_or("ssl.clientAuth", String::new());
+        let client_auth = match asked.to_ascii_lowercase().as_str() {
+            "none" => ClientAuth::None,
+            "want" => ClientAuth::Want,
+            "need" | "" => ClientAuth::Need,
+            other => {
                 let problem = format!("`{other}` is invalid");
-                return Err(self.key_error(CLIENT_AUTH, problem, "write none, want or need"));
+                return Err(self.key_error("ssl.clientAuth", &problem, "write none, want or need"));
             }
         };
         if trust_store.is_none() && client_auth != ClientAuth::None {
-            let problem =
-                "no trust store is configured for verifying client certificates".to_owned();
-            let hint = format!("set {TRUST_STORE} to a PEM file, or set {CLIENT_AUTH}=none");
-            return Err(self.key_error(SECURE_PORT, problem, &hint));
+            let problem = "no trust store is configured for verifying client certificates";
+            let hint = "set ssl.trustStore.location to a PEM file, or set ssl.clientAuth=none";
+            return Err(self.key_error(SECURE_PORT, problem, hint));
         }
-        let address = self.text(SECURE_ADDRESS);
         Ok(Some(Tls {
             port,
             address: address.as_deref().map(values::host),
@@ -351,27 +254,23 @@ impl Parser {
             key_store: key_store.into(),
             trust_store,
             client_auth,
-            offered: self.offered(VERSIONS, SUITES),
+            offered: self.offered("ssl"),
         }))
     }
 
-    /// Reads the enabled versions and cipher suites. In Java, `TLS` means all versions.
-    pub(crate) fn offered(&self, versions: [&str; 2], suites: &str) -> TlsProtocols {
-        let list = |key: &str| {
-            let text = self.text(key).unwrap_or_default();
-            let items = text.split(',').map(str::trim);
-            let items = items.filter(|word| !["", "TLS", "Default"].contains(word));
-            items.map(str::to_owned).collect::<Vec<_>>()
+    /// Reads the enabled versions and cipher suites from the keys with this prefix. In Java, `TLS`
+    /// means all versions.
+    pub(crate) fn offered(&self, prefix: &str) -> TlsProtocols {
+        let list = |name: &str| {
+            let mut items = self.list(&format!("{prefix}.{name}"));
+            items.retain(|item| item != "TLS" && item != "Default");
+            items
         };
-        let [enabled, protocol] = versions.map(list);
-        TlsProtocols {
-            versions: if enabled.is_empty() {
-                protocol
-            } else {
-                enabled
-            },
-            suites: list(suites),
+        let (mut versions, suites) = (list("enabledProtocols"), list("ciphersuites"));
+        if versions.is_empty() {
+            versions = list("protocol");
         }
+        TlsProtocols { versions, suites }
     }
 }
 

@@ -5,51 +5,8 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use std::collections::BTreeMap;
+use crate::parser::Parser;
 use std::time::Duration;
-
-/// The numeric keys, each with its minimum and maximum.
-pub(crate) const NUMBERS: [(&str, u64, u64); 10] = [
-    ("clientThreads", 0, 16),
-    ("globalOutstandingLimit", 1, i32::MAX as u64),
-    ("request_throttle_max_requests", 0, i32::MAX as u64),
-    ("largeRequestMaxBytes", 1 << 20, i32::MAX as u64),
-    ("connection_throttle_tokens", 0, i32::MAX as u64),
-    ("connection_throttle_fill_time", 1, i32::MAX as u64),
-    ("connection_throttle_fill_count", 1, i32::MAX as u64),
-    (
-        "connection_throttle_global_session_weight",
-        1,
-        i32::MAX as u64,
-    ),
-    (
-        "connection_throttle_renew_session_weight",
-        1,
-        i32::MAX as u64,
-    ),
-    (
-        "connection_throttle_local_session_weight",
-        1,
-        i32::MAX as u64,
-    ),
-];
-
-/// If `true`, the token cost of a connection depends on its session type.
-pub(crate) const WEIGHT_ENABLED: &str = "connection_throttle_weight_enabled";
-
-/// The aliases in ZooKeeper's guide, each with its canonical key.
-const ALIASES: [(&str, &str); 4] = [
-    ("connectionMaxTokens", "connection_throttle_tokens"),
-    ("connectionTokenFillTime", "connection_throttle_fill_time"),
-    ("connectionTokenFillCount", "connection_throttle_fill_count"),
-    ("requestThrottleLimit", "request_throttle_max_requests"),
-];
-
-/// Returns the canonical name of a key.
-pub(crate) fn canonical_key(key: &str) -> &str {
-    let other = ALIASES.iter().find(|(name, _)| *name == key);
-    other.map_or(key, |(_, known)| known)
-}
 
 /// The rate and concurrency limits for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,25 +50,25 @@ pub struct Weights {
     pub local: u64,
 }
 
-impl Throttling {
-    /// Builds the limits from the parsed values, with defaults for missing keys.
-    pub(crate) fn of(values: &BTreeMap<&'static str, u64>) -> Self {
-        let value = |key: &str, default: u64| values.get(key).copied().unwrap_or(default);
+impl Parser {
+    /// Builds the limits, with defaults for missing keys.
+    pub(crate) fn throttling(&self) -> Throttling {
         let weights = Weights {
-            global: value("connection_throttle_global_session_weight", 3),
-            renewed: value("connection_throttle_renew_session_weight", 2),
-            local: value("connection_throttle_local_session_weight", 1),
+            global: self.get_or("connection_throttle_global_session_weight", 3),
+            renewed: self.get_or("connection_throttle_renew_session_weight", 2),
+            local: self.get_or("connection_throttle_local_session_weight", 1),
         };
-        Self {
-            threads: value("clientThreads", default_threads()) as usize,
-            outstanding: value("globalOutstandingLimit", 1000) as usize,
-            max_concurrent_requests: value("request_throttle_max_requests", 0) as usize,
-            large_request_bytes: value("largeRequestMaxBytes", 100 << 20) as usize,
+        let is_weighted = self.get_or("connection_throttle_weight_enabled", false);
+        Throttling {
+            threads: self.get_or("clientThreads", default_threads()),
+            outstanding: self.get_or("globalOutstandingLimit", 1000),
+            max_concurrent_requests: self.get_or("request_throttle_max_requests", 0),
+            large_request_bytes: self.get_or("largeRequestMaxBytes", 100 << 20),
             connections: ConnectionThrottle {
-                tokens: value("connection_throttle_tokens", 0),
-                fill_time: Duration::from_millis(value("connection_throttle_fill_time", 1)),
-                fill_count: value("connection_throttle_fill_count", 1),
-                weights: (value(WEIGHT_ENABLED, 0) == 1).then_some(weights),
+                tokens: self.get_or("connection_throttle_tokens", 0),
+                fill_time: Duration::from_millis(self.get_or("connection_throttle_fill_time", 1)),
+                fill_count: self.get_or("connection_throttle_fill_count", 1),
+                weights: is_weighted.then_some(weights),
             },
         }
     }
@@ -119,7 +76,7 @@ impl Throttling {
 
 /// Returns the default number of client threads: one per processor, minus two for the event loop
 /// and the log writer, and at most 8.
-fn default_threads() -> u64 {
+fn default_threads() -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    processors.saturating_sub(2).min(8) as u64
+    processors.saturating_sub(2).min(8)
 }

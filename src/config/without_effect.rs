@@ -65,6 +65,34 @@ const KEYS: [&str; 51] = [
     "watcherCleanThreshold",
 ];
 
+/// The keys that are ignored without a warning. For example, host names are verified by clients, a
+/// TLS port never accepts plaintext, and PEM files are always reloaded when they change.
+const HARMLESS_KEYS: [&str; 10] = [
+    "client.portUnification",
+    "multiAddress.reachabilityCheckEnabled",
+    "multiAddress.reachabilityCheckTimeoutMs",
+    "quorum.auth.kerberos.servicePrincipal",
+    "quorum.auth.learner.saslLoginContext",
+    "quorum.auth.server.saslLoginContext",
+    "quorum.cnxn.threads.size",
+    "serverCnxnFactory",
+    "ssl.hostnameVerification",
+    "sslQuorumReloadCertFiles",
+];
+
+/// The TLS keys, without their prefix, that are ignored without a warning. The server does no
+/// reverse DNS lookups, and PEM files have no type or password.
+const HARMLESS_TLS_KEYS: [&str; 8] = [
+    "allowReverseDnsLookup",
+    "handshakeDetectionTimeoutMillis",
+    "keyStore.password",
+    "keyStore.passwordPath",
+    "keyStore.type",
+    "trustStore.password",
+    "trustStore.passwordPath",
+    "trustStore.type",
+];
+
 /// The key prefixes of entire ZooKeeper components.
 const PREFIXES: [&str; 16] = [
     "admin.",
@@ -84,6 +112,14 @@ const PREFIXES: [&str; 16] = [
     "observerMaster.",
     "pathStats.",
 ];
+
+/// Returns whether a key is ignored without a warning, because keepright does what it asks for or
+/// the setting does not arise.
+pub(crate) fn is_harmless(key: &str) -> bool {
+    // The client port and the peers have the same TLS keys, with different prefixes.
+    let of_tls = key.strip_prefix("ssl.quorum.").or(key.strip_prefix("ssl."));
+    HARMLESS_KEYS.contains(&key) || of_tls.is_some_and(|key| HARMLESS_TLS_KEYS.contains(&key))
+}
 
 /// Returns whether an unsupported key is a known ZooKeeper key.
 pub(crate) fn is_known(key: &str) -> bool {

@@ -4,7 +4,7 @@ mod as_zookeeper;
 mod security;
 
 use super::*;
-use crate::load::nearest;
+use crate::keys::{KEYS, nearest};
 use proptest::prelude::*;
 use std::fs;
 use std::path::Path;
@@ -237,13 +237,23 @@ fn misspelled_key_gets_a_suggestion() {
 
 #[test]
 fn every_supported_key_can_be_suggested() {
-    let keys = include_str!("../load.rs").lines().filter_map(|line| {
-        let arms = line.strip_prefix("            \"")?;
-        let (key, rest) = arms.split_once('"')?;
-        rest.contains("=>").then_some(key)
-    });
-    for key in keys {
-        assert_eq!(nearest(key).as_deref(), Some(key));
+    for (key, _) in KEYS {
+        assert_eq!(nearest(key).as_deref(), Some(*key));
+    }
+}
+
+/// Each value that a key accepts must fit the type that the configuration stores it in.
+#[test]
+fn extreme_values_of_any_key_cause_no_panic() {
+    let prometheus = format!("metricsProvider.className={}", values::PROMETHEUS);
+    for (key, kind) in KEYS {
+        let most = match kind {
+            keys::Kind::Number(_, most) | keys::Kind::Clamped(_, most) => most.to_string(),
+            _ => i32::MAX.to_string(),
+        };
+        for value in [&most, "-1", "0x10", "", "TRUE", "yes", "no"] {
+            problem(&format!("{prometheus}\n{key}={value}\n"));
+        }
     }
 }
 
