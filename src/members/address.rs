@@ -49,26 +49,25 @@ impl PeerAddress {
     /// Returns an endpoint that appears in the addresses of both servers, if there is one. Election
     /// ports count, and wildcard hosts do not.
     pub fn shared_with(&self, other: &Self) -> Option<Endpoint> {
-        let theirs = other.endpoints();
-        self.endpoints()
-            .into_iter()
-            .find(|quorum_address| theirs.contains(quorum_address))
+        let (own, theirs) = (self.endpoints(), other.endpoints());
+        own.into_iter().find(|endpoint| theirs.contains(endpoint))
     }
 
     /// Lists the endpoints of this server. Wildcard hosts are omitted, because they do not identify
     /// a machine.
     fn endpoints(&self) -> Vec<Endpoint> {
-        let of_peers = self.addresses.iter().flat_map(|quorum_address| {
-            let election = Endpoint {
-                host: quorum_address.peer.host.clone(),
-                port: quorum_address.election_port,
-            };
-            [quorum_address.peer.clone(), election]
-        });
-        let is_one = |quorum_address: &Endpoint| {
-            !["", "0.0.0.0", "::"].contains(&quorum_address.host.as_str())
-        };
-        of_peers.chain(self.client.clone()).filter(is_one).collect()
+        let mut endpoints = Vec::new();
+        for QuorumAddress {
+            peer,
+            election_port,
+        } in &self.addresses
+        {
+            let (host, port) = (peer.host.clone(), *election_port);
+            endpoints.extend([peer.clone(), Endpoint { host, port }]);
+        }
+        endpoints.extend(self.client.clone());
+        endpoints.retain(|endpoint| !matches!(endpoint.host.as_str(), "" | ALL | "::"));
+        endpoints
     }
 }
 
@@ -84,20 +83,15 @@ impl fmt::Display for Endpoint {
 
 impl fmt::Display for PeerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let role = if self.observer {
-            "observer"
-        } else {
-            "participant"
-        };
-        for (number, quorum_address) in self.addresses.iter().enumerate() {
+        for (number, address) in self.addresses.iter().enumerate() {
             let before = if number > 0 { "|" } else { "" };
-            write!(
-                f,
-                "{before}{}:{}",
-                quorum_address.peer, quorum_address.election_port
-            )?;
+            write!(f, "{before}{}:{}", address.peer, address.election_port)?;
         }
-        write!(f, ":{role}")?;
+        f.write_str(if self.observer {
+            ":observer"
+        } else {
+            ":participant"
+        })?;
         match &self.client {
             None => Ok(()),
             Some(client) if client.host.is_empty() => write!(f, ";{ALL}:{}", client.port),
@@ -146,17 +140,16 @@ impl FromStr for PeerAddress {
             None => (text.trim(), None),
         };
         let (mut addresses, mut observer) = (Vec::new(), false);
-        for quorum_address in servers.split('|') {
-            let (quorum_address, role) = parse_quorum_address(quorum_address.trim())?;
-            if !addresses.contains(&quorum_address) {
-                addresses.push(quorum_address);
+        for part in servers.split('|') {
+            let (address, role) = parse_quorum_address(part.trim())?;
+            if !addresses.contains(&address) {
+                addresses.push(address);
             }
-            observer |= match role {
-                None => false,
-                Some(role) if role.eq_ignore_ascii_case("participant") => false,
-                Some(role) if role.eq_ignore_ascii_case("observer") => true,
-                Some(role) => return Err(AddressError::Role(role.to_owned())),
-            };
+            match role.to_ascii_lowercase().as_str() {
+                "" | "participant" => {}
+                "observer" => observer = true,
+                _ => return Err(AddressError::Role(role.to_owned())),
+            }
         }
         Ok(Self {
             addresses,
@@ -166,22 +159,20 @@ impl FromStr for PeerAddress {
     }
 }
 
-/// Parses `host:port:port[:role]` and returns the role unparsed.
-fn parse_quorum_address(text: &str) -> Result<(QuorumAddress, Option<&str>), AddressError> {
+/// Parses `host:port:port[:role]` and returns the role unparsed. It is empty if it is missing.
+fn parse_quorum_address(text: &str) -> Result<(QuorumAddress, &str), AddressError> {
     let (host, rest) = split_host(text)?;
     let mut parts = rest.split(':');
     let port = parse_port(parts.next())?;
-    let election_port = parse_port(parts.next())?;
-    let role = parts.next().filter(|role| !role.is_empty());
-    if let Some(more) = parts.find(|part| !part.is_empty()) {
-        return Err(AddressError::Trailing(more.to_owned()));
-    }
-    let peer = Endpoint { host, port };
-    let quorum_address = QuorumAddress {
-        peer,
-        election_port,
+    let address = QuorumAddress {
+        peer: Endpoint { host, port },
+        election_port: parse_port(parts.next())?,
     };
-    Ok((quorum_address, role))
+    let role = parts.next().unwrap_or_default();
+    match parts.find(|part| !part.is_empty()) {
+        Some(more) => Err(AddressError::Trailing(more.to_owned())),
+        None => Ok((address, role)),
+    }
 }
 
 /// Splits `host:rest` or `[v6]:rest`.
@@ -205,17 +196,13 @@ fn split_host(text: &str) -> Result<(String, &str), AddressError> {
 }
 
 fn parse_client(text: &str) -> Result<Endpoint, AddressError> {
-    if !text.contains(':') {
-        return Ok(Endpoint {
-            host: String::new(),
-            port: parse_port(Some(text))?,
-        });
-    }
-    let (host, port) = split_host(text)?;
-    Ok(Endpoint {
-        host: if host == ALL { String::new() } else { host },
-        port: parse_port(Some(port))?,
-    })
+    let (host, port) = if text.contains(':') {
+        split_host(text)?
+    } else {
+        (String::new(), text)
+    };
+    let host = if host == ALL { String::new() } else { host };
+    parse_port(Some(port)).map(|port| Endpoint { host, port })
 }
 
 fn parse_port(text: Option<&str>) -> Result<u16, AddressError> {

@@ -42,13 +42,13 @@ impl Groups {
     pub(super) fn on_group(&mut self, group: u64, members: &str) -> Result<(), GroupError> {
         // A trailing colon is allowed, as in `server.N` lines.
         for member in members.trim_end_matches(':').split(':') {
-            let sid = server(member.trim())?;
-            if let Some(other) = self.group_of.insert(sid, group) {
-                return Err(if other == group {
-                    GroupError::Duplicate(sid)
-                } else {
-                    GroupError::TwoGroups(sid, other)
-                });
+            let member = member.trim();
+            let sid = member.parse().map(ServerId);
+            let sid = sid.map_err(|_| GroupError::InvalidId(member.to_owned()))?;
+            match self.group_of.insert(sid, group) {
+                None => {}
+                Some(other) if other == group => return Err(GroupError::Duplicate(sid)),
+                Some(other) => return Err(GroupError::TwoGroups(sid, other)),
             }
         }
         Ok(())
@@ -110,12 +110,5 @@ impl fmt::Display for Groups {
             writeln!(f, "weight.{sid}={weight}")?;
         }
         Ok(())
-    }
-}
-
-fn server(text: &str) -> Result<ServerId, GroupError> {
-    match text.parse::<u8>() {
-        Ok(id) => Ok(ServerId(id)),
-        Err(_) => Err(GroupError::InvalidId(text.to_owned())),
     }
 }

@@ -59,9 +59,9 @@ pub struct MembersError {
 
 impl MembersError {
     /// Creates an error for a malformed line.
-    pub fn new(problem: String, hint: &str) -> Self {
+    pub fn new(problem: impl Into<String>, hint: &str) -> Self {
         Self {
-            problem,
+            problem: problem.into(),
             hint: hint.to_owned(),
             is_bound: false,
         }
@@ -82,12 +82,7 @@ impl Draft {
     /// one.
     pub fn on_line(&mut self, key: &str, value: &str) -> Result<(), MembersError> {
         if let Some(id) = key.strip_prefix("server.") {
-            let id = server(key, id)?;
-            let address = value.parse::<PeerAddress>().map_err(|problem| {
-                let form =
-                    "write server.N=host:port:port[:participant|observer][;[address:]clientPort]";
-                MembersError::new(format!("{key}: {problem}"), form)
-            })?;
+            let (id, address) = server_line(key, id, value)?;
             if self.servers.insert(id, address).is_some() {
                 let problem = format!("there is a second line for server.{id}");
                 return Err(MembersError::new(
@@ -105,11 +100,9 @@ impl Draft {
             let weight = number(key, value, 0, Weight::MAX.into())?;
             self.groups.on_weight(server(key, id)?, weight as Weight);
         } else {
+            let problem = format!("`{key}` is not about members");
             let form = "write lines server.N, group.G and weight.N";
-            return Err(MembersError::new(
-                format!("`{key}` is not about members"),
-                form,
-            ));
+            return Err(MembersError::new(problem, form));
         }
         Ok(())
     }
@@ -136,26 +129,21 @@ impl Draft {
 impl Members {
     fn new(servers: BTreeMap<ServerId, PeerAddress>, groups: Groups) -> Result<Self, MembersError> {
         if servers.values().all(|server| server.observer) {
-            let problem = "every server is an observer".to_owned();
-            return Err(MembersError::new(
-                problem,
-                "make at least one server a participant",
-            ));
+            let hint = "make at least one server a participant";
+            return Err(MembersError::new("every server is an observer", hint));
         }
-        let membership = groups.membership(&servers).map_err(|problem| {
-            let hint =
-                "list each participant in exactly one group.G line, and list no other server";
-            MembersError::new(problem.to_string(), hint)
-        })?;
+        let hint = "list each participant in exactly one group.G line, and list no other server";
+        let membership = groups.membership(&servers);
         Ok(Self {
+            membership: membership.map_err(|error| MembersError::new(error.to_string(), hint))?,
             servers,
             groups,
-            membership,
             version: None,
         })
     }
 
-    /// Parses lines that are separated by newlines or commas. A `version` line is kept only if it
+    /// Parses lines that are separated by newlines or commas. A `version` line is kept only if
+    /// it
     /// marks a list that keepright has committed.
     ///
     /// # Errors
@@ -195,43 +183,34 @@ impl Members {
     /// client port, two servers would share an address, or no voter remains.
     pub fn change(&self, leaving: &[&str], joining: &[&str]) -> Result<Self, MembersError> {
         if !self.groups.is_empty() {
-            let problem = "votes have groups and weights".to_owned();
-            return Err(MembersError::new(
-                problem,
-                "give the whole list of the new members",
-            ));
+            let hint = "give the whole list of the new members";
+            return Err(MembersError::new("votes have groups and weights", hint));
         }
         let mut servers = self.servers.clone();
         for id in leaving {
             servers.remove(&server("leaving", id)?);
         }
         for line in joining {
-            let mut one = Draft::default();
             let (key, value) = line.split_once('=').unwrap_or((line, ""));
-            if !key.trim().starts_with("server.") {
+            let Some(id) = key.trim().strip_prefix("server.") else {
+                let problem = format!("`{line}` is not a server line");
                 let form = "write server.N=host:port:port;clientPort";
-                return Err(MembersError::new(
-                    format!("`{line}` is not a server line"),
-                    form,
-                ));
+                return Err(MembersError::new(problem, form));
+            };
+            let (id, address) = server_line(key.trim(), id, value.trim())?;
+            if address.client.is_none() {
+                let problem = format!("server.{id} has no port for clients");
+                return Err(MembersError::new(problem, "add ;port to its line"));
             }
-            one.on_line(key.trim(), value.trim())?;
-            for (id, address) in one.servers {
-                if address.client.is_none() {
-                    let problem = format!("server.{id} has no port for clients");
-                    return Err(MembersError::new(problem, "add ;port to its line"));
+            servers.remove(&id);
+            for (other, theirs) in &servers {
+                if let Some(shared) = address.shared_with(theirs) {
+                    let problem = format!("server.{id} and server.{other} share {shared}");
+                    let hint = "give each server its own addresses";
+                    return Err(MembersError::new(problem, hint));
                 }
-                let mut others = servers.iter().filter(|(other, _)| **other != id);
-                let taken = others.find_map(|(other, a)| Some((other, address.shared_with(a)?)));
-                if let Some((other, quorum_address)) = taken {
-                    let problem = format!("server.{id} and server.{other} share {quorum_address}");
-                    return Err(MembersError::new(
-                        problem,
-                        "give each server its own addresses",
-                    ));
-                }
-                servers.insert(id, address);
             }
+            servers.insert(id, address);
         }
         Self::new(servers, Groups::default())
     }
@@ -241,21 +220,17 @@ impl Members {
     /// As in ZooKeeper, the version is `zxid`, the transaction that writes the znode. The version
     /// never has 16 digits, because that length marks a committed list.
     pub fn shown_at(&self, zxid: Zxid) -> String {
-        let digits = format!("{:x}", zxid.0);
-        let zero = if digits.len() == VERSION_DIGITS {
-            "0"
-        } else {
-            ""
-        };
-        format!("{}version={zero}{digits}", self.lines())
+        let mut digits = format!("{:x}", zxid.0);
+        if digits.len() == VERSION_DIGITS {
+            digits.insert(0, '0');
+        }
+        format!("{}version={digits}", self.lines())
     }
 
     /// Formats all lines except the version.
     fn lines(&self) -> String {
-        let servers = self.servers.iter();
-        let servers: String = servers
-            .map(|(id, server)| format!("server.{id}={server}\n"))
-            .collect();
+        let line = |(id, server)| format!("server.{id}={server}\n");
+        let servers: String = self.servers.iter().map(line).collect();
         format!("{servers}{}", self.groups)
     }
 
@@ -287,6 +262,13 @@ impl fmt::Display for Members {
     }
 }
 
+/// Parses the line `key=value`, whose key is `server.` followed by `id`.
+fn server_line(key: &str, id: &str, value: &str) -> Result<(ServerId, PeerAddress), MembersError> {
+    let form = "write server.N=host:port:port[:participant|observer][;[address:]clientPort]";
+    let malformed = |problem: AddressError| MembersError::new(format!("{key}: {problem}"), form);
+    Ok((server(key, id)?, value.parse().map_err(malformed)?))
+}
+
 fn server(key: &str, id: &str) -> Result<ServerId, MembersError> {
     let id = id.trim();
     let server = number(key, id, 0, 255).map(|id| ServerId(id as u8));
@@ -305,16 +287,11 @@ pub fn number(key: &str, value: &str, least: u64, most: u64) -> Result<u64, Memb
         Some(digits) => u64::from_str_radix(digits, 16),
         None => value.parse::<u64>(),
     };
-    match parsed {
-        Ok(number) if (least..=most).contains(&number) => Ok(number),
-        _ => {
-            let problem = format!("{key}: `{value}` cannot be used");
-            Err(MembersError::new(
-                problem,
-                &format!("write a number from {least} to {most}"),
-            ))
-        }
-    }
+    let valid = parsed.ok().filter(|number| (least..=most).contains(number));
+    valid.ok_or_else(|| {
+        let hint = format!("write a number from {least} to {most}");
+        MembersError::new(format!("{key}: `{value}` cannot be used"), &hint)
+    })
 }
 
 #[cfg(test)]
