@@ -163,8 +163,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a buffer without copying it. Null is treated as empty.
     pub(super) fn slice(&mut self) -> Result<&'a [u8], DecodeError> {
-    let len = self.length()?;
-    self.take(len)
+        let len = self.length()?;
+        self.take(len)
     }
 
     /// Reads a buffer, treating null as empty. The bytes are copied, so they do not keep the whole
@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// Fails if the input is truncated or the length is invalid.
     pub fn buffer(&mut self) -> Result<Bytes, DecodeError> {
-    Ok(Bytes::copy_from_slice(self.slice()?))
+        Ok(Bytes::copy_from_slice(self.slice()?))
     }
 
     /// Reads the data of a znode, which is a buffer that may be null.
@@ -234,7 +234,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a vector of strings, treating null as empty.
     pub(super) fn strings(&mut self) -> Result<Vec<String>, DecodeError> {
-    self.vector(Self::string)
+        self.vector(Self::string)
     }
 
     /// Reads a vector of strings.
@@ -283,14 +283,14 @@ impl<'a> Reader<'a> {
     /// Fails if the input is truncated or a length is invalid.
     pub fn acl(&mut self) -> Result<Vec<Acl>, DecodeError> {
         self.vector(Self::acl_entry)
-        }
+    }
 
-        /// Reads one entry of an access control list.
-        pub(super) fn acl_entry(&mut self) -> Result<Acl, DecodeError> {
+    /// Reads one entry of an access control list.
+    pub(super) fn acl_entry(&mut self) -> Result<Acl, DecodeError> {
         let perms = Perms(self.i32()?);
         let who = AuthId::new(self.string()?, self.string()?);
         Ok(Acl { perms, who })
-        }
+    }
 
     /// Reads the stat of a znode.
     ///
@@ -422,11 +422,11 @@ impl Writer {
 
     /// Writes the number of elements, and then calls `item` for each element.
     pub fn vector<T>(
-    &mut self,
-    items: &[T],
-    item: impl for<'w> FnMut(&'w mut Self, &T) -> &'w mut Self,
+        &mut self,
+        items: &[T],
+        item: impl for<'w> FnMut(&'w mut Self, &T) -> &'w mut Self,
     ) -> &mut Self {
-    items.iter().fold(self.length(items.len()), item)
+        items.iter().fold(self.length(items.len()), item)
     }
 
     /// Writes a vector of strings.
@@ -479,7 +479,7 @@ impl Writer {
     /// Writes an access control list.
     pub fn acl(&mut self, acl: &[Acl]) -> &mut Self {
         self.vector(acl, |writer, Acl { perms, who }| {
-        writer.i32(perms.0).string(&who.scheme).string(&who.id)
+            writer.i32(perms.0).string(&who.scheme).string(&who.id)
         })
     }
 

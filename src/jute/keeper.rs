@@ -128,53 +128,66 @@ impl KeeperWrite {
 
     /// Decodes the body of a request whose opcode is one of [`opcode::KEEPER_WRITES`].
     pub(super) fn decode(opcode: i32, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-    let path = reader.some_string()?;
-    Ok(match opcode {
-    opcode::CREATE_IF_NOT_EXISTS => Self::CreateIfNotExists {
-    path,
-    data: reader.data()?,
-    acl: reader.acl()?,
-    mode: plain_or_invalid(CreateMode::from_flags(reader.i32()?)),
-    },
-    opcode::REMOVE_RECURSIVE => {
-    let limit = reader.i32()? as u32;
-    Self::RemoveRecursive { path, limit }
-    }
-    opcode::CHECK_STAT => Self::CheckStat {
-    path,
-    version: reader.i32()?,
-    stat: reader.stat()?,
-    },
-    opcode::TRY_REMOVE => {
-    let version = reader.i32()?;
-    Self::TryRemove { path, version }
-    }
-    _ => {
-    let version = reader.i32()?;
-    Self::CheckNotExists { path, version }
-    }
-    })
+        let path = reader.some_string()?;
+        Ok(match opcode {
+            opcode::CREATE_IF_NOT_EXISTS => Self::CreateIfNotExists {
+                path,
+                data: reader.data()?,
+                acl: reader.acl()?,
+                mode: plain_or_invalid(CreateMode::from_flags(reader.i32()?)),
+            },
+            opcode::REMOVE_RECURSIVE => {
+                let limit = reader.i32()? as u32;
+                Self::RemoveRecursive { path, limit }
+            }
+            opcode::CHECK_STAT => Self::CheckStat {
+                path,
+                version: reader.i32()?,
+                stat: reader.stat()?,
+            },
+            opcode::TRY_REMOVE => {
+                let version = reader.i32()?;
+                Self::TryRemove { path, version }
+            }
+            _ => {
+                let version = reader.i32()?;
+                Self::CheckNotExists { path, version }
+            }
+        })
     }
 
     pub(super) fn encode<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
-    match self {
-    Self::CheckNotExists { path, version } | Self::TryRemove { path, version } => {
-    writer.string(path).i32(*version)
+        match self {
+            Self::CheckNotExists { path, version } | Self::TryRemove { path, version } => {
+                writer.string(path).i32(*version)
+            }
+            Self::CreateIfNotExists {
+                path,
+                data,
+                acl,
+                mode,
+            } => {
+                let flags = plain_or_invalid(*mode).flags();
+                writer.string(path).data(data).acl(acl).i32(flags)
+            }
+            Self::RemoveRecursive { path, limit } => writer.string(path).i32(*limit as i32),
+            Self::CheckStat {
+                path,
+                version,
+                stat,
+            } => writer.string(path).i32(*version).stat(stat),
+        }
     }
-    Self::CreateIfNotExists { path, data, acl, mode } => {
-    let flags = plain_or_invalid(*mode).flags();
-    writer.string(path).data(data).acl(acl).i32(flags)
-    }
-    Self::RemoveRecursive { path, limit } => writer.string(path).i32(*limit as i32),
-    Self::CheckStat { path, version, stat } => writer.string(path).i32(*version).stat(stat),
-    }
-    }
-    }
+}
 
-    /// Replaces a mode that ClickHouse Keeper does not have with an invalid one.
-    fn plain_or_invalid(mode: CreateMode) -> CreateMode {
-    if mode.is_plain() { mode } else { CreateMode::Other(-1) }
+/// Replaces a mode that ClickHouse Keeper does not have with an invalid one.
+fn plain_or_invalid(mode: CreateMode) -> CreateMode {
+    if mode.is_plain() {
+        mode
+    } else {
+        CreateMode::Other(-1)
     }
+}
 
 impl KeeperRead {
     /// Returns the opcode of the request.
@@ -188,56 +201,58 @@ impl KeeperRead {
 
     /// Decodes the body of a request whose opcode is one of [`opcode::KEEPER_READS`].
     pub(super) fn decode(opcode: i32, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-    let path = reader.some_string()?;
-    // A recursive listing has no watch flag.
-    let watch = opcode != opcode::LIST_RECURSIVE && reader.bool()?;
-    let list = match opcode {
-    opcode::LIST_RECURSIVE => KeeperList::Recursive { limit: reader.i32()? as u32 },
-    opcode::FILTERED_LIST => KeeperList::Filtered(kinds(reader)?),
-    _ => KeeperList::WithStatsAndData {
-    kinds: kinds(reader)?,
-    stats: reader.bool()?,
-    data: reader.bool()?,
-    },
-    };
-    Ok(Self { path, watch, list })
+        let path = reader.some_string()?;
+        // A recursive listing has no watch flag.
+        let watch = opcode != opcode::LIST_RECURSIVE && reader.bool()?;
+        let list = match opcode {
+            opcode::LIST_RECURSIVE => KeeperList::Recursive {
+                limit: reader.i32()? as u32,
+            },
+            opcode::FILTERED_LIST => KeeperList::Filtered(kinds(reader)?),
+            _ => KeeperList::WithStatsAndData {
+                kinds: kinds(reader)?,
+                stats: reader.bool()?,
+                data: reader.bool()?,
+            },
+        };
+        Ok(Self { path, watch, list })
     }
 
     pub(super) fn encode<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
-    writer.string(&self.path);
-    match self.list {
-    KeeperList::Recursive { limit } => writer.i32(limit as i32),
-    KeeperList::Filtered(kinds) => writer.bool(self.watch).u8(kinds as u8),
-    KeeperList::WithStatsAndData { kinds, stats, data } => {
-    writer.bool(self.watch).u8(kinds as u8);
-    writer.bool(stats).bool(data)
+        writer.string(&self.path);
+        match self.list {
+            KeeperList::Recursive { limit } => writer.i32(limit as i32),
+            KeeperList::Filtered(kinds) => writer.bool(self.watch).u8(kinds as u8),
+            KeeperList::WithStatsAndData { kinds, stats, data } => {
+                writer.bool(self.watch).u8(kinds as u8);
+                writer.bool(stats).bool(data)
+            }
+        }
     }
-    }
-    }
-    }
+}
 
-    fn kinds(reader: &mut Reader<'_>) -> Result<Kinds, DecodeError> {
+fn kinds(reader: &mut Reader<'_>) -> Result<Kinds, DecodeError> {
     match reader.take(1)?[0] {
-    0 => Ok(Kinds::All),
-    1 => Ok(Kinds::Persistent),
-    2 => Ok(Kinds::Ephemeral),
-    other => Err(reader.unknown(other, "a kind of children")),
+        0 => Ok(Kinds::All),
+        1 => Ok(Kinds::Persistent),
+        2 => Ok(Kinds::Ephemeral),
+        other => Err(reader.unknown(other, "a kind of children")),
     }
-    }
+}
 
-    impl Listed {
+impl Listed {
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Box<Self>, DecodeError> {
-    Ok(Box::new(Self {
-    names: reader.strings()?,
-    stat: reader.stat()?,
-    stats: reader.vector(Reader::stat)?,
-    data: reader.vector(Reader::data)?,
-    }))
+        Ok(Box::new(Self {
+            names: reader.strings()?,
+            stat: reader.stat()?,
+            stats: reader.vector(Reader::stat)?,
+            data: reader.vector(Reader::data)?,
+        }))
     }
 
     pub(super) fn encode<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
-    writer.strings(&self.names).stat(&self.stat);
-    writer.vector(&self.stats, Writer::stat);
-    writer.vector(&self.data, |writer, data| writer.data(data))
+        writer.strings(&self.names).stat(&self.stat);
+        writer.vector(&self.stats, Writer::stat);
+        writer.vector(&self.data, |writer, data| writer.data(data))
     }
-    }
+}

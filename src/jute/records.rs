@@ -65,38 +65,38 @@ pub enum CreateMode {
 }
 
 impl CreateMode {
-/// Returns the mode that these flags select, regardless of the opcode.
-pub(super) fn from_flags(flags: i32) -> Self {
-match flags {
-0 => Self::Persistent,
-1 => Self::Ephemeral,
-2 => Self::PersistentSequential,
-3 => Self::EphemeralSequential,
-4 => Self::Container,
-other => Self::Other(other),
-}
-}
+    /// Returns the mode that these flags select, regardless of the opcode.
+    pub(super) fn from_flags(flags: i32) -> Self {
+        match flags {
+            0 => Self::Persistent,
+            1 => Self::Ephemeral,
+            2 => Self::PersistentSequential,
+            3 => Self::EphemeralSequential,
+            4 => Self::Container,
+            other => Self::Other(other),
+        }
+    }
 
-/// Returns the flags of a create request with this mode.
-pub(super) fn flags(self) -> i32 {
-match self {
-Self::Persistent => 0,
-Self::Ephemeral => 1,
-// For a container, the opcode identifies the kind of znode.
-Self::PersistentSequential | Self::SequentialContainer => 2,
-Self::EphemeralSequential => 3,
-Self::Container => 4,
-Self::Ttl(_) => 5,
-Self::SequentialTtl(_) => 6,
-Self::Other(flags) => flags,
-}
-}
+    /// Returns the flags of a create request with this mode.
+    pub(super) fn flags(self) -> i32 {
+        match self {
+            Self::Persistent => 0,
+            Self::Ephemeral => 1,
+            // For a container, the opcode identifies the kind of znode.
+            Self::PersistentSequential | Self::SequentialContainer => 2,
+            Self::EphemeralSequential => 3,
+            Self::Container => 4,
+            Self::Ttl(_) => 5,
+            Self::SequentialTtl(_) => 6,
+            Self::Other(flags) => flags,
+        }
+    }
 
-/// Returns whether the znode is persistent or ephemeral, with or without a sequence number.
-pub(super) fn is_plain(self) -> bool {
-matches!(self, Self::Persistent | Self::PersistentSequential)
-|| matches!(self, Self::Ephemeral | Self::EphemeralSequential)
-}
+    /// Returns whether the znode is persistent or ephemeral, with or without a sequence number.
+    pub(super) fn is_plain(self) -> bool {
+        matches!(self, Self::Persistent | Self::PersistentSequential)
+            || matches!(self, Self::Ephemeral | Self::EphemeralSequential)
+    }
 }
 
 /// The watches that a client restores on a new connection, as lists of paths.

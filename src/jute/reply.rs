@@ -47,7 +47,7 @@ pub fn decode_connect_response(message: &[u8]) -> Result<ConnectResponse, Decode
         session: reader.session()?,
         password: reader.buffer()?,
         // Old releases end the message before this flag.
-read_only: reader.bool().ok(),
+        read_only: reader.bool().ok(),
     })
 }
 
@@ -59,7 +59,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     match &reply.result {
         Ok(response) => encode_response(response, writer.error(None)),
         Err(error) => writer.error(Some(*error)),
-        };
+    };
     writer.into_message()
 }
 
@@ -80,46 +80,55 @@ pub fn encode_children<'a>(
 }
 
 fn encode_response<'w>(response: &Response, writer: &'w mut Writer) -> &'w mut Writer {
-match response {
-Response::Empty => writer,
-Response::Path(path) => writer.string(path),
-Response::NoPath => writer.null(),
-Response::PathAndStat(path, stat) => writer.string(path).stat(stat),
-Response::Stat(stat) => writer.stat(stat),
-Response::Data(data, stat) => writer.data(data).stat(stat),
-Response::Acl(acl, stat) => writer.acl(acl).stat(stat),
-Response::Children(names) | Response::Ephemerals(names) => writer.strings(names),
-Response::ChildrenAndStat(names, stat) => writer.strings(names).stat(stat),
-Response::Sasl(token) => writer.data(token),
-Response::Multi(results) => results.iter().fold(writer, encode_result).end_multi(),
-Response::WatchAdded => writer.error(None),
-Response::Count(count) => writer.i32(*count),
-Response::Listed(listed) => listed.encode(writer),
-Response::WhoAmI(infos) => writer.vector(infos, |writer, info| {
-writer.string(&info.scheme).string(&info.user)
-}),
-}
+    match response {
+        Response::Empty => writer,
+        Response::Path(path) => writer.string(path),
+        Response::NoPath => writer.null(),
+        Response::PathAndStat(path, stat) => writer.string(path).stat(stat),
+        Response::Stat(stat) => writer.stat(stat),
+        Response::Data(data, stat) => writer.data(data).stat(stat),
+        Response::Acl(acl, stat) => writer.acl(acl).stat(stat),
+        Response::Children(names) | Response::Ephemerals(names) => writer.strings(names),
+        Response::ChildrenAndStat(names, stat) => writer.strings(names).stat(stat),
+        Response::Sasl(token) => writer.data(token),
+        Response::Multi(results) => results.iter().fold(writer, encode_result).end_multi(),
+        Response::WatchAdded => writer.error(None),
+        Response::Count(count) => writer.i32(*count),
+        Response::Listed(listed) => listed.encode(writer),
+        Response::WhoAmI(infos) => writer.vector(infos, |writer, info| {
+            writer.string(&info.scheme).string(&info.user)
+        }),
+    }
 }
 
 /// Encodes one result of a multi: a header with an opcode and an error code, and then the body.
 fn encode_result<'w>(writer: &'w mut Writer, result: &MultiResult) -> &'w mut Writer {
-match result {
-MultiResult::Create(path) => writer.success(opcode::CREATE).string(path),
-MultiResult::Create2(path, stat) => writer.success(opcode::CREATE2).string(path).stat(stat),
-MultiResult::Delete => writer.success(opcode::DELETE),
-MultiResult::SetData(stat) => writer.success(opcode::SET_DATA).stat(stat),
-MultiResult::Check => writer.success(opcode::CHECK),
-MultiResult::Data(data, stat) => writer.success(opcode::GET_DATA).data(data).stat(stat),
-MultiResult::Children(names) => writer.success(opcode::GET_CHILDREN).strings(names),
-MultiResult::Error(error) => { let code = error.map_or(0, ErrorCode::code);
-writer.multi_header(opcode::ERROR, code).i32(code) },
-MultiResult::Stat(stat) => writer.success(opcode::EXISTS).stat(stat),
-MultiResult::ChildrenAndStat(names, stat) => writer.success(opcode::GET_CHILDREN2).strings(names).stat(stat),
-MultiResult::Listed(listed) => listed.encode(writer.success(opcode::FILTERED_LIST_WITH_STATS_AND_DATA)),
-MultiResult::CreateIfNotExists(path) => writer.success(opcode::CREATE_IF_NOT_EXISTS).string(path),
-MultiResult::Done(opcode) => writer.success(*opcode),
-MultiResult::Failed(opcode, error) => writer.multi_header(*opcode, error.code()),
-}
+    match result {
+        MultiResult::Create(path) => writer.success(opcode::CREATE).string(path),
+        MultiResult::Create2(path, stat) => writer.success(opcode::CREATE2).string(path).stat(stat),
+        MultiResult::Delete => writer.success(opcode::DELETE),
+        MultiResult::SetData(stat) => writer.success(opcode::SET_DATA).stat(stat),
+        MultiResult::Check => writer.success(opcode::CHECK),
+        MultiResult::Data(data, stat) => writer.success(opcode::GET_DATA).data(data).stat(stat),
+        MultiResult::Children(names) => writer.success(opcode::GET_CHILDREN).strings(names),
+        MultiResult::Error(error) => {
+            let code = error.map_or(0, ErrorCode::code);
+            writer.multi_header(opcode::ERROR, code).i32(code)
+        }
+        MultiResult::Stat(stat) => writer.success(opcode::EXISTS).stat(stat),
+        MultiResult::ChildrenAndStat(names, stat) => writer
+            .success(opcode::GET_CHILDREN2)
+            .strings(names)
+            .stat(stat),
+        MultiResult::Listed(listed) => {
+            listed.encode(writer.success(opcode::FILTERED_LIST_WITH_STATS_AND_DATA))
+        }
+        MultiResult::CreateIfNotExists(path) => {
+            writer.success(opcode::CREATE_IF_NOT_EXISTS).string(path)
+        }
+        MultiResult::Done(opcode) => writer.success(*opcode),
+        MultiResult::Failed(opcode, error) => writer.multi_header(*opcode, error.code()),
+    }
 }
 
 /// Decodes the xid, zxid and error code (0 for success) of a reply. A watch event has the same
@@ -150,11 +159,15 @@ pub fn decode_reply(message: &[u8], request: &Request) -> Result<Reply, DecodeEr
 
 fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Response, DecodeError> {
     Ok(match request {
-        Request::Create { with_stat, .. } if *with_stat => Response::PathAndStat(reader.string()?, reader.stat()?),
-        Request::Create { .. } | Request::KeeperWrite(KeeperWrite::CreateIfNotExists { .. }) => Response::Path(reader.string()?),
+        Request::Create { with_stat, .. } if *with_stat => {
+            Response::PathAndStat(reader.string()?, reader.stat()?)
+        }
+        Request::Create { .. } | Request::KeeperWrite(KeeperWrite::CreateIfNotExists { .. }) => {
+            Response::Path(reader.string()?)
+        }
         Request::Sync { .. } => {
-        let path = reader.string_or_null()?;
-        path.map_or(Response::NoPath, Response::Path)
+            let path = reader.string_or_null()?;
+            path.map_or(Response::NoPath, Response::Path)
         }
         Request::Exists { .. } | Request::SetData { .. } | Request::SetAcl { .. } => {
             Response::Stat(reader.stat()?)
@@ -163,7 +176,9 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
             Response::Data(reader.data()?, reader.stat()?)
         }
         Request::GetAcl { .. } => Response::Acl(reader.acl()?, reader.stat()?),
-        Request::GetChildren { with_stat, .. } if *with_stat => Response::ChildrenAndStat(reader.strings()?, reader.stat()?),
+        Request::GetChildren { with_stat, .. } if *with_stat => {
+            Response::ChildrenAndStat(reader.strings()?, reader.stat()?)
+        }
         Request::GetChildren { .. } => Response::Children(reader.strings()?),
         Request::Sasl { .. } => Response::Sasl(reader.data()?),
         Request::Multi(_) | Request::MultiRead(_) => Response::Multi(decode_results(reader)?),
@@ -178,9 +193,9 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
             Ok(ClientInfo { scheme, user })
         })?),
         Request::KeeperRead(KeeperRead { list, .. }) => match list {
-        KeeperList::Filtered(_) => Response::ChildrenAndStat(reader.strings()?, reader.stat()?),
-        KeeperList::WithStatsAndData { .. } => Response::Listed(Listed::decode(reader)?),
-        KeeperList::Recursive { .. } => Response::Children(reader.strings()?),
+            KeeperList::Filtered(_) => Response::ChildrenAndStat(reader.strings()?, reader.stat()?),
+            KeeperList::WithStatsAndData { .. } => Response::Listed(Listed::decode(reader)?),
+            KeeperList::Recursive { .. } => Response::Children(reader.strings()?),
         },
         Request::KeeperWrite(_)
         | Request::Delete { .. }
@@ -222,8 +237,12 @@ fn decode_results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeErr
             opcode::GET_CHILDREN => MultiResult::Children(reader.strings()?),
             opcode::ERROR => MultiResult::Error(reader.error()?),
             opcode::EXISTS => MultiResult::Stat(reader.stat()?),
-            opcode::GET_CHILDREN2 => MultiResult::ChildrenAndStat(reader.strings()?, reader.stat()?),
-            opcode::FILTERED_LIST_WITH_STATS_AND_DATA => MultiResult::Listed(Listed::decode(reader)?),
+            opcode::GET_CHILDREN2 => {
+                MultiResult::ChildrenAndStat(reader.strings()?, reader.stat()?)
+            }
+            opcode::FILTERED_LIST_WITH_STATS_AND_DATA => {
+                MultiResult::Listed(Listed::decode(reader)?)
+            }
             opcode::CREATE_IF_NOT_EXISTS => MultiResult::CreateIfNotExists(reader.string()?),
             _ if opcode::KEEPER_WRITES.contains(&opcode) => MultiResult::Done(opcode),
             _ => return Err(unknown),

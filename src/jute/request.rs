@@ -31,7 +31,7 @@ pub fn decode_connect(message: &[u8]) -> Result<ConnectRequest, DecodeError> {
         session: reader.session()?,
         password: reader.buffer()?,
         // Old releases end the message before this flag.
-read_only: reader.bool().ok(),
+        read_only: reader.bool().ok(),
     })
 }
 
@@ -48,16 +48,6 @@ pub fn encode_connect(request: &ConnectRequest) -> Vec<u8> {
         writer.bool(read_only);
     }
     writer.into_message()
-}
-
-/// Decodes the xid and opcode of a request. The server needs them to reply with `MarshallingError`
-/// if the body is malformed.
-///
-/// # Errors
-/// Fails if the message is shorter than a header.
-pub fn decode_request_header(message: &[u8]) -> Result<(i32, i32), DecodeError> {
-    let mut reader = Reader::new(message);
-    Ok((reader.i32()?, reader.i32()?))
 }
 
 /// Decodes a request of an open session and returns it with its xid. A request with an invalid body
@@ -86,13 +76,13 @@ pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Reque
     let mut reader = Reader::new(message);
     let (xid, opcode) = (reader.i32()?, reader.i32()?);
     let request = match decode_body(opcode, Nesting::Alone, dialect, &mut reader) {
-    Ok(request) => request,
-    Err(error) if matches!(opcode, opcode::AUTH | opcode::SASL) => return Err(error),
-    Err(_) => Request::Malformed(opcode),
+        Ok(request) => request,
+        Err(error) if matches!(opcode, opcode::AUTH | opcode::SASL) => return Err(error),
+        Err(_) => Request::Malformed(opcode),
     };
     // Client libraries recognize a ping reply by its fixed xid, whichever xid the request had.
     if opcode == opcode::PING {
-    return Ok((PING_XID, request));
+        return Ok((PING_XID, request));
     }
     Ok((xid, request))
 }
@@ -259,8 +249,12 @@ fn decode_body(
                 )),
             },
         },
-        _ if is_keeper && opcode::KEEPER_WRITES.contains(&opcode) => Request::KeeperWrite(KeeperWrite::decode(opcode, reader)?),
-        _ if is_keeper && opcode::KEEPER_READS.contains(&opcode) => Request::KeeperRead(KeeperRead::decode(opcode, reader)?),
+        _ if is_keeper && opcode::KEEPER_WRITES.contains(&opcode) => {
+            Request::KeeperWrite(KeeperWrite::decode(opcode, reader)?)
+        }
+        _ if is_keeper && opcode::KEEPER_READS.contains(&opcode) => {
+            Request::KeeperRead(KeeperRead::decode(opcode, reader)?)
+        }
         other => Request::Unimplemented(other),
     })
 }
@@ -340,23 +334,23 @@ fn decode_acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
 
 /// Returns whether a multi or multiRead, which has the opcode `multi`, may contain an operation.
 fn may_contain(multi: i32, operation: i32, dialect: Dialect) -> bool {
-let (writes, is_keeper) = (multi == opcode::MULTI, dialect == Dialect::Keeper);
-match operation {
-opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => writes,
-opcode::DELETE | opcode::SET_DATA | opcode::CHECK => writes,
-opcode::GET_DATA | opcode::GET_CHILDREN => !writes,
-opcode::EXISTS | opcode::GET_CHILDREN2 => is_keeper && !writes,
-_ if writes => is_keeper && opcode::KEEPER_WRITES.contains(&operation),
-_ => is_keeper && opcode::KEEPER_READS.contains(&operation),
-}
+    let (writes, is_keeper) = (multi == opcode::MULTI, dialect == Dialect::Keeper);
+    match operation {
+        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => writes,
+        opcode::DELETE | opcode::SET_DATA | opcode::CHECK => writes,
+        opcode::GET_DATA | opcode::GET_CHILDREN => !writes,
+        opcode::EXISTS | opcode::GET_CHILDREN2 => is_keeper && !writes,
+        _ if writes => is_keeper && opcode::KEEPER_WRITES.contains(&operation),
+        _ => is_keeper && opcode::KEEPER_READS.contains(&operation),
+    }
 }
 
 /// Decodes the operations of a multi or multiRead, which has the opcode `multi`. An operation that
 /// it may not contain makes the whole request malformed.
 fn decode_operations(
-multi: i32,
-dialect: Dialect,
-reader: &mut Reader<'_>,
+    multi: i32,
+    dialect: Dialect,
+    reader: &mut Reader<'_>,
 ) -> Result<Vec<Request>, DecodeError> {
     let mut requests = Vec::new();
     loop {
@@ -427,62 +421,74 @@ pub fn opcode_of(request: &Request) -> i32 {
 }
 
 fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer {
-match request {
-Request::Create { path, data, acl, mode, with_stat: _ } => {
-writer.string(path).data(data).acl(acl).i32(mode.flags());
-match mode {
-CreateMode::Ttl(ttl) | CreateMode::SequentialTtl(ttl) => writer.i64(*ttl),
-_ => writer,
-}
-}
-Request::Exists { path, watch }
-| Request::GetData { path, watch }
-| Request::GetChildren { path, watch, .. } => writer.string(path).bool(*watch),
-Request::SetData { path, data, version } => writer.string(path).data(data).i32(*version),
-Request::Sync { path: None } => writer.null(),
-Request::GetAcl { path }
-| Request::Sync { path: Some(path) }
-| Request::GetAllChildrenNumber { path }
-| Request::GetEphemerals { prefix: path } => writer.string(path),
-Request::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
-Request::Delete { path, version } | Request::Check { path, version } => writer.string(path).i32(*version),
-Request::AddWatch { path, mode: kind }
-| Request::CheckWatches { path, kind }
-| Request::RemoveWatches { path, kind } => writer.string(path).i32(*kind),
-Request::Multi(requests) | Request::MultiRead(requests) => {
-for request in requests {
-encode_body(request, writer.multi_header(opcode_of(request), -1));
-}
-writer.end_multi()
-}
-Request::Reconfig(asked) => {
-for list in [&asked.joining, &asked.leaving, &asked.members] {
-// ZooKeeper rejects an empty list, so an unused list must be null.
-match list.as_str() {
-"" => writer.null(),
-list => writer.string(list),
-};
-}
-writer.i64(asked.version)
-}
-Request::Auth { scheme, auth } => writer.i32(0).string(scheme).data(auth),
-Request::Sasl { token } => writer.buffer(token),
-Request::SetWatches(watches) => {
-writer.zxid(watches.relative_zxid).strings(&watches.data);
-writer.strings(&watches.exists).strings(&watches.children);
-if watches.has_persistent() {
-writer.strings(&watches.persistent);
-writer.strings(&watches.recursive);
-}
-writer
-}
-Request::KeeperWrite(write) => write.encode(writer),
-Request::KeeperRead(read) => read.encode(writer),
-Request::MoveLeader { to } => writer.i32(to.map_or(ANY_SERVER, |ServerId(id)| id.into())),
-Request::Ping
-| Request::CloseSession
-| Request::WhoAmI
-| Request::Unimplemented(_)
-| Request::Malformed(_) => writer,
-}
+    match request {
+        Request::Create {
+            path,
+            data,
+            acl,
+            mode,
+            with_stat: _,
+        } => {
+            writer.string(path).data(data).acl(acl).i32(mode.flags());
+            match mode {
+                CreateMode::Ttl(ttl) | CreateMode::SequentialTtl(ttl) => writer.i64(*ttl),
+                _ => writer,
+            }
+        }
+        Request::Exists { path, watch }
+        | Request::GetData { path, watch }
+        | Request::GetChildren { path, watch, .. } => writer.string(path).bool(*watch),
+        Request::SetData {
+            path,
+            data,
+            version,
+        } => writer.string(path).data(data).i32(*version),
+        Request::Sync { path: None } => writer.null(),
+        Request::GetAcl { path }
+        | Request::Sync { path: Some(path) }
+        | Request::GetAllChildrenNumber { path }
+        | Request::GetEphemerals { prefix: path } => writer.string(path),
+        Request::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
+        Request::Delete { path, version } | Request::Check { path, version } => {
+            writer.string(path).i32(*version)
+        }
+        Request::AddWatch { path, mode: kind }
+        | Request::CheckWatches { path, kind }
+        | Request::RemoveWatches { path, kind } => writer.string(path).i32(*kind),
+        Request::Multi(requests) | Request::MultiRead(requests) => {
+            for request in requests {
+                encode_body(request, writer.multi_header(opcode_of(request), -1));
+            }
+            writer.end_multi()
+        }
+        Request::Reconfig(asked) => {
+            for list in [&asked.joining, &asked.leaving, &asked.members] {
+                // ZooKeeper rejects an empty list, so an unused list must be null.
+                match list.as_str() {
+                    "" => writer.null(),
+                    list => writer.string(list),
+                };
+            }
+            writer.i64(asked.version)
+        }
+        Request::Auth { scheme, auth } => writer.i32(0).string(scheme).data(auth),
+        Request::Sasl { token } => writer.buffer(token),
+        Request::SetWatches(watches) => {
+            writer.zxid(watches.relative_zxid).strings(&watches.data);
+            writer.strings(&watches.exists).strings(&watches.children);
+            if watches.has_persistent() {
+                writer.strings(&watches.persistent);
+                writer.strings(&watches.recursive);
+            }
+            writer
+        }
+        Request::KeeperWrite(write) => write.encode(writer),
+        Request::KeeperRead(read) => read.encode(writer),
+        Request::MoveLeader { to } => writer.i32(to.map_or(ANY_SERVER, |ServerId(id)| id.into())),
+        Request::Ping
+        | Request::CloseSession
+        | Request::WhoAmI
+        | Request::Unimplemented(_)
+        | Request::Malformed(_) => writer,
+    }
 }

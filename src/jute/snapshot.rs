@@ -72,7 +72,7 @@ pub enum SnapshotError {
     /// A record is malformed.
     #[error("the record at byte {at} of the snapshot is malformed: {source}")]
     Record {
-    /// The byte offset of the record. The offsets in `source` are relative to it.
+        /// The byte offset of the record. The offsets in `source` are relative to it.
         at: u64,
         /// The decoding error.
         #[source]
@@ -130,7 +130,11 @@ pub enum SnapshotError {
 /// Returns any error from writing to or flushing `out`.
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
     let (writer, checksum) = (Writer::new(), Adler32::new());
-    let mut stream = Output { out, writer, checksum };
+    let mut stream = Output {
+        out,
+        writer,
+        checksum,
+    };
     let database = if with_digest { OWN_DATABASE } else { DATABASE };
     stream.writer.i32(MAGIC).i32(VERSION).i64(database);
 
@@ -211,15 +215,15 @@ pub fn read_snapshot_by(
 
     let mut tree = TreeBuilder::new(zxid);
     for _ in 0..input.count()? {
-    let (session, timeout_ms) = input.next(|record| Ok((record.session()?, record.i32()?)))?;
-    tree.session(session, timeout_ms);
+        let (session, timeout_ms) = input.next(|record| Ok((record.session()?, record.i32()?)))?;
+        tree.session(session, timeout_ms);
     }
 
     let mut acls = BTreeMap::from([(OPEN_ACL, acl::open_unsafe())]);
     for _ in 0..input.count()? {
-    let number = input.next(|record| record.i64())?;
-    let entries = (0..input.count()?).map(|_| input.next(|record| record.acl_entry()));
-    acls.insert(number, entries.collect::<Result<_, _>>()?);
+        let number = input.next(|record| record.i64())?;
+        let entries = (0..input.count()?).map(|_| input.next(|record| record.acl_entry()));
+        acls.insert(number, entries.collect::<Result<_, _>>()?);
     }
 
     let mut failure = None;
@@ -313,61 +317,61 @@ impl<R: Read> Input<R> {
     /// Decodes and consumes the next record. If it extends beyond the buffer, more of the file is
     /// read and `decode` starts again.
     fn next<T>(
-    &mut self,
-    decode: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+        &mut self,
+        decode: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
     ) -> Result<T, SnapshotError> {
-    let at = self.at;
-    loop {
-    let mut reader = Reader::new(&self.bytes[self.taken..]);
-    match decode(&mut reader) {
-    Ok(record) => {
-    self.taken += reader.position();
-    self.at += reader.position() as u64;
-    return Ok(record);
-    }
-    Err(DecodeError::Truncated { missing, .. }) => {
-    if self.read(missing.max(BUFFER_BYTES))? < missing {
-    let source = io::ErrorKind::UnexpectedEof.into();
-    return Err(SnapshotError::Io { at, source });
-    }
-    }
-    Err(source) => return Err(SnapshotError::Record { at, source }),
-    }
-    }
+        let at = self.at;
+        loop {
+            let mut reader = Reader::new(&self.bytes[self.taken..]);
+            match decode(&mut reader) {
+                Ok(record) => {
+                    self.taken += reader.position();
+                    self.at += reader.position() as u64;
+                    return Ok(record);
+                }
+                Err(DecodeError::Truncated { missing, .. }) => {
+                    if self.read(missing.max(BUFFER_BYTES))? < missing {
+                        let source = io::ErrorKind::UnexpectedEof.into();
+                        return Err(SnapshotError::Io { at, source });
+                    }
+                }
+                Err(source) => return Err(SnapshotError::Record { at, source }),
+            }
+        }
     }
 
     /// Consumes the number of elements of a list.
     fn count(&mut self) -> Result<usize, SnapshotError> {
-    self.next(|record| record.length())
+        self.next(|record| record.length())
     }
 
     /// Reads up to `len` more bytes into the buffer, and returns their number. A corrupt length
     /// cannot allocate more than the file contains.
     fn read(&mut self, len: usize) -> Result<usize, SnapshotError> {
-    let (at, mut input) = (self.at, self.input.by_ref().take(len as u64));
-    let read = input.read_to_end(&mut self.bytes);
-    read.map_err(|source| SnapshotError::Io { at, source })
+        let (at, mut input) = (self.at, self.input.by_ref().take(len as u64));
+        let read = input.read_to_end(&mut self.bytes);
+        read.map_err(|source| SnapshotError::Io { at, source })
     }
 
     /// Adds the consumed bytes to the checksum and drops them. Updating the checksum for each
     /// record instead would dominate the time.
     fn sum(&mut self) {
-    self.checksum.write(&self.bytes[..self.taken]);
-    self.bytes.drain(..self.taken);
-    self.taken = 0;
+        self.checksum.write(&self.bytes[..self.taken]);
+        self.bytes.drain(..self.taken);
+        self.taken = 0;
     }
 
     /// Returns the next chunk of znodes, or `None` after the last one.
     fn part(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
-    self.sum();
-    let (at, mut end, mut count) = (self.at, 0, 0);
-    while end < CHUNK_BYTES && !self.at_end {
-    self.at_end = !self.next(skip_znode)?;
-    if !self.at_end {
-    end = self.taken;
-    count += 1;
-    }
-    }
+        self.sum();
+        let (at, mut end, mut count) = (self.at, 0, 0);
+        while end < CHUNK_BYTES && !self.at_end {
+            self.at_end = !self.next(skip_znode)?;
+            if !self.at_end {
+                end = self.taken;
+                count += 1;
+            }
+        }
         if end == 0 {
             return Ok(None);
         }
@@ -386,18 +390,18 @@ impl<R: Read> Input<R> {
         self.sum();
         self.read(MAX_APPENDIX_BYTES + 1)?;
         if self.bytes.is_empty() {
-        return Ok(Vec::new());
+            return Ok(Vec::new());
         }
         if self.bytes.len() <= MAX_APPENDIX_BYTES
-        && let Some((appendix, end)) = self.bytes.split_last_chunk::<END_BYTES>()
+            && let Some((appendix, end)) = self.bytes.split_last_chunk::<END_BYTES>()
         {
-        self.checksum.write(appendix);
-        if *end == end_of(&self.checksum) {
-        return Ok(appendix.to_vec());
-        }
+            self.checksum.write(appendix);
+            if *end == end_of(&self.checksum) {
+                return Ok(appendix.to_vec());
+            }
         }
         Err(SnapshotError::Appendix { at: self.at })
-        }
+    }
 
     /// Reads and verifies a trailer.
     fn end(&mut self) -> Result<(), SnapshotError> {
@@ -436,8 +440,12 @@ impl SnapshotChunk {
         tree.reserve(self.count);
         let mut reader = Reader::new(&self.bytes);
         while reader.remaining() > 0 {
-            let (path, node) = read_znode(&mut reader, acls, &deny_all)
-            .map_err(|source| SnapshotError::Record { at: self.at, source })?;
+            let (path, node) = read_znode(&mut reader, acls, &deny_all).map_err(|source| {
+                SnapshotError::Record {
+                    at: self.at,
+                    source,
+                }
+            })?;
             tree.node(&path, node)?;
         }
         tree.sort();
@@ -450,44 +458,44 @@ const NODE_BYTES: usize = 68;
 
 /// Skips a znode. Returns `false` for the path that ends the list of znodes.
 fn skip_znode(reader: &mut Reader<'_>) -> Result<bool, DecodeError> {
-if reader.slice()? == b"/" {
-return Ok(false);
-}
-reader.slice()?;
-reader.take(NODE_BYTES)?;
-Ok(true)
+    if reader.slice()? == b"/" {
+        return Ok(false);
+    }
+    reader.slice()?;
+    reader.take(NODE_BYTES)?;
+    Ok(true)
 }
 
 /// Reads a znode and its path. If its ACL number is not in `acls`, it gets `default_acl`.
 fn read_znode<'a>(
-reader: &mut Reader<'a>,
-acls: &'a BTreeMap<i64, AclList>,
-default_acl: &'a AclList,
+    reader: &mut Reader<'a>,
+    acls: &'a BTreeMap<i64, AclList>,
+    default_acl: &'a AclList,
 ) -> Result<(Cow<'a, str>, Node<'a>), DecodeError> {
-let path = match reader.slice()? {
-[] => "/".into(),
-path => text(path),
-};
-let data = match reader.length_or_null()? {
-Some(length) => DataRef::Bytes(reader.take(length)?),
-None => DataRef::Null,
-};
-// The compiler can omit the bounds checks of a reader with a constant length.
-let mut reader = Reader::new(reader.take(NODE_BYTES)?);
-let acl = acls.get(&reader.i64()?).unwrap_or(default_acl);
-let numbers = Metadata {
-czxid: reader.zxid()?,
-mzxid: reader.zxid()?,
-ctime: reader.i64()?,
-mtime: reader.i64()?,
-version: reader.i32()?,
-cversion: reader.i32()?,
-aversion: reader.i32()?,
-ephemeral_owner: reader.session()?,
-pzxid: reader.zxid()?,
-num_children: 0,
-};
-Ok((path, Node { data, acl, numbers }))
+    let path = match reader.slice()? {
+        [] => "/".into(),
+        path => text(path),
+    };
+    let data = match reader.length_or_null()? {
+        Some(length) => DataRef::Bytes(reader.take(length)?),
+        None => DataRef::Null,
+    };
+    // The compiler can omit the bounds checks of a reader with a constant length.
+    let mut reader = Reader::new(reader.take(NODE_BYTES)?);
+    let acl = acls.get(&reader.i64()?).unwrap_or(default_acl);
+    let numbers = Metadata {
+        czxid: reader.zxid()?,
+        mzxid: reader.zxid()?,
+        ctime: reader.i64()?,
+        mtime: reader.i64()?,
+        version: reader.i32()?,
+        cversion: reader.i32()?,
+        aversion: reader.i32()?,
+        ephemeral_owner: reader.session()?,
+        pzxid: reader.zxid()?,
+        num_children: 0,
+    };
+    Ok((path, Node { data, acl, numbers }))
 }
 
 /// Returns the last zxid that the snapshot may reflect. For a fuzzy snapshot it can be later than

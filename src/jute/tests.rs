@@ -69,8 +69,8 @@ proptest! {
             _ => xid,
         };
         prop_assert_eq!(decode_request(body(&message)), Ok((read, request.clone())));
-        let header = (xid, opcode_of(&request));
-        prop_assert_eq!(decode_request_header(body(&message)), Ok(header));
+        let header = [xid, opcode_of(&request)].map(i32::to_be_bytes).concat();
+        prop_assert!(body(&message).starts_with(&header));
     }
 
     #[test]

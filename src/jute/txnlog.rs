@@ -83,29 +83,33 @@ fn encode_body<'w>(body: &TxnBody, writer: &'w mut Writer) -> &'w mut Writer {
                 Lifetime::Container => writer.i32(*parent_cversion),
                 Lifetime::Ttl(ttl) => writer.i32(*parent_cversion).i64(ttl.ms()),
             }
-            }
-            TxnBody::Delete { path } => writer.string(path),
-            TxnBody::SetData { path, data, version } => writer.string(path).data(data).i32(*version),
-            TxnBody::Reconfigure { data } => writer.string(CONFIG).data(data).i32(-1),
-            TxnBody::Activate => writer.i32(ACTIVATE_CODE),
-            TxnBody::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
-            TxnBody::Check { path, version } => writer.string(path).i32(*version),
-            TxnBody::CreateSession { timeout_ms } => writer.i32(*timeout_ms),
-            TxnBody::CloseSession { ephemerals } => writer.strings(ephemerals),
-            TxnBody::Error(error) => writer.error(*error),
-            TxnBody::Multi(bodies) => writer.vector(bodies, encode_operation),
-            TxnBody::FailedMulti(results) => writer.vector(results, |writer, result| {
+        }
+        TxnBody::Delete { path } => writer.string(path),
+        TxnBody::SetData {
+            path,
+            data,
+            version,
+        } => writer.string(path).data(data).i32(*version),
+        TxnBody::Reconfigure { data } => writer.string(CONFIG).data(data).i32(-1),
+        TxnBody::Activate => writer.i32(ACTIVATE_CODE),
+        TxnBody::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
+        TxnBody::Check { path, version } => writer.string(path).i32(*version),
+        TxnBody::CreateSession { timeout_ms } => writer.i32(*timeout_ms),
+        TxnBody::CloseSession { ephemerals } => writer.strings(ephemerals),
+        TxnBody::Error(error) => writer.error(*error),
+        TxnBody::Multi(bodies) => writer.vector(bodies, encode_operation),
+        TxnBody::FailedMulti(results) => writer.vector(results, |writer, result| {
             encode_operation(writer, &TxnBody::Error(*result))
-            }),
-            }
-            }
+        }),
+    }
+}
 
-            /// Encodes one operation of a multi: its type, and then its record as a buffer.
-            fn encode_operation<'w>(writer: &'w mut Writer, body: &TxnBody) -> &'w mut Writer {
-            let mut record = Writer::new();
-            encode_body(body, &mut record);
-            writer.i32(type_of(body)).buffer(record.as_bytes())
-            }
+/// Encodes one operation of a multi: its type, and then its record as a buffer.
+fn encode_operation<'w>(writer: &'w mut Writer, body: &TxnBody) -> &'w mut Writer {
+    let mut record = Writer::new();
+    encode_body(body, &mut record);
+    writer.i32(type_of(body)).buffer(record.as_bytes())
+}
 
 /// Decodes a transaction and its zxid.
 ///
@@ -148,7 +152,9 @@ pub fn decode_txn(bytes: &[u8]) -> Result<(Zxid, Txn), DecodeError> {
 /// Decodes the body of any transaction except a multi. `kind` is the type from its header.
 fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
     Ok(match kind {
-        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => decode_create(kind, reader)?,
+        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => {
+            decode_create(kind, reader)?
+        }
         opcode::DELETE | opcode::DELETE_CONTAINER => TxnBody::Delete {
             path: reader.string()?,
         },
@@ -183,11 +189,11 @@ fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeErro
             },
         },
         opcode::ERROR => match reader.i32()? {
-        ACTIVATE_CODE => TxnBody::Activate,
-        0 => TxnBody::Error(None),
-        // The request changed nothing, so a code from a later release does not make the log
-        // unreadable.
-        code => TxnBody::Error(ErrorCode::from_code(code).or(Some(ErrorCode::SystemError))),
+            ACTIVATE_CODE => TxnBody::Activate,
+            0 => TxnBody::Error(None),
+            // The request changed nothing, so a code from a later release does not make the log
+            // unreadable.
+            code => TxnBody::Error(ErrorCode::from_code(code).or(Some(ErrorCode::SystemError))),
         },
         other => return Err(reader.unknown(other, "a supported transaction type")),
     })
@@ -201,23 +207,33 @@ fn is_digest(reader: &Reader<'_>) -> Result<bool, DecodeError> {
 
 /// Decodes a create, whose fields after the ACL depend on its type `kind`.
 fn decode_create(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
-let (path, data, acl) = (reader.string()?, reader.data()?, reader.acl()?.into());
-let (parent_cversion, lifetime) = match kind {
-opcode::CREATE_CONTAINER => (reader.i32()?, Lifetime::Container),
-opcode::CREATE_TTL => {
-let (parent_cversion, ms) = (reader.i32()?, reader.i64()?);
-let ttl = Ttl::new(ms).ok_or(reader.unknown(ms, "a valid TTL"))?;
-(parent_cversion, Lifetime::Ttl(ttl))
-}
-_ => {
-let lifetime = if reader.bool()? { Lifetime::Ephemeral } else { Lifetime::Persistent };
-match reader.remaining() {
-0 => (-1, lifetime),
-_ => (reader.i32()?, lifetime),
-}
-}
-};
-Ok(TxnBody::Create { path, data, acl, lifetime, parent_cversion })
+    let (path, data, acl) = (reader.string()?, reader.data()?, reader.acl()?.into());
+    let (parent_cversion, lifetime) = match kind {
+        opcode::CREATE_CONTAINER => (reader.i32()?, Lifetime::Container),
+        opcode::CREATE_TTL => {
+            let (parent_cversion, ms) = (reader.i32()?, reader.i64()?);
+            let ttl = Ttl::new(ms).ok_or(reader.unknown(ms, "a valid TTL"))?;
+            (parent_cversion, Lifetime::Ttl(ttl))
+        }
+        _ => {
+            let lifetime = if reader.bool()? {
+                Lifetime::Ephemeral
+            } else {
+                Lifetime::Persistent
+            };
+            match reader.remaining() {
+                0 => (-1, lifetime),
+                _ => (reader.i32()?, lifetime),
+            }
+        }
+    };
+    Ok(TxnBody::Create {
+        path,
+        data,
+        acl,
+        lifetime,
+        parent_cversion,
+    })
 }
 
 /// Decodes a multi. If any operation is an error, the multi failed and no operation takes effect.

@@ -39,7 +39,6 @@ pub const REQUESTS: Target = Target {
             assert_eq!(jute::decode_request(&again[4..]), Ok((xid, request)));
         }
         let _ = jute::decode_request_in(jute::Dialect::Keeper, bytes);
-        let _ = jute::decode_request_header(bytes);
         let _ = jute::peek_operation(bytes);
     },
     memory_limit: (BASE_BYTES, BYTES_PER_INPUT_BYTE),
