@@ -22,7 +22,7 @@ use crate::format::scan;
 use crate::layout::Layout;
 use crate::purge_lock::PurgeLock;
 use crate::recovery::{examine, pending_replacement};
-use crate::zookeeper::ZooKeeperCodec;
+use crate::zookeeper::{ZooKeeperCodec, replay};
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use service::ZooKeeper;
@@ -35,7 +35,7 @@ use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
 use zab::{DiskState, EpochRecord, History, Lineage, Snapshot, Storage};
-use znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
+use znode::{CONFIG, Data, SessionId, Txn, TxnBody};
 
 /// The maximum number of attempts to copy a directory that keeps changing.
 const MAX_ATTEMPTS: u32 = 10;
@@ -147,12 +147,12 @@ impl Files {
 
     /// Returns whether `later` differs from this listing only by additional snapshots and logs.
     fn are_still_in(&self, later: &Self) -> bool {
-        let is_there = |files: &[(Zxid, PathBuf)], all: &[(Zxid, PathBuf)]| {
-            files.iter().all(|file| all.contains(file))
-        };
         self.small == later.small
-            && is_there(&self.snapshots, &later.snapshots)
-            && is_there(&self.logs, &later.logs)
+            && self
+                .snapshots
+                .iter()
+                .all(|own| later.snapshots.contains(own))
+            && self.logs.iter().all(|own| later.logs.contains(own))
     }
 
     /// Checks that a server could start on the files, and archives them. Returns the last zxid.
@@ -166,35 +166,27 @@ impl Files {
 
     fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut archive = tar::Builder::new(GzEncoder::new(out, flate2::Compression::fast()));
+        let mut add = |path: &Path, length: u64, content: &mut dyn Read| {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(length);
+            header.set_mode(0o600);
+            let name = Path::new("version-2").join(path.file_name().unwrap_or_default());
+            archive.append_data(&mut header, name, content.take(length))
+        };
         for (path, bytes) in &self.small {
-            add(&mut archive, path, bytes.len() as u64, &bytes[..])?;
+            add(path, bytes.len() as u64, &mut &bytes[..])?;
         }
         for (_, path) in &self.snapshots {
-            let file = File::open(path)?;
-            add(&mut archive, path, file.metadata()?.len(), file)?;
+            let mut file = File::open(path)?;
+            add(path, file.metadata()?.len(), &mut file)?;
         }
         for (_, path) in &self.logs {
             // The last log may end in an incomplete write.
             let bytes = fs::read(path)?;
-            let end = scan(&bytes).end;
-            add(&mut archive, path, end as u64, &bytes[..end])?;
+            add(path, scan(&bytes).end as u64, &mut &bytes[..])?;
         }
-        archive.into_inner()?.finish()?;
-        Ok(())
+        archive.into_inner()?.finish().map(drop)
     }
-}
-
-fn add<W: Write>(
-    archive: &mut tar::Builder<W>,
-    path: &Path,
-    length: u64,
-    content: impl Read,
-) -> io::Result<()> {
-    let mut header = tar::Header::new_gnu();
-    header.set_size(length);
-    header.set_mode(0o600);
-    let name = Path::new("version-2").join(path.file_name().unwrap_or_default());
-    archive.append_data(&mut header, name, content.take(length))
 }
 
 /// Writes a backup of a data directory to a new file. A server may be running on the directory.
@@ -232,10 +224,8 @@ fn copy(layout: &Layout, file: &Path) -> Result<Option<ZxidRange>, BackupError> 
         return Ok(None);
     }
     let last = copied?;
-    let first = files
-        .snapshots
-        .first()
-        .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+    let oldest = files.snapshots.first();
+    let first = oldest.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
     Ok(Some(ZxidRange { first, last }))
 }
 
@@ -281,20 +271,13 @@ pub fn restore(file: &Path, target: &Layout, start: RestorePoint) -> Result<Rest
         target.lock()?; // Check this first, so that no error advises moving a directory in use.
     }
     for dir in [target.snapshots(), target.logs()] {
-        if dir
-            .read_dir()
-            .is_ok_and(|mut entries| entries.next().is_some())
-        {
+        if dir.read_dir().into_iter().flatten().next().is_some() {
             return Err(BackupError::NotEmpty { dir });
         }
     }
     let scratch = Scratch(target.data_dir.join(SCRATCH));
     drop(Scratch(scratch.0.clone()));
-    let copy = Layout {
-        data_dir: scratch.0.clone(),
-        log_dir: scratch.0.clone(),
-        ..target.clone()
-    };
+    let copy = Layout::new(&scratch.0, &scratch.0);
     fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
     unpack(file, &copy.snapshots()).map_err(file_error(file))?;
     if copy.list_snapshots()?.is_empty() && copy.list_logs()?.is_empty() {
@@ -357,7 +340,12 @@ fn restored_state(
     if to > end {
         return Err(BackupError::AfterEnd(end));
     }
-    let (mut tree, last) = tree_at(&found.history, to)?;
+    let (Snapshot { zxid: last, state }, mismatch) = replay(&found.history, to);
+    let mut tree = state;
+    // ZooKeeper's snapshots are fuzzy, so the state is consistent only some transactions later.
+    if mismatch.is_some_and(|mismatch| mismatch.some_agree) {
+        return Err(BackupError::Inconsistent(last));
+    }
     let accepted = found.accepted_epoch;
     let epoch = epoch.unwrap_or(Epoch(accepted.0.saturating_add(RESTORE_EPOCH_GAP)));
     if epoch <= accepted {
@@ -371,9 +359,8 @@ fn restored_state(
     // Give the last epoch a new id. A server that has its transactions under the old id is then
     // recognized as diverged, even if the epoch's voters are unknown.
     let mut records = found.lineage.up_to(last).records().to_vec();
-    if let Some(record) = records
-        .last_mut()
-        .filter(|record| record.id != EpochId::NONE)
+    if let Some(record) = records.last_mut()
+        && record.id != EpochId::NONE
     {
         record.id = name;
     }
@@ -413,25 +400,4 @@ fn restored_state(
         incarnation: 0,
     };
     Ok((storage, restored))
-}
-
-/// Replays the history up to `to`. Returns the tree and the last zxid that was applied.
-fn tree_at(history: &History<ZooKeeper>, to: Zxid) -> Result<(Tree, Zxid), BackupError> {
-    let snapshot = history.snapshot();
-    let (mut tree, mut last) = (snapshot.state.clone(), snapshot.zxid);
-    let (mut agrees, mut some_agree) = (true, false);
-    for entry in history.after(last).take_while(|entry| entry.zxid <= to) {
-        // The outcome mattered only to the client that sent the request.
-        let _ = tree.apply(entry.zxid, &entry.txn);
-        last = entry.zxid;
-        if let Some(written) = entry.txn.digest {
-            agrees = written == tree.digest();
-            some_agree |= agrees;
-        }
-    }
-    // ZooKeeper's snapshots are fuzzy, so the state is consistent only some transactions later.
-    if !agrees && some_agree {
-        return Err(BackupError::Inconsistent(last));
-    }
-    Ok((tree, last))
 }

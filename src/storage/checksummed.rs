@@ -57,15 +57,13 @@ pub(crate) fn read_checksummed<T>(
     let Some(bytes) = read_if_exists(path)? else {
         return Ok(None);
     };
-    let parsed = match parse_line_file(&bytes) {
-        LineFile::Checksummed(line) => parse(&line),
-        LineFile::Plain(_) | LineFile::Corrupt => None,
-    };
-    parsed.map(Some).ok_or_else(|| StorageError::Corrupt {
-        file: path.to_owned(),
-        offset: 0,
-        problem: format!("expected {expected} with a valid checksum"),
-    })
+    if let LineFile::Checksummed(line) = parse_line_file(&bytes)
+        && let Some(parsed) = parse(&line)
+    {
+        return Ok(Some(parsed));
+    }
+    let problem = format!("expected {expected} with a valid checksum");
+    Err(StorageError::corrupt(path, 0, problem))
 }
 
 #[cfg(test)]

@@ -65,7 +65,16 @@ pub(crate) fn read<T>(
         expect_end(&mut decoder.into_inner())?;
         Ok(result)
     } else if start.starts_with(SNAPPY_MAGIC) {
-        read_all(&mut SnappyReader::new(file)?)
+        let mut header = [0; SNAPPY_HEADER.len()];
+        file.read_exact(&mut header)?;
+        if header != *SNAPPY_HEADER {
+            return Err(invalid_data("the snappy file has an unsupported version"));
+        }
+        read_all(&mut SnappyReader {
+            input: file,
+            at: header.len() as u64,
+            block: Cursor::default(),
+        })
     } else {
         read_all(&mut file)
     }
@@ -126,24 +135,15 @@ struct SnappyReader<R> {
 }
 
 impl<R: Read> SnappyReader<R> {
-    fn new(mut input: R) -> io::Result<Self> {
-        let mut header = [0; SNAPPY_HEADER.len()];
-        input.read_exact(&mut header)?;
-        if header != *SNAPPY_HEADER {
-            return Err(invalid_data("the snappy file has an unsupported version"));
-        }
-        Ok(Self {
-            input,
-            at: SNAPPY_HEADER.len() as u64,
-            block: Cursor::default(),
-        })
+    /// Reads `length` bytes, or fewer if the file ends.
+    fn read_up_to(&mut self, length: u32) -> io::Result<Vec<u8>> {
+        let (mut bytes, mut input) = (Vec::new(), self.input.by_ref().take(length.into()));
+        input.read_to_end(&mut bytes).map(|_| bytes)
     }
 
     /// Reads the next block. Does nothing at the end of the file.
     fn next_block(&mut self) -> io::Result<()> {
-        let mut length = Vec::with_capacity(4);
-        (&mut self.input).take(4).read_to_end(&mut length)?;
-        let length = match *length.as_slice() {
+        let length = match self.read_up_to(4)?[..] {
             [] => return Ok(()),
             [a, b, c, d] => u32::from_be_bytes([a, b, c, d]),
             _ => return Err(invalid_data("the file ends within the length of a block")),
@@ -151,18 +151,14 @@ impl<R: Read> SnappyReader<R> {
         if length as usize > MAX_BLOCK_BYTES {
             return Err(invalid_data(format!("the length {length} is too large")));
         }
-        let mut compressed = Vec::new();
-        (&mut self.input)
-            .take(length.into())
-            .read_to_end(&mut compressed)?;
+        let compressed = self.read_up_to(length)?;
         if compressed.len() < length as usize {
             return Err(invalid_data("the file ends within a block"));
         }
         let size = snap::raw::decompress_len(&compressed)?;
         if !(1..=MAX_BLOCK_BYTES).contains(&size) {
-            return Err(invalid_data(format!(
-                "the uncompressed size {size} is invalid"
-            )));
+            let problem = format!("the uncompressed size {size} is invalid");
+            return Err(invalid_data(problem));
         }
         self.block = Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed)?);
         self.at += 4 + u64::from(length);

@@ -31,11 +31,11 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     }
 
     pub(crate) fn open_on(layout: Layout, codec: C, mut disk: Disk) -> Result<Self, StorageError> {
-        for dir in [layout.snapshots(), layout.logs()] {
+        for dir in layout.dirs() {
             disk.create_dir(&dir)?;
         }
         let locks = layout.lock()?;
-        disk.pin_dirs(&[layout.snapshots(), layout.logs()])?;
+        disk.pin_dirs(&layout.dirs())?;
         pairing::join(&layout, &disk)?;
         let recovered = recovery::recover(&layout, &codec, &disk)?;
         Ok(Self {
@@ -86,8 +86,7 @@ impl Layout {
     pub fn move_aside(&self) -> Result<Vec<(PathBuf, PathBuf)>, StorageError> {
         let _locks = self.lock()?;
         let disk = Disk::default();
-        let mut dirs = vec![self.snapshots(), self.logs()];
-        dirs.dedup();
+        let dirs = self.dirs();
         let free = |number: &u32| dirs.iter().all(|dir| !aside_path(dir, *number).exists());
         let number = (1..).find(free).unwrap_or_default();
         let mut moved = Vec::new();

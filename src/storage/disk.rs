@@ -10,9 +10,9 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::error::StorageError;
+use crate::identity::ensure_same_file;
 #[cfg(any(test, feature = "simulation"))]
 use crate::testing::Faults;
-use crate::identity::{PinnedDir, ensure_same_file};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -32,12 +32,13 @@ const SHRINK_STEP_BYTES: u64 = 4 << 20;
 /// Performs all changes to the data directories.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
-    /// The data directories, which must not be moved or replaced.
-    pinned_dirs: Arc<[PinnedDir]>,
+    /// The data directories, which must not be moved or replaced. They are held open, so that their
+    /// inode numbers cannot be reused.
+    pinned_dirs: Arc<[(PathBuf, File)]>,
     /// Whether this handle pauses after each flush, to leave the device to the log writer.
     is_shared: bool,
     #[cfg(any(test, feature = "simulation"))]
-    pub(crate) faults: Option<std::sync::Arc<Faults>>,
+    pub(crate) faults: Option<Arc<Faults>>,
 }
 
 /// A system call that changes the disk.
@@ -89,12 +90,13 @@ impl Disk {
     }
 
     /// Flushes the content and the length of a file (`fdatasync`).
-    fn flush(&self, file: &File) -> io::Result<()> {
-        if self.is_simulated() {
-            Ok(())
-        } else {
-            file.sync_data()
-        }
+    fn flush(&self, file: &File, path: &Path) -> io::Result<()> {
+        self.call(Call::Sync(path), |_| self.if_real(|| file.sync_data()))
+    }
+
+    /// Performs a step that a simulated disk omits.
+    fn if_real<E>(&self, step: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        if self.is_simulated() { Ok(()) } else { step() }
     }
 
     /// Returns a handle for writing large files in the background. After each flush it sleeps for
@@ -106,18 +108,19 @@ impl Disk {
 
     /// Pins the directories. Later operations fail if one of them is moved or replaced.
     pub(crate) fn pin_dirs(&mut self, dirs: &[PathBuf]) -> Result<(), StorageError> {
-        let pinned_dirs: Result<_, _> = dirs.iter().map(|dir| PinnedDir::open(dir)).collect();
-        self.pinned_dirs = pinned_dirs?;
+        let open = |dir: &PathBuf| match File::open(dir) {
+            Ok(opened) => Ok((dir.clone(), opened)),
+            Err(error) => Err(StorageError::io("open", dir)(error)),
+        };
+        self.pinned_dirs = dirs.iter().map(open).collect::<Result<_, _>>()?;
         Ok(())
     }
 
     /// Fails if the directory that contains `file` was moved or replaced since it was pinned.
     pub(crate) fn check_pinned(&self, file: &Path) -> Result<(), StorageError> {
         let mut pinned_dirs = self.pinned_dirs.iter();
-        let pinned = pinned_dirs.find(|pinned| file.parent() == Some(pinned.path()));
-        pinned
-            .filter(|_| !self.is_simulated())
-            .map_or(Ok(()), PinnedDir::check)
+        let pinned = pinned_dirs.find(|(dir, _)| file.parent() == Some(dir));
+        pinned.map_or(Ok(()), |(dir, opened)| self.check_file(opened, dir))
     }
 
     /// Creates a directory and any missing parents.
@@ -138,13 +141,7 @@ impl Disk {
 
     /// Makes the entries of a directory durable.
     pub(crate) fn sync_dir(&self, dir: &Path) -> Result<(), StorageError> {
-        let sync = |_| {
-            if self.is_simulated() {
-                Ok(())
-            } else {
-                File::open(dir)?.sync_all()
-            }
-        };
+        let sync = |_| self.if_real(|| File::open(dir)?.sync_all());
         self.call(Call::SyncDir(dir), sync)
             .map_err(StorageError::io("flush", dir))
     }
@@ -158,11 +155,9 @@ impl Disk {
     ) -> Result<(), StorageError> {
         self.check_pinned(path)?;
         let temporary = temporary(path);
-        let write = || {
-            let file = self.fill(&temporary, content)?;
-            self.call(Call::Sync(&temporary), |_| self.flush(&file))
-        };
-        let written = write().map_err(StorageError::io("write", &temporary));
+        let written = self.fill(&temporary, content);
+        let written =
+            written.and_then(|file| self.flush_target(FlushTarget::Bytes(&file, &temporary)));
         let named = written.and_then(|()| self.rename(&temporary, path));
         named.inspect_err(|_| self.discard_temporary(&temporary))
     }
@@ -188,31 +183,27 @@ impl Disk {
             let mut written = Vec::new();
             for (path, bytes) in files {
                 let temporary = temporary(path);
-                let file = self.fill(&temporary, |file| file.write_all(bytes));
-                written.push((
-                    file.map_err(StorageError::io("write", &temporary))?,
-                    temporary,
-                ));
+                let file = self.fill(&temporary, |file| file.write_all(bytes))?;
+                written.push((file, temporary));
             }
-            let of_files = written
-                .iter()
-                .map(|(file, path)| FlushTarget::Bytes(file, path));
-            let of_new = new.into_iter().flat_map(|(file, path)| {
-                let names = path.parent().map(FlushTarget::Names);
-                [FlushTarget::Bytes(file, path)].into_iter().chain(names)
-            });
-            self.flush_together(&of_new.chain(of_files).collect::<Vec<_>>())?;
+            let mut targets = Vec::new();
+            if let Some((file, path)) = new {
+                targets.push(FlushTarget::Bytes(file, path));
+                targets.extend(path.parent().map(FlushTarget::Names));
+            }
+            for (file, path) in &written {
+                targets.push(FlushTarget::Bytes(file, path));
+            }
+            self.flush_together(&targets)?;
             if let Some((file, path)) = new {
                 self.check_file(file, path)?;
             }
             for ((path, _), (_, temporary)) in files.iter().zip(&written) {
                 self.name(temporary, path)?;
             }
-            let mut dirs: Vec<_> = files.iter().map(|(path, _)| path.parent()).collect();
+            let mut dirs: Vec<_> = files.iter().filter_map(|(path, _)| path.parent()).collect();
             dirs.dedup();
-            dirs.into_iter()
-                .flatten()
-                .try_for_each(|dir| self.sync_dir(dir))
+            dirs.into_iter().try_for_each(|dir| self.sync_dir(dir))
         };
         write().inspect_err(|_| {
             for (path, _) in files {
@@ -226,39 +217,41 @@ impl Disk {
         &self,
         path: &Path,
         content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<File> {
-        let file = self.call(Call::Create(path), |_| File::create(path))?;
-        let appender = Appender {
-            disk: self,
-            file: &file,
-            path,
-            length: 0,
-            unflushed: 0,
+    ) -> Result<File, StorageError> {
+        let fill = || {
+            let appender = Appender {
+                disk: self,
+                file: self.call(Call::Create(path), |_| File::create(path))?,
+                path,
+                length: 0,
+                unflushed: 0,
+            };
+            let mut buffer = BufWriter::with_capacity(1 << 18, appender);
+            content(&mut buffer)?;
+            buffer.flush()?;
+            Ok(buffer.into_parts().0.file)
         };
-        let mut buffer = BufWriter::with_capacity(1 << 18, appender);
-        content(&mut buffer)?;
-        buffer.flush()?;
-        drop(buffer);
-        Ok(file)
+        fill().map_err(StorageError::io("write", path))
+    }
+
+    fn flush_target(&self, target: FlushTarget<'_>) -> Result<(), StorageError> {
+        match target {
+            FlushTarget::Names(dir) => self.sync_dir(dir),
+            FlushTarget::Bytes(file, path) => self
+                .flush(file, path)
+                .map_err(StorageError::io("write", path)),
+        }
     }
 
     /// Flushes all targets, each on its own thread. A simulated disk flushes them sequentially, so
     /// that runs are reproducible.
     fn flush_together(&self, all: &[FlushTarget<'_>]) -> Result<(), StorageError> {
-        let flush = |one: &FlushTarget<'_>| match *one {
-            FlushTarget::Names(dir) => self.sync_dir(dir),
-            FlushTarget::Bytes(file, path) => self
-                .call(Call::Sync(path), |_| self.flush(file))
-                .map_err(StorageError::io("write", path)),
-        };
         if self.is_simulated() || all.len() == 1 {
-            return all.iter().try_for_each(flush);
+            return all.iter().try_for_each(|target| self.flush_target(*target));
         }
         thread::scope(|scope| {
-            let flushes: Vec<_> = all
-                .iter()
-                .map(|one| scope.spawn(move || flush(one)))
-                .collect();
+            let spawn = |target| scope.spawn(move || self.flush_target(target));
+            let flushes: Vec<_> = all.iter().copied().map(spawn).collect();
             let mut results = flushes.into_iter().map(|flush| flush.join());
             results.try_for_each(|result| result.unwrap_or_else(|panic| resume_unwind(panic)))
         })
@@ -300,11 +293,10 @@ impl Disk {
     pub(crate) fn remove_large(&self, path: &Path) -> Result<(), StorageError> {
         self.check_pinned(path)?;
         // A file with other hard links, for example in a backup, must not be truncated.
-        let own = path
-            .symlink_metadata()
-            .ok()
-            .filter(|file| file.nlink() == 1);
-        let length = own.map_or(0, |file| file.len());
+        let length = match path.symlink_metadata() {
+            Ok(file) if file.nlink() == 1 => file.len(),
+            _ => 0,
+        };
         if length <= SHRINK_STEP_BYTES {
             return self.remove(path);
         }
@@ -312,12 +304,11 @@ impl Disk {
         self.rename(path, &rest)?;
         let truncate = || -> io::Result<()> {
             let file = File::options().write(true).open(&rest)?;
-            (1..length.div_ceil(SHRINK_STEP_BYTES))
-                .rev()
-                .try_for_each(|pieces| {
-                    let left = pieces * SHRINK_STEP_BYTES;
-                    self.call(Call::SetLength(&rest, left), |_| file.set_len(left))
-                })
+            for steps in (1..length.div_ceil(SHRINK_STEP_BYTES)).rev() {
+                let left = steps * SHRINK_STEP_BYTES;
+                self.call(Call::SetLength(&rest, left), |_| file.set_len(left))?;
+            }
+            Ok(())
         };
         // If the file cannot be truncated, it can still be removed.
         let _ = truncate();
@@ -329,7 +320,7 @@ impl Disk {
         let truncate = || {
             let file = File::options().write(true).open(path)?;
             self.call(Call::SetLength(path, length), |_| file.set_len(length))?;
-            self.call(Call::Sync(path), |_| self.flush(&file))
+            self.flush(&file, path)
         };
         truncate().map_err(StorageError::io("truncate", path))
     }
@@ -363,18 +354,14 @@ impl Disk {
 
     /// Flushes an open file, and checks that recovery would still find it at `path`.
     pub(crate) fn sync(&self, file: &File, path: &Path) -> Result<(), StorageError> {
-        self.call(Call::Sync(path), |_| self.flush(file))
+        self.flush(file, path)
             .map_err(StorageError::io("flush", path))?;
         self.check_file(file, path)
     }
 
     /// Fails if `path` no longer refers to the open file.
     fn check_file(&self, file: &File, path: &Path) -> Result<(), StorageError> {
-        if self.is_simulated() {
-            Ok(())
-        } else {
-            ensure_same_file(path, file)
-        }
+        self.if_real(|| ensure_same_file(path, file))
     }
 
     fn sync_parent(&self, path: &Path) -> Result<(), StorageError> {
@@ -396,7 +383,7 @@ pub(crate) fn temporary(path: &Path) -> PathBuf {
 /// Writes a new file through a [`Disk`] and flushes it at regular intervals.
 struct Appender<'a> {
     disk: &'a Disk,
-    file: &'a File,
+    file: File,
     path: &'a Path,
     length: u64,
     /// The number of bytes written since the last flush.
@@ -405,13 +392,12 @@ struct Appender<'a> {
 
 impl Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.disk.write(self.file, self.path, self.length, bytes)?;
+        self.disk.write(&self.file, self.path, self.length, bytes)?;
         self.length += bytes.len() as u64;
         self.unflushed += bytes.len();
         if self.unflushed >= MAX_UNFLUSHED_BYTES {
             let begun = Instant::now();
-            self.disk
-                .call(Call::Sync(self.path), |_| self.disk.flush(self.file))?;
+            self.disk.flush(&self.file, self.path)?;
             self.unflushed = 0;
             if self.disk.is_shared {
                 thread::sleep(begun.elapsed());

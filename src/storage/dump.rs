@@ -19,7 +19,8 @@ use service::ZooKeeper;
 use std::io::{self, Write};
 use std::path::Path;
 use types::Zxid;
-use znode::{Acl, AclList, Data, Node, SessionId, Stat, Txn};
+use zab::Snapshot;
+use znode::{Acl, AclList, Data, Node, Stat, Txn};
 
 /// The parts of a directory to print, and the output format.
 #[derive(Clone, Copy, Debug)]
@@ -80,34 +81,26 @@ type Show<'a> = &'a mut dyn FnMut(Value) -> io::Result<()>;
 
 /// Prints the newest readable snapshot. Returns the error of a newer snapshot that is unreadable.
 fn dump_snapshot(layout: &Layout, show: Show<'_>) -> Result<Option<StorageError>, DumpError> {
-    let mut unreadable = None;
-    for (zxid, file) in layout.list_snapshots()?.into_iter().rev() {
-        let tree = match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, &file) {
-            Ok(tree) => tree,
-            Err(error) => {
-                let problem = error.to_string();
-                unreadable.get_or_insert(StorageError::Unreadable { file, problem });
-                continue;
-            }
-        };
+    let newest = snapshots::read_newest::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
+    if let Some((file, Snapshot { zxid, state: tree })) = newest.readable {
         show(json!({
-            "kind": "snapshot",
-            "file": file.display().to_string(),
-            "zxid": hex(zxid),
-            "znodes": tree.znode_count(),
-            "sessions": tree.sessions().len(),
-            "digest": format!("0x{:x}", tree.digest()),
+        "kind": "snapshot",
+        "file": file.display().to_string(),
+        "zxid": hex(zxid),
+        "znodes": tree.znode_count(),
+        "sessions": tree.sessions().len(),
+        "digest": format!("0x{:x}", tree.digest()),
         }))?;
         for (session, timeout_ms) in tree.sessions() {
-            let session = session_name(*session);
+            let session = session.to_string();
             show(json!({"kind": "session", "session": session, "timeout_ms": timeout_ms}))?;
         }
         for (path, node) in tree.walk() {
             show(znode(&path, &node))?;
         }
-        break;
     }
-    Ok(unreadable)
+    let unreadable = newest.unreadable.into_iter().next();
+    Ok(unreadable.map(|(_, file, problem)| StorageError::Unreadable { file, problem }))
 }
 
 /// Converts a znode to JSON, with its stat as clients see it.
@@ -123,24 +116,19 @@ fn znode(path: &str, node: &Node<'_>) -> Value {
 
 /// Adds the fields of a stat to a JSON object.
 pub fn insert_stat(shown: &mut Map<String, Value>, stat: &Stat) {
-    for (name, value) in [
-        ("czxid", hex(stat.czxid)),
-        ("mzxid", hex(stat.mzxid)),
-        ("pzxid", hex(stat.pzxid)),
-        ("ephemeral_owner", session_name(stat.ephemeral_owner)),
-    ] {
-        shown.insert(name.into(), value.into());
-    }
-    for (name, value) in [
-        ("ctime", stat.ctime),
-        ("mtime", stat.mtime),
-        ("version", stat.version.into()),
-        ("cversion", stat.cversion.into()),
-        ("aversion", stat.aversion.into()),
-        ("num_children", stat.num_children.into()),
-    ] {
-        shown.insert(name.into(), value.into());
-    }
+    let fields = [
+        ("czxid", json!(hex(stat.czxid))),
+        ("mzxid", json!(hex(stat.mzxid))),
+        ("pzxid", json!(hex(stat.pzxid))),
+        ("ephemeral_owner", json!(stat.ephemeral_owner.to_string())),
+        ("ctime", json!(stat.ctime)),
+        ("mtime", json!(stat.mtime)),
+        ("version", json!(stat.version)),
+        ("cversion", json!(stat.cversion)),
+        ("aversion", json!(stat.aversion)),
+        ("num_children", json!(stat.num_children)),
+    ];
+    shown.extend(fields.map(|(name, value)| (name.to_owned(), value)));
 }
 
 fn dump_log(
@@ -160,18 +148,13 @@ fn dump_log(
             show(transaction(*offset, entry.zxid, &entry.txn))?;
         }
     }
+    let offset = log.scan.end;
     match log.scan.tail {
         Tail::Clean => Ok(()),
-        Tail::Torn(problem) => {
-            let offset = log.scan.end;
-            show(json!({"kind": "interrupted", "offset": offset, "problem": problem}))?;
-            Ok(())
-        }
-        Tail::Corrupt(problem) => Err(DumpError::Storage(StorageError::Corrupt {
-            file: file.to_owned(),
-            offset: log.scan.end as u64,
-            problem: problem.to_owned(),
-        })),
+        Tail::Torn(problem) => Ok(show(
+            json!({"kind": "interrupted", "offset": offset, "problem": problem}),
+        )?),
+        Tail::Corrupt(problem) => Err(StorageError::corrupt(file, offset, problem).into()),
     }
 }
 
@@ -181,7 +164,7 @@ fn transaction(offset: usize, zxid: Zxid, txn: &Txn) -> Value {
     shown.insert("offset".into(), offset.into());
     shown.insert("zxid".into(), hex(zxid).into());
     shown.insert("time".into(), txn.time.into());
-    shown.insert("session".into(), session_name(txn.session).into());
+    shown.insert("session".into(), txn.session.to_string().into());
     shown.insert("cxid".into(), txn.cxid.into());
     let body = serde_json::to_value(&txn.body).unwrap_or_default();
     shown.extend(body_fields(body));
@@ -194,15 +177,11 @@ fn transaction(offset: usize, zxid: Zxid, txn: &Txn) -> Value {
 /// Flattens a serialized enum variant: `{"SetData": {"path": ..}}` becomes
 /// `{"type": "SetData", "path": ..}`.
 fn body_fields(body: Value) -> Map<String, Value> {
-    let mut shown = Map::new();
     let (kind, fields) = match body {
-        Value::Object(variant) => match variant.into_iter().next() {
-            Some(variant) => variant,
-            None => return shown,
-        },
-        other => (other.as_str().unwrap_or_default().to_owned(), Value::Null),
+        Value::Object(variant) => variant.into_iter().next().unwrap_or_default(),
+        other => (plain_text(&other), Value::Null),
     };
-    shown.insert("type".into(), kind.into());
+    let mut shown = Map::from_iter([("type".to_owned(), kind.into())]);
     match fields {
         Value::Null => {}
         Value::Object(fields) => {
@@ -223,16 +202,16 @@ fn body_fields(body: Value) -> Map<String, Value> {
 
 /// Adds a field of a transaction. Data and ACLs are formatted like those of a znode.
 fn insert_field(shown: &mut Map<String, Value>, name: String, value: Value) {
-    match name.as_str() {
-        "data" => match serde_json::from_value::<Data>(value.clone()) {
-            Ok(data) => insert_data(shown, &data),
-            Err(_) => drop(shown.insert(name, value)),
-        },
-        "acl" => match serde_json::from_value::<AclList>(value.clone()) {
-            Ok(acl) => drop(shown.insert(name, acl_names(&acl))),
-            Err(_) => drop(shown.insert(name, value)),
-        },
-        _ => drop(shown.insert(name, value)),
+    if name == "data"
+        && let Ok(data) = serde_json::from_value(value.clone())
+    {
+        insert_data(shown, &data);
+    } else if name == "acl"
+        && let Ok(acl) = serde_json::from_value::<AclList>(value.clone())
+    {
+        shown.insert(name, acl_names(&acl));
+    } else {
+        shown.insert(name, value);
     }
 }
 
@@ -260,55 +239,43 @@ fn hex(zxid: Zxid) -> String {
     format!("0x{:x}", zxid.0)
 }
 
-fn session_name(session: SessionId) -> String {
-    format!("{session}")
-}
-
 /// Formats a JSON object as one line: the identifying values first, then `key=value` for the rest.
 fn text(value: &Value) -> String {
-    let Value::Object(fields) = value else {
-        return value.to_string();
-    };
-    let plain = |name: &str| fields.get(name).map(plain_text);
-    let mut tokens = Vec::new();
     let heads = ["kind", "zxid", "time", "type", "path"];
+    let mut tokens = Vec::new();
     for head in heads {
-        match (head, plain(head)) {
-            (_, None) => {}
-            ("kind", Some(kind)) if kind == "txn" || kind == "znode" => {}
-            ("time", Some(_)) => tokens.push(date(fields["time"].as_i64().unwrap_or_default())),
-            ("path", Some(_)) => tokens.push(fields["path"].to_string()),
-            (_, Some(text)) => tokens.push(text),
+        match value.get(head) {
+            Some(kind) if head == "kind" && (kind == "txn" || kind == "znode") => {}
+            field => tokens.extend(field.map(|field| field_text(head, field))),
         }
     }
-    for (name, value) in fields
-        .iter()
-        .filter(|(name, _)| !heads.contains(&name.as_str()))
-    {
-        let value = match (name.as_str(), value) {
-            ("ctime" | "mtime", value) => date(value.as_i64().unwrap_or_default()),
-            ("operations", Value::Array(parts)) => {
-                let parts: Vec<String> = parts.iter().map(text).collect();
-                format!("[{}]", parts.join("; "))
-            }
-            ("acl", Value::Array(names)) => {
-                let names: Vec<String> = names.iter().map(plain_text).collect();
-                names.join(",")
-            }
-            ("session" | "ephemeral_owner", value) => plain_text(value),
-            ("czxid" | "mzxid" | "pzxid", value) => plain_text(value),
-            (_, value) => value.to_string(),
-        };
-        tokens.push(format!("{name}={value}"));
+    for (name, field) in value.as_object().into_iter().flatten() {
+        if !heads.contains(&name.as_str()) {
+            tokens.push(format!("{name}={}", field_text(name, field)));
+        }
     }
     tokens.join(" ")
 }
 
+/// Formats the value of the field `name` for a line of text.
+fn field_text(name: &str, value: &Value) -> String {
+    match (name, value) {
+        ("time" | "ctime" | "mtime", _) => date(value.as_i64().unwrap_or_default()),
+        ("operations", Value::Array(parts)) => {
+            let parts: Vec<String> = parts.iter().map(text).collect();
+            format!("[{}]", parts.join("; "))
+        }
+        ("acl", Value::Array(names)) => names.iter().map(plain_text).collect::<Vec<_>>().join(","),
+        ("kind" | "type" | "session" | "ephemeral_owner", _) => plain_text(value),
+        ("zxid" | "czxid" | "mzxid" | "pzxid", _) => plain_text(value),
+        _ => value.to_string(),
+    }
+}
+
 /// Formats a JSON value, omitting the quotes of a string.
 fn plain_text(value: &Value) -> String {
-    value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned)
+    let text = value.as_str();
+    text.map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Formats milliseconds since the Unix epoch as an RFC 3339 timestamp in UTC.
@@ -331,7 +298,7 @@ pub fn date(millis: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use znode::{TxnBody, acl};
+    use znode::{SessionId, TxnBody, acl};
 
     #[test]
     fn time_is_formatted_as_a_date() {

@@ -230,6 +230,15 @@ fn io_hint(error: &io::Error) -> &'static str {
 }
 
 impl StorageError {
+    /// Creates the error for invalid bytes at `offset` of `file`.
+    pub(crate) fn corrupt(file: &Path, offset: usize, problem: impl ToString) -> Self {
+        Self::Corrupt {
+            file: file.to_owned(),
+            offset: offset as u64,
+            problem: problem.to_string(),
+        }
+    }
+
     /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();

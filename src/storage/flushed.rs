@@ -48,10 +48,9 @@ impl FlushMarker {
             disk.write_at(&self.file, &self.path, 0, &content(zxid))?;
         }
         if zxid < before {
-            self.sync(disk)
-        } else {
-            Ok(())
+            self.sync(disk)?;
         }
+        Ok(())
     }
 
     /// Makes the marker durable.

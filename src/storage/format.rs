@@ -112,44 +112,36 @@ pub(crate) enum Tail {
 
 /// Finds the valid records of a log file and classifies the bytes after them.
 pub(crate) fn scan(bytes: &[u8]) -> Scan {
-    let mut scan = Scan {
-        records: Vec::new(),
-        end: 0,
-        tail: Tail::Clean,
+    let (mut records, mut end) = (Vec::new(), 0);
+    let tail = if bytes.starts_with(&HEADER) {
+        end = HEADER.len();
+        while let Some(body) = record_at(bytes, end) {
+            end = body.end + 1;
+            records.push(body);
+        }
+        tail(bytes, end)
+    } else if HEADER.starts_with(bytes) {
+        Tail::Torn("the header is incomplete")
+    } else {
+        Tail::Corrupt("there is no log header")
     };
-    if !bytes.starts_with(&HEADER) {
-        scan.tail = if HEADER.starts_with(bytes) {
-            Tail::Torn("the header is incomplete")
-        } else {
-            Tail::Corrupt("there is no log header")
-        };
-        return scan;
-    }
-    scan.end = HEADER.len();
-    let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count();
-    let content = (bytes.len() - zeros).max(HEADER.len());
-    while scan.end < content {
-        let Some(body) = record_at(bytes, scan.end) else {
-            scan.tail = tail(bytes, scan.end, content);
-            return scan;
-        };
-        scan.end = body.end + 1;
-        scan.records.push(body);
-    }
-    scan
+    Scan { records, end, tail }
+}
+
+/// Returns the offset just after the last byte that is not zero.
+fn content_end(bytes: &[u8]) -> usize {
+    let last = bytes.iter().rposition(|byte| *byte != 0);
+    last.map_or(0, |last| last + 1)
 }
 
 /// Returns whether the invalid record at `offset` overlaps a sector that was apparently never
 /// written, because the record's part of that sector is all zeros.
 pub(crate) fn has_hole(bytes: &[u8], offset: usize) -> bool {
     let length = head(bytes, offset).map_or(0, |(_, length)| length);
-    let end = offset
-        .saturating_add(RECORD_HEADER_BYTES)
-        .saturating_add(length);
+    let end = (offset + RECORD_HEADER_BYTES).saturating_add(length);
     // If the length is wrong, the preallocated zeros must not count as a hole. Neither must the
     // first four bytes of the record, which are always zero.
-    let last = bytes.iter().rposition(|byte| *byte != 0);
-    let end = end.min(last.map_or(0, |last| last + 1));
+    let end = end.min(content_end(bytes));
     ((offset + 4) / SECTOR_BYTES..=end / SECTOR_BYTES).any(|sector| {
         let part =
             (sector * SECTOR_BYTES).max(offset)..((sector + 1) * SECTOR_BYTES).min(bytes.len());
@@ -159,16 +151,13 @@ pub(crate) fn has_hole(bytes: &[u8], offset: usize) -> bool {
 }
 
 /// Returns the checksum and the length of the record at `offset`.
-fn head(bytes: &[u8], offset: usize) -> Option<(u64, usize)> {
-    let (checksum, after) = bytes.get(offset..)?.split_first_chunk::<8>()?;
-    let length = after.first_chunk::<4>()?;
-    Some((
-        u64::from_be_bytes(*checksum),
-        u32::from_be_bytes(*length) as usize,
-    ))
+pub(crate) fn head(bytes: &[u8], offset: usize) -> Option<(u64, usize)> {
+    let (checksum, after) = bytes.get(offset..)?.split_first_chunk()?;
+    let length = u32::from_be_bytes(*after.first_chunk()?);
+    Some((u64::from_be_bytes(*checksum), length as usize))
 }
 
-fn checksum_matches(checksum: u64, body: &[u8]) -> bool {
+pub(crate) fn checksum_matches(checksum: u64, body: &[u8]) -> bool {
     u64::from(simd_adler32::adler32(&body)) == checksum
 }
 
@@ -182,21 +171,23 @@ fn record_at(bytes: &[u8], offset: usize) -> Option<Range<usize>> {
     (ends && checksum_matches(checksum, &bytes[start..end])).then_some(start..end)
 }
 
-/// Classifies the invalid bytes from offset `from` to `content`, the end of the nonzero bytes.
+/// Classifies the bytes from offset `from`, at which no valid record starts.
 ///
 /// An interrupted write leaves a prefix of a record. A record that has its full length but is
 /// invalid, or that is valid except for one field, was therefore changed later. It may have been
 /// acknowledged.
-fn tail(bytes: &[u8], from: usize, content: usize) -> Tail {
+fn tail(bytes: &[u8], from: usize) -> Tail {
+    let content = content_end(bytes);
+    if content <= from {
+        return Tail::Clean;
+    }
     // The upper half of a checksum is zero, which rules out nearly every offset cheaply.
     let has_later_record = (from..content)
         .any(|offset| bytes[offset..].starts_with(&[0; 4]) && record_at(bytes, offset).is_some());
     if has_later_record {
         return Tail::Corrupt("the record is invalid, but a valid record follows it");
     }
-    let (Some((checksum, length)), true) =
-        (head(bytes, from), content - from >= RECORD_HEADER_BYTES)
-    else {
+    let Some((checksum, length)) = head(&bytes[..content], from) else {
         return Tail::Torn("the record is incomplete");
     };
     if length == 0 {

@@ -19,7 +19,7 @@
 use crate::checksummed::{read_checksummed, with_checksum};
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::layout::Layout;
+use crate::layout::{Layout, file_name};
 use std::path::{Path, PathBuf};
 use types::{Epoch, Zxid};
 use zab::{Payload, Storage};
@@ -66,10 +66,8 @@ impl HighWaterMark {
 
 /// Reads the mark and the file name in it. Returns a zero mark if there is none.
 pub(crate) fn read(layout: &Layout) -> Result<(HighWaterMark, String), StorageError> {
-    Ok(
-        read_checksummed(&layout.high_water_mark(), "a high-water mark", parse)?
-            .unwrap_or_default(),
-    )
+    let mark = read_checksummed(&layout.high_water_mark(), "a high-water mark", parse)?;
+    Ok(mark.unwrap_or_default())
 }
 
 /// Returns the path and the content of the mark's file. `last_log` is the log that contains the
@@ -77,50 +75,38 @@ pub(crate) fn read(layout: &Layout) -> Result<(HighWaterMark, String), StorageEr
 pub(crate) fn file(
     layout: &Layout,
     disk: &Disk,
-    write_mark: HighWaterMark,
+    mark: HighWaterMark,
     last_log: Option<&Path>,
 ) -> Result<(PathBuf, Vec<u8>), StorageError> {
-    disk.check_pinned(&layout.log(write_mark.zxid))?;
-    let file_with_zxid = match last_log {
-        Some(path) => name(path),
-        None => file_with_zxid(layout, write_mark.zxid)?,
+    disk.check_pinned(&layout.log(mark.zxid))?;
+    let name = match last_log {
+        Some(path) => file_name(path),
+        None => file_with_zxid(layout, mark.zxid)?,
     };
-    let HighWaterMark {
-        accepted,
-        current,
-        zxid,
-    } = write_mark;
-    let line = format!("{accepted} {current} {:x} {file_with_zxid}", zxid.0);
+    let (accepted, current) = (mark.accepted, mark.current);
+    let line = format!("{accepted} {current} {:x} {name}", mark.zxid.0);
     Ok((layout.high_water_mark(), with_checksum(&line).into_bytes()))
 }
 
-/// Returns the name of the file that contains `zxid`: the last log that starts at or before it, or
-/// else a snapshot.
+/// Returns the name of the file that contains `zxid`: the last log that starts at or before it,
+/// or else a snapshot.
 fn file_with_zxid(layout: &Layout, zxid: Zxid) -> Result<String, StorageError> {
     let logs = layout.list_logs()?.into_iter();
     let mut files = layout.list_snapshots()?.into_iter().chain(logs);
     let last = files.rfind(|(first, _)| *first <= zxid);
-    Ok(last.map(|(_, path)| name(&path)).unwrap_or_default())
-}
-
-fn name(path: &Path) -> String {
-    let name = path.file_name().unwrap_or_default();
-    name.to_string_lossy().into_owned()
+    Ok(last.map(|(_, path)| file_name(&path)).unwrap_or_default())
 }
 
 fn parse(line: &str) -> Option<(HighWaterMark, String)> {
     let mut fields = line.splitn(4, ' ');
-    let accepted = Epoch(fields.next()?.parse().ok()?);
-    let current = Epoch(fields.next()?.parse().ok()?);
-    let zxid = Zxid(u64::from_str_radix(fields.next()?, 16).ok()?);
-    let write_mark = HighWaterMark {
-        accepted,
-        current,
-        zxid,
+    let mark = HighWaterMark {
+        accepted: Epoch(fields.next()?.parse().ok()?),
+        current: Epoch(fields.next()?.parse().ok()?),
+        zxid: Zxid(u64::from_str_radix(fields.next()?, 16).ok()?),
     };
     // The current epoch never exceeds the accepted one. Recovery would copy such invalid epochs to
     // their files.
-    (current <= accepted).then_some((write_mark, fields.next()?.to_owned()))
+    (mark.current <= mark.accepted).then_some((mark, fields.next()?.to_owned()))
 }
 
 #[cfg(test)]
@@ -167,7 +153,11 @@ mod tests {
             }
             for _ in 0..2 {
                 let text = recovery_error(&layout);
-                for word in ["log.200000001", "keepright reset-data", "keepright.highwater"] {
+                for word in [
+                    "log.200000001",
+                    "keepright reset-data",
+                    "keepright.highwater",
+                ] {
                     assert!(text.contains(word), "{text}");
                 }
             }

@@ -9,32 +9,7 @@ use crate::error::StorageError;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-
-/// A directory in use. It is held open, so that its inode number cannot be reused.
-#[derive(Debug)]
-pub(crate) struct PinnedDir {
-    path: PathBuf,
-    dir: File,
-}
-
-impl PinnedDir {
-    /// Opens the directory that `path` currently refers to.
-    pub(crate) fn open(path: &Path) -> Result<Self, StorageError> {
-        let dir = File::open(path).map_err(StorageError::io("open", path))?;
-        let path = path.to_owned();
-        Ok(Self { path, dir })
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Fails if the path no longer refers to this directory.
-    pub(crate) fn check(&self) -> Result<(), StorageError> {
-        ensure_same_file(&self.path, &self.dir)
-    }
-}
+use std::path::Path;
 
 /// Fails if `path` does not refer to the open `file`.
 pub(crate) fn ensure_same_file(path: &Path, file: &File) -> Result<(), StorageError> {

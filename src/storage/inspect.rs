@@ -15,7 +15,6 @@ use crate::{flushed, format::Tail, pairing, snapshots, zookeeper_verdict};
 use service::ZooKeeper;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use types::Zxid;
 use znode::{Tree, acl};
 
@@ -92,12 +91,9 @@ impl Layout {
     /// # Errors
     /// Fails if a path is not a readable data directory.
     pub fn existing(data_dir: &Path, log_dir: Option<&Path>) -> Result<Self, StorageError> {
-        let layout = Self::new(data_dir, log_dir.unwrap_or(data_dir));
-        let dirs = [
-            (data_dir, layout.snapshots()),
-            (log_dir.unwrap_or(data_dir), layout.logs()),
-        ];
-        for (named, dir) in dirs {
+        let named = [data_dir, log_dir.unwrap_or(data_dir)];
+        let layout = Self::new(named[0], named[1]);
+        for (named, dir) in named.into_iter().zip([layout.snapshots(), layout.logs()]) {
             let problem = match dir.read_dir() {
                 Ok(_) => continue,
                 Err(_) if !named.exists() => "does not exist",
@@ -168,19 +164,19 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
             Ok(None) => FileState::Repairable(
                 "is missing; the epoch of the last transaction is used".to_owned(),
             ),
-            Err(error) => corrupt(None, &error, RESYNC_OR_RESTORE_HINT.to_owned()),
+            Err(error) => corrupt(None, error, RESYNC_OR_RESTORE_HINT),
         };
         let verdict = zookeeper_verdict::of_epoch(&file);
         found(file, state, Some(verdict));
     }
+    let leftover = if in_use {
+        "is being written or removed"
+    } else {
+        "was left by an interrupted write; the next startup removes it"
+    };
     for file in temporary_files(layout)? {
         if file != layout.incoming() {
-            let state = if in_use {
-                "is being written or removed"
-            } else {
-                "was left by an interrupted write; the next startup removes it"
-            };
-            found(file, FileState::Repairable(state.to_owned()), None);
+            found(file, FileState::Repairable(leftover.to_owned()), None);
         }
     }
     let attempt = || match pending_replacement(layout)? {
@@ -206,17 +202,15 @@ fn snapshot_state(zxid: Zxid, file: &Path) -> FileState {
         Err(problem) => {
             let hint =
                 "if a server can still start (see the last line), remove this file. If it cannot: ";
-            corrupt(None, &problem, format!("{hint}{RESYNC_OR_RESTORE_HINT}"))
+            corrupt(None, problem, &format!("{hint}{RESYNC_OR_RESTORE_HINT}"))
         }
     }
 }
 
 fn content(tree: &Tree) -> String {
     let deny_all = acl::deny_all();
-    let unlisted = tree
-        .walk()
-        .filter(|(_, node)| *node.acl == deny_all)
-        .count();
+    let nodes = tree.walk();
+    let unlisted = nodes.filter(|(_, node)| *node.acl == deny_all).count();
     let orphans = tree.owners_without_session().count();
     let mut text = format!(
         "{} znodes, {} sessions, digest 0x{:x}",
@@ -245,29 +239,16 @@ fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
         Err(StorageError::Corrupt {
             offset, problem, ..
         }) => return corrupt_log(file, offset, &problem),
-        Err(error) => {
-            return corrupt(
-                None,
-                &error,
-                "check the disk and the permissions".to_owned(),
-            );
-        }
+        Err(error) => return corrupt(None, error, "check the disk and the permissions"),
     };
-    let end = log.scan.end as u64;
-    let zxid = |entry: Option<&(usize, zab::Entry<Arc<znode::Txn>>)>| {
-        entry.map_or(0, |(_, entry)| entry.zxid.0)
-    };
+    let (end, count) = (log.scan.end as u64, log.entries.len());
+    let [first, last] = [log.entries.first(), log.entries.last()]
+        .map(|entry| entry.map_or(0, |(_, entry)| entry.zxid.0));
     match log.scan.tail {
-        Tail::Clean => FileState::Valid(format!(
-            "{} transactions, 0x{:x} to 0x{:x}",
-            log.entries.len(),
-            zxid(log.entries.first()),
-            zxid(log.entries.last()),
-        )),
+        Tail::Clean => FileState::Valid(format!("{count} transactions, {first:#x} to {last:#x}")),
         Tail::Torn(problem) => FileState::Repairable(format!(
-            "{problem} at offset {end}, left by an interrupted write; the next startup drops it. The {} \
-                         transactions before it are valid",
-            log.entries.len()
+            "{problem} at offset {end}, left by an interrupted write; the next startup drops it. \
+             The {count} transactions before it are valid"
         )),
         Tail::Corrupt(problem) => corrupt_log(file, end, problem),
     }
@@ -279,14 +260,14 @@ fn corrupt_log(file: &Path, offset: u64, problem: &str) -> FileState {
                  then remove the later logs and snapshots, and keepright.highwater in the snapshot directory",
         file.display()
     );
-    corrupt(Some(offset), &problem, hint)
+    corrupt(Some(offset), problem, &hint)
 }
 
-fn corrupt(offset: Option<u64>, problem: &dyn std::fmt::Display, hint: String) -> FileState {
+fn corrupt(offset: Option<u64>, problem: impl ToString, hint: &str) -> FileState {
     FileState::Corrupt {
         offset,
         problem: problem.to_string(),
-        hint,
+        hint: hint.to_owned(),
     }
 }
 
@@ -304,7 +285,7 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
         history.last_zxid().0,
         snapshot.zxid.0,
         snapshot.state.znode_count(),
-        history.after(snapshot.zxid).count(),
+        found.loading.transactions,
         found.storage.accepted_epoch,
         found.storage.current_epoch,
     );
@@ -317,11 +298,8 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
 
 /// Describes the state that recovery would find after completing a pending replacement.
 fn start_with_replacement(layout: &Layout, target: &Path) -> Result<String, StorageError> {
-    let file = if layout.incoming().exists() {
-        layout.incoming()
-    } else {
-        target.to_owned()
-    };
+    let incoming = Some(layout.incoming()).filter(|file| file.exists());
+    let file = incoming.unwrap_or_else(|| target.to_owned());
     match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), Zxid::ZERO, &file) {
         Ok(tree) => Ok(format!(
             "a pending replacement first replaces the history with {}: {} znodes",

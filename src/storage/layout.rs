@@ -2,7 +2,7 @@
 
 use crate::error::StorageError;
 use config::{Compression, Purge};
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use types::Zxid;
@@ -54,6 +54,13 @@ impl Layout {
 
     pub(crate) fn logs(&self) -> PathBuf {
         self.log_dir.join("version-2")
+    }
+
+    /// Returns the snapshot directory and, if it is a different one, the log directory.
+    pub(crate) fn dirs(&self) -> Vec<PathBuf> {
+        let mut dirs = vec![self.snapshots(), self.logs()];
+        dirs.dedup();
+        dirs
     }
 
     pub(crate) fn accepted_epoch(&self) -> PathBuf {
@@ -116,10 +123,8 @@ impl Layout {
         [self.snapshots(), self.logs()].map(|dir| {
             let entries = dir.read_dir().into_iter().flatten().flatten();
             let files = entries.filter_map(|entry| entry.metadata().ok());
-            files
-                .filter(|file| file.is_file())
-                .map(|file| file.len())
-                .sum()
+            let files = files.filter(|file| file.is_file());
+            files.map(|file| file.len()).sum()
         })
     }
 
@@ -137,6 +142,13 @@ impl Layout {
     }
 }
 
+/// Returns the last part of a path.
+pub(crate) fn file_name(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+/// Lists the files in `dir` whose name is `prefix` followed by a zxid, oldest first.
 pub(crate) fn list(dir: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
     let mut files = Vec::new();
     for entry in dir.read_dir().map_err(StorageError::io("list", dir))? {
@@ -167,17 +179,12 @@ pub(crate) fn zxid_of(name: &str, prefix: &str) -> Option<Zxid> {
 
 fn lock(dir: &Path) -> Result<File, StorageError> {
     let path = dir.join("keepright.lock");
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(StorageError::io("open", &path))?;
+    let mut options = File::options();
+    let file = options.create(true).truncate(false).write(true).open(&path);
+    let file = file.map_err(StorageError::io("open", &path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(std::fs::TryLockError::WouldBlock) => Err(StorageError::Locked {
-            dir: dir.to_owned(),
-        }),
-        Err(std::fs::TryLockError::Error(error)) => Err(StorageError::io("lock", &path)(error)),
+        Err(TryLockError::WouldBlock) => Err(StorageError::Locked { dir: dir.into() }),
+        Err(TryLockError::Error(error)) => Err(StorageError::io("lock", &path)(error)),
     }
 }

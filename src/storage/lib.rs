@@ -51,6 +51,7 @@ mod store;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod worker;
 mod writer;
 mod zookeeper;
 mod zookeeper_verdict;

@@ -15,7 +15,6 @@ use crate::checksummed::{read_checksummed, with_checksum};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::layout::Layout;
-use std::fmt::Write;
 use std::path::PathBuf;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
@@ -46,21 +45,17 @@ pub(crate) fn file(
 }
 
 pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
-    let mut line = match disk_state {
+    let state = match disk_state {
         DiskState::Intact => "kept",
         DiskState::New => "new",
         DiskState::Wiped => "forgot",
-    }
-    .to_owned();
-    for record in lineage.records() {
-        let (epoch, name, after) = (record.epoch, record.id, record.after.0);
-        let _ = write!(line, " {epoch}/{name}/{after:x}/"); // Writing to a string cannot fail.
-        for (index, sid) in record.voters.iter().enumerate() {
-            let comma = if index == 0 { "" } else { "," };
-            let _ = write!(line, "{comma}{sid}");
-        }
-    }
-    line
+    };
+    let records = lineage.records().iter().map(|record| {
+        let (epoch, id, after) = (record.epoch, record.id, record.after.0);
+        let voters: Vec<_> = record.voters.iter().map(|sid| sid.to_string()).collect();
+        format!(" {epoch}/{id}/{after:x}/{}", voters.join(","))
+    });
+    format!("{state}{}", records.collect::<String>())
 }
 
 pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
@@ -71,11 +66,9 @@ pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
         "forgot" => DiskState::Wiped,
         _ => return None,
     };
-    let records: Option<Vec<_>> = fields.map(record).collect();
-    let records = records?;
-    let ordered = records
-        .windows(2)
-        .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].after <= pair[1].after);
+    let records: Vec<_> = fields.map(record).collect::<Option<_>>()?;
+    let ordered =
+        records.is_sorted_by(|one, next| one.epoch < next.epoch && one.after <= next.after);
     ordered.then(|| (disk_state, Lineage::of(records)))
 }
 

@@ -54,62 +54,52 @@ pub(crate) fn examine(layout: &Layout) -> Result<MarkerUpdate, StorageError> {
     if data != logs {
         check_misplaced_files(layout)?;
     }
-    let of_data = read_checksummed(
-        &data.join(SNAPSHOTS),
-        "a directory marker",
-        parse_snapshot_marker,
-    )?;
-    let of_logs = read_checksummed(&logs.join(LOGS), "a directory marker", parse_log_marker)?;
-    match (of_data, of_logs) {
-        (None, None) => Ok(MarkerUpdate::Join(None)),
+    let expected = "a directory marker";
+    let of_data = read_checksummed(&data.join(SNAPSHOTS), expected, parse_snapshot_marker)?;
+    let of_logs = read_checksummed(&logs.join(LOGS), expected, parse_log_marker)?;
+    let (data_name, logs_name) = (data.display(), logs.display());
+    let (problem, hint) = match (of_data, of_logs) {
+        (None, None) => return Ok(MarkerUpdate::Join(None)),
         // There are no logs, so it does not matter which server the marker belonged to.
-        (None, Some(name)) if layout.list_logs()?.is_empty() => Ok(MarkerUpdate::Join(Some(name))),
-        (None, Some(_)) => Err(mismatch_error(
-            layout,
+        (None, name) if layout.list_logs()?.is_empty() => return Ok(MarkerUpdate::Join(name)),
+        (None, Some(_)) => (
             format!(
-                "{} contains the logs of another dataDir: {} has no {SNAPSHOTS}",
-                logs.display(),
-                data.display()
+                "{logs_name} contains the logs of another dataDir: {data_name} has no {SNAPSHOTS}"
             ),
             format!(
-                "set dataDir to the directory that belongs to these logs; or, to resynchronize this server from the leader, move {} away as well",
-                logs.display()
+                "set dataDir to the directory that belongs to these logs; or, to resynchronize \
+                 this server from the leader, move {logs_name} away as well"
             ),
-        )),
-        (Some(mark), None) if mark.joining => Ok(MarkerUpdate::Join(Some(mark.name))),
-        (Some(mark), None) => Err(missing(layout, &mark)),
-        (Some(mark), Some(name)) if mark.name != name => Err(mismatch_error(
-            layout,
+        ),
+        (Some(mark), Some(name)) if mark.name != name => (
             format!(
-                "the logs in {} do not belong to the snapshots in {} (whose logs were in {})",
-                logs.display(),
-                data.display(),
+                "the logs in {logs_name} do not belong to the snapshots in {data_name} (whose logs \
+                 were in {})",
                 mark.logs
             ),
             "set dataDir and dataLogDir to directories that belong together".to_owned(),
-        )),
-        (Some(mark), Some(_)) if mark.joining => Ok(MarkerUpdate::Join(Some(mark.name))),
-        (Some(mark), Some(_)) if mark.logs != shown(&logs) => {
-            Ok(MarkerUpdate::UpdatePath(mark.name))
-        }
-        (Some(_), Some(_)) => Ok(MarkerUpdate::Nothing),
-    }
+        ),
+        (Some(mark), _) if mark.joining => return Ok(MarkerUpdate::Join(Some(mark.name))),
+        (Some(mark), None) => missing(&data, &logs, &mark.logs),
+        (Some(mark), Some(_)) if mark.logs == shown(&logs) => return Ok(MarkerUpdate::Nothing),
+        (Some(mark), Some(_)) => return Ok(MarkerUpdate::UpdatePath(mark.name)),
+    };
+    Err(mismatch_error(layout, problem, hint))
 }
 
 /// Checks the two directories and writes any markers that are missing or outdated.
 pub(crate) fn join(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
-    match examine(layout)? {
-        MarkerUpdate::Nothing => Ok(()),
-        MarkerUpdate::UpdatePath(name) => {
-            write(disk, &[snapshot_marker_file(layout, &name, false)])
-        }
+    let name = match examine(layout)? {
+        MarkerUpdate::Nothing => return Ok(()),
+        MarkerUpdate::UpdatePath(name) => name,
         MarkerUpdate::Join(name) => {
             let name = name.map_or_else(|| random_name(layout), Ok)?;
             let of_logs = (layout.logs().join(LOGS), name.clone());
             write(disk, &[snapshot_marker_file(layout, &name, true), of_logs])?;
-            write(disk, &[snapshot_marker_file(layout, &name, false)])
+            name
         }
-    }
+    };
+    write(disk, &[snapshot_marker_file(layout, &name, false)])
 }
 
 /// Fails if there are snapshots in the log directory or logs in the snapshot directory.
@@ -136,27 +126,23 @@ fn check_misplaced_files(layout: &Layout) -> Result<(), StorageError> {
     Err(mismatch_error(layout, problem, hint))
 }
 
-/// Builds the error for a log directory that lacks the marker for these snapshots.
-fn missing(layout: &Layout, mark: &SnapshotMarker) -> StorageError {
-    let (data, logs) = (layout.snapshots(), layout.logs());
+/// Returns the problem and the hint for a log directory that lacks the marker for the snapshots in
+/// `data`. `before` is the last known path of the logs.
+fn missing(data: &Path, logs: &Path, before: &str) -> (String, String) {
+    let (data_name, logs_name) = (data.display(), logs.display());
     let problem = format!(
-        "the logs that belong to the snapshots in {} are not in {}; they were in {}",
-        data.display(),
-        logs.display(),
-        mark.logs
+        "the logs that belong to the snapshots in {data_name} are not in {logs_name}; they were in \
+         {before}"
     );
-    let left = data.join(LOGS).exists();
-    let hint = if left {
-        move_logs(&data, &logs)
-    } else {
-        format!(
-            "set dataLogDir (fsck: --log-dir) to the directory that has the logs and {LOGS}; or {}. If the logs are lost, move {} away \
-                         so that this server resynchronizes from the leader",
-            move_logs(Path::new(&mark.logs), &logs),
-            data.display()
-        )
-    };
-    mismatch_error(layout, problem, hint)
+    if data.join(LOGS).exists() {
+        return (problem, move_logs(data, logs));
+    }
+    let hint = format!(
+        "set dataLogDir (fsck: --log-dir) to the directory that has the logs and {LOGS}; or {}. If \
+         the logs are lost, move {data_name} away so that this server resynchronizes from the leader",
+        move_logs(Path::new(before), logs)
+    );
+    (problem, hint)
 }
 
 fn move_logs(from: &Path, to: &Path) -> String {
@@ -213,9 +199,8 @@ fn shown(path: &Path) -> String {
 }
 
 fn random_name(layout: &Layout) -> Result<String, StorageError> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        StorageError::io("generate an id for", &layout.snapshots())(error.into())
-    })?;
+    let (mut bytes, dir) = ([0; 16], layout.snapshots());
+    let failed = StorageError::io("generate an id for", &dir);
+    getrandom::fill(&mut bytes).map_err(|error| failed(error.into()))?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }

@@ -31,11 +31,8 @@ pub(crate) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
     };
     let logs = layout.list_logs()?;
     // The last log that starts at or before the oldest snapshot may extend beyond it.
-    let needed = logs
-        .iter()
-        .rposition(|(first, _)| first <= oldest)
-        .unwrap_or(0);
-    for (_, path) in &logs[..needed] {
+    let needed = logs.iter().rposition(|(first, _)| first <= oldest);
+    for (_, path) in &logs[..needed.unwrap_or(0)] {
         disk.remove_large(path)?;
     }
     Ok(())

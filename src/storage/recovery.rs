@@ -13,9 +13,9 @@ use crate::error::StorageError;
 use crate::flushed;
 use crate::format::{self, Codec, RECORD_HEADER_BYTES, Scan, Tail, has_hole};
 use crate::high_water::{self, HighWaterMark};
-use crate::layout::{Layout, zxid_of};
+use crate::layout::{Layout, file_name, zxid_of};
 use crate::lineage;
-use crate::snapshots;
+use crate::snapshots::{self, Newest};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -26,15 +26,6 @@ use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retain
 /// The number of transactions before the snapshot that stay in memory, so that a learner can catch
 /// up without a full snapshot (ZooKeeper's `commitLogCount`).
 const RETAINED_TXNS: usize = 500;
-
-/// The result of recovery.
-pub(crate) struct Recovered<P: Payload> {
-    pub(crate) storage: Storage<P>,
-    pub(crate) warnings: Vec<String>,
-    pub(crate) loading: LoadStats,
-    /// The state after the last transaction, if the digest check computed it.
-    pub(crate) end: Option<Snapshot<P::Snapshot>>,
-}
 
 /// Statistics about reading a data directory at startup.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,17 +47,16 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     codec: &C,
     disk: &Disk,
 ) -> Result<Recovered<P>, StorageError> {
-    disk.sync_dir(&layout.snapshots())?;
-    if layout.logs() != layout.snapshots() {
-        disk.sync_dir(&layout.logs())?;
+    for dir in layout.dirs() {
+        disk.sync_dir(&dir)?;
     }
     finish_replacement(layout, disk)?;
     for path in temporary_files(layout)? {
         disk.remove(&path)?;
     }
-    let found = examine(layout, codec)?;
+    let mut found = examine(layout, codec)?;
     let mut files = Vec::new();
-    for repair in found.repairs {
+    for repair in found.repairs.drain(..) {
         match repair {
             Repair::Remove(path) => disk.remove(&path)?,
             Repair::Rewrite(path, content) => files.push((path, content)),
@@ -84,21 +74,18 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     if mark != found.mark {
         disk.write_files(&[high_water::file(layout, disk, mark, None)?])?;
     }
-    Ok(Recovered {
-        storage: found.storage,
-        warnings: found.warnings,
-        loading: found.loading,
-        end: found.end,
-    })
+    Ok(found)
 }
 
 /// The content of a data directory, and the repairs that it needs before new writes.
-pub(crate) struct Examined<P: Payload> {
+pub(crate) struct Recovered<P: Payload> {
     pub(crate) storage: Storage<P>,
-    pub(crate) mark: HighWaterMark,
+    /// The high-water mark that was found.
+    mark: HighWaterMark,
     pub(crate) repairs: Vec<Repair>,
     pub(crate) warnings: Vec<String>,
     pub(crate) loading: LoadStats,
+    /// The state after the last transaction, if the digest check computed it.
     pub(crate) end: Option<Snapshot<P::Snapshot>>,
 }
 
@@ -122,28 +109,27 @@ pub(crate) enum Repair {
 pub(crate) fn examine<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
-) -> Result<Examined<P>, StorageError> {
+) -> Result<Recovered<P>, StorageError> {
     let mut repairs = Vec::new();
     let mut warnings = Vec::new();
     // Read the mark before the log. A running server advances both, and the log that is read later
     // then contains everything below the mark.
     let (mark, file_with_zxid) = high_water::read(layout)?;
     let begin = Instant::now();
-    let snapshot = newest_snapshot(layout, codec, &mut warnings)?;
+    let newest = snapshots::read_newest(layout, codec)?;
     let with_snapshot = Instant::now();
-    if !snapshot.stored && snapshot.unreadable.is_none() {
+    for (_, path, problem) in &newest.unreadable {
+        warnings.push(format!(
+            "{} cannot be read ({problem}); trying an older snapshot and more of the log",
+            path.display()
+        ));
+    }
+    if newest.readable.is_none() && newest.unreadable.is_empty() {
         repairs.push(Repair::FirstSnapshot);
     }
     let known = lineage::read(layout)?;
     let (disk_state, lineage) = known.clone().unwrap_or_default();
-    let history = read_logs(
-        layout,
-        codec,
-        snapshot,
-        &lineage,
-        &mut repairs,
-        &mut warnings,
-    )?;
+    let history = read_logs(layout, codec, newest, &lineage, &mut repairs, &mut warnings)?;
     let loading = LoadStats {
         snapshot: with_snapshot - begin,
         log: with_snapshot.elapsed(),
@@ -191,7 +177,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
             end: last.0,
         });
     }
-    Ok(Examined {
+    Ok(Recovered {
         storage,
         mark,
         repairs,
@@ -211,24 +197,17 @@ pub(crate) struct Replacement {
 
 /// Reads the replacement marker, if there is one.
 pub(crate) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>, StorageError> {
-    let parse = |line: &str| parse_replacement(layout, line);
-    read_checksummed(
-        &layout.replacement_marker(),
-        "the name of a snapshot",
-        parse,
-    )
-}
-
-fn parse_replacement(layout: &Layout, line: &str) -> Option<Replacement> {
-    let (name, lineage) = match line.split_once(' ') {
-        Some((name, lineage)) => (name, Some(lineage::parse(lineage)?)),
-        None => (line, None),
+    let parse = |line: &str| {
+        let (name, lineage) = match line.split_once(' ') {
+            Some((name, lineage)) => (name, Some(lineage::parse(lineage)?)),
+            None => (line, None),
+        };
+        zxid_of(name, "snapshot.")?;
+        let snapshot = layout.snapshots().join(name);
+        Some(Replacement { snapshot, lineage })
     };
-    zxid_of(name, "snapshot.")?;
-    Some(Replacement {
-        snapshot: layout.snapshots().join(name),
-        lineage,
-    })
+    let marker = layout.replacement_marker();
+    read_checksummed(&marker, "the name of a snapshot", parse)
 }
 
 /// Completes a pending replacement of the history, if there is one. Every step is idempotent and
@@ -271,9 +250,7 @@ pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageEr
     if layout.incoming().exists() {
         files.push(layout.incoming());
     }
-    let mut dirs = vec![layout.snapshots(), layout.logs()];
-    dirs.dedup();
-    for dir in dirs {
+    for dir in layout.dirs() {
         for entry in dir.read_dir().map_err(StorageError::io("list", &dir))? {
             let path = entry.map_err(StorageError::io("list", &dir))?.path();
             let stem = path.file_stem().and_then(|stem| stem.to_str());
@@ -290,56 +267,18 @@ pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageEr
     Ok(files)
 }
 
-/// Returns the newest readable snapshot, or the empty state if there is none.
-fn newest_snapshot<P: Payload, C: Codec<P>>(
-    layout: &Layout,
-    codec: &C,
-    warnings: &mut Vec<String>,
-) -> Result<NewestSnapshot<P>, StorageError> {
-    let mut unreadable = None;
-    for (zxid, path) in layout.list_snapshots()?.into_iter().rev() {
-        match snapshots::read(codec, zxid, &path) {
-            Ok(state) => {
-                return Ok(NewestSnapshot {
-                    snapshot: Snapshot { zxid, state },
-                    stored: true,
-                    unreadable,
-                });
-            }
-            Err(problem) => {
-                warnings.push(format!(
-                    "{} cannot be read ({problem}); trying an older snapshot and more of the log",
-                    path.display()
-                ));
-                unreadable.get_or_insert((zxid, path, problem.to_string()));
-            }
-        }
-    }
-    Ok(NewestSnapshot {
-        snapshot: Snapshot::default(),
-        stored: false,
-        unreadable,
-    })
-}
-
-struct NewestSnapshot<P: Payload> {
-    snapshot: Snapshot<P::Snapshot>,
-    /// Whether the snapshot was read from a file.
-    stored: bool,
-    /// The newest unreadable snapshot and its error. The log must extend at least to its zxid.
-    unreadable: Option<(Zxid, PathBuf, String)>,
-}
-
 /// Reads the logs that follow the snapshot and builds the history.
 fn read_logs<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
-    newest: NewestSnapshot<P>,
+    newest: Newest<P>,
     lineage: &Lineage,
     repairs: &mut Vec<Repair>,
     warnings: &mut Vec<String>,
 ) -> Result<History<P>, StorageError> {
-    let base = newest.snapshot.zxid;
+    let stored = newest.readable.is_some();
+    let (_, snapshot) = newest.readable.unwrap_or_default();
+    let base = snapshot.zxid;
     let flushed = flushed::read(layout);
     let mut files = layout.list_logs()?;
     // A log is named after its first zxid. The last log that starts at or before the snapshot is
@@ -348,14 +287,13 @@ fn read_logs<P: Payload, C: Codec<P>>(
         files.drain(..first);
     }
     let mut entries = Vec::new();
-    let count = files.len();
     for (index, (_, path)) in files.iter().enumerate() {
         let read = read_log(path, codec, flushed)?;
         for (offset, entry) in read.entries {
             if is_unparsed_request(codec, entries.last(), &entry) {
                 continue;
             }
-            if !newest.stored && entries.is_empty() && !FIRST_ZXIDS.contains(&entry.zxid) {
+            if !stored && entries.is_empty() && !FIRST_ZXIDS.contains(&entry.zxid) {
                 return Err(StorageError::MissingPrefix {
                     file: path.clone(),
                     found: entry.zxid.0,
@@ -372,15 +310,9 @@ fn read_logs<P: Payload, C: Codec<P>>(
                 path.display(),
                 read.scan.end
             )),
-            Tail::Corrupt(problem) => {
-                return Err(StorageError::Corrupt {
-                    file: path.clone(),
-                    offset: read.scan.end as u64,
-                    problem: problem.to_owned(),
-                });
-            }
+            Tail::Corrupt(problem) => return Err(StorageError::corrupt(path, read.scan.end, problem)),
         }
-        if index + 1 < count {
+        if index + 1 < files.len() {
             continue;
         }
         repairs.push(if read.scan.records.is_empty() {
@@ -391,15 +323,14 @@ fn read_logs<P: Payload, C: Codec<P>>(
             Repair::Rewrite(path.clone(), content)
         });
     }
-    let last = entries
-        .last()
-        .map_or(base, |entry: &Entry<_>| entry.zxid.max(base));
-    if let Some((zxid, file, problem)) = newest.unreadable
+    // The log must extend at least to the zxid of the newest unreadable snapshot.
+    let last = entries.last().map_or(base, |entry| entry.zxid.max(base));
+    if let Some((zxid, file, problem)) = newest.unreadable.into_iter().next()
         && last < zxid
     {
         return Err(StorageError::NoSnapshot { file, problem });
     }
-    Ok(assemble(newest.snapshot, newest.stored, entries))
+    Ok(assemble(snapshot, stored, entries))
 }
 
 /// The possible zxids of the very first transaction: in standalone ZooKeeper, and in an ensemble or
@@ -429,29 +360,24 @@ fn push<T>(
 ) -> Result<(), StorageError> {
     let last = entries.last().map(|entry| entry.zxid);
     if last.is_some_and(|last| entry.zxid <= last) {
-        return Err(StorageError::Corrupt {
-            file: path.to_owned(),
-            offset: offset as u64,
-            problem: format!("zxid 0x{:x} is out of order", entry.zxid.0),
-        });
+        let problem = format!("zxid 0x{:x} is out of order", entry.zxid.0);
+        return Err(StorageError::corrupt(path, offset, problem));
     }
     let follows = |previous| follows(previous, entry.zxid, lineage);
-    if last.is_some_and(follows) {
-        entries.push(entry);
-        return Ok(());
-    }
-    // A gap that the snapshot covers is harmless. The entries before the gap are dropped, because
-    // the history must be contiguous.
-    if entry.zxid <= base || follows(base) {
+    if !last.is_some_and(follows) {
+        if entry.zxid > base && !follows(base) {
+            return Err(StorageError::Gap {
+                file: path.to_owned(),
+                end: last.unwrap_or(base).max(base).0,
+                found: entry.zxid.0,
+            });
+        }
+        // A gap that the snapshot covers is harmless. The entries before the gap are dropped,
+        // because the history must be contiguous.
         entries.clear();
-        entries.push(entry);
-        return Ok(());
     }
-    Err(StorageError::Gap {
-        file: path.to_owned(),
-        end: last.unwrap_or(base).max(base).0,
-        found: entry.zxid.0,
-    })
+    entries.push(entry);
+    Ok(())
 }
 
 /// Returns whether `next` can directly follow `previous`. Either the zxid increases by one, or
@@ -514,17 +440,12 @@ pub(crate) fn read_log<P: Payload, C: Codec<P>>(
     for body in &scan.records {
         let offset = body.start - RECORD_HEADER_BYTES;
         let entry = codec.decode_entry(&bytes[body.clone()]);
-        let entry = entry.map_err(|error| StorageError::Corrupt {
-            file: path.to_owned(),
-            offset: offset as u64,
-            problem: error.to_string(),
-        })?;
+        let entry = entry.map_err(|error| StorageError::corrupt(path, offset, error))?;
         entries.push((offset, entry));
     }
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let has_all_up_to = |flushed| match entries.last() {
         Some((_, last)) => last.zxid >= flushed,
-        None => zxid_of(&name, "log.").is_some_and(|first| first > flushed),
+        None => zxid_of(&file_name(path), "log.").is_some_and(|first| first > flushed),
     };
     // While a running server overwrites preallocated zeros, a reader can see later bytes before
     // earlier ones.
@@ -551,14 +472,9 @@ pub(crate) fn end_of<P: Payload, C: Codec<P>>(
     zxid: Zxid,
 ) -> Result<Option<u64>, StorageError> {
     let read = read_log(path, codec, None)?;
-    let kept = read
-        .entries
-        .iter()
-        .take_while(|(_, entry)| entry.zxid <= zxid)
-        .count();
-    Ok(kept
-        .checked_sub(1)
-        .map(|last| read.scan.records[last].end as u64 + 1))
+    let records = read.entries.iter().zip(&read.scan.records);
+    let kept = records.take_while(|((_, entry), _)| entry.zxid <= zxid);
+    Ok(kept.last().map(|(_, body)| body.end as u64 + 1))
 }
 
 /// Reads the accepted and the current epoch.

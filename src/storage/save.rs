@@ -32,7 +32,7 @@ pub struct Saves {
 }
 
 /// The fields that distinguish two saves of one server. The last zxid identifies the history.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 struct Summary {
     accepted_epoch: Epoch,
     current_epoch: Epoch,
@@ -43,24 +43,16 @@ struct Summary {
 }
 
 impl Summary {
-    fn of<P: Payload>(storage: &Storage<P>) -> Self {
+    /// Summarizes `storage` as it was when its history ended at `last_zxid`.
+    fn of<P: Payload>(storage: &Storage<P>, last_zxid: Zxid) -> Self {
         Self {
             accepted_epoch: storage.accepted_epoch,
             current_epoch: storage.current_epoch,
             disk_state: storage.disk_state,
             lineage: storage.lineage.clone(),
             snapshot: storage.history.snapshot().zxid,
-            last_zxid: storage.history.last_zxid(),
+            last_zxid,
         }
-    }
-
-    /// Returns whether `storage` matches this summary in everything except the last zxid.
-    fn matches_except_last_zxid<P: Payload>(&self, storage: &Storage<P>) -> bool {
-        self.accepted_epoch == storage.accepted_epoch
-            && self.current_epoch == storage.current_epoch
-            && self.disk_state == storage.disk_state
-            && self.lineage == storage.lineage
-            && self.snapshot == storage.history.snapshot().zxid
     }
 }
 
@@ -74,14 +66,13 @@ impl Saves {
             count => entries[count - 2].zxid,
         };
         if let Some(last) = &mut self.last
-            && last.last_zxid == before
-            && last.matches_except_last_zxid(&storage)
+            && *last == Summary::of(&storage, before)
             && let Some(entry) = entries.last()
         {
             last.last_zxid = entry.zxid;
             return Save::Next(entry.clone());
         }
-        self.last = Some(Summary::of(&storage));
+        self.last = Some(Summary::of(&storage, history.last_zxid()));
         storage.into()
     }
 }

@@ -12,15 +12,15 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge::purge;
+use crate::worker::Worker;
 use config::Purge;
 use metrics::Distribution;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use types::Zxid;
 use zab::{Payload, Snapshot};
@@ -43,8 +43,9 @@ pub(crate) fn encode<P: Payload, C: Codec<P>>(
     snapshot: &Snapshot<P::Snapshot>,
     file: &mut dyn Write,
 ) -> io::Result<()> {
-    let compression = layout.compression;
-    crate::compress::write(compression, file, |out| codec.write_snapshot(snapshot, out))
+    compress::write(layout.compression, file, |out| {
+        codec.write_snapshot(snapshot, out)
+    })
 }
 
 /// Reads a snapshot file, which may be compressed.
@@ -54,6 +55,35 @@ pub(crate) fn read<P: Payload, C: Codec<P>>(
     path: &Path,
 ) -> io::Result<P::Snapshot> {
     compress::read(File::open(path)?, |input| codec.read_snapshot(zxid, input))
+}
+
+/// The newest snapshots of a directory, down to the first one that can be read.
+pub(crate) struct Newest<P: Payload> {
+    /// The newest readable snapshot, and its file.
+    pub(crate) readable: Option<(PathBuf, Snapshot<P::Snapshot>)>,
+    /// The zxid, file and error of each snapshot after that one, newest first.
+    pub(crate) unreadable: Vec<(Zxid, PathBuf, String)>,
+}
+
+/// Reads the newest snapshot that can be read.
+pub(crate) fn read_newest<P: Payload, C: Codec<P>>(
+    layout: &Layout,
+    codec: &C,
+) -> Result<Newest<P>, StorageError> {
+    let (mut readable, mut unreadable) = (None, Vec::new());
+    let mut files = layout.list_snapshots()?;
+    while readable.is_none()
+        && let Some((zxid, path)) = files.pop()
+    {
+        match read(codec, zxid, &path) {
+            Ok(state) => readable = Some((path, Snapshot { zxid, state })),
+            Err(error) => unreadable.push((zxid, path, error.to_string())),
+        }
+    }
+    Ok(Newest {
+        readable,
+        unreadable,
+    })
 }
 
 /// Writes a snapshot and, if so configured, purges the files that it makes obsolete. Returns how
@@ -69,13 +99,11 @@ pub(crate) fn write_and_purge<P: Payload, C: Codec<P>>(
 ) -> Option<Duration> {
     let path = layout.snapshot(snapshot.zxid);
     let begin = Instant::now();
-    match write(layout, codec, disk, snapshot, &path) {
-        Ok(()) => tracing::info!(path = %path.display(), "wrote snapshot"),
-        Err(error) => {
-            tracing::error!(%error, "failed to write snapshot");
-            return None;
-        }
+    if let Err(error) = write(layout, codec, disk, snapshot, &path) {
+        tracing::error!(%error, "failed to write snapshot");
+        return None;
     }
+    tracing::info!(path = %path.display(), "wrote snapshot");
     let took = begin.elapsed();
     if layout.purge == Purge::WithSnapshots {
         purge_or_log(layout, disk);
@@ -91,12 +119,17 @@ fn purge_or_log(layout: &Layout, disk: &Disk) {
 
 /// The handle of the thread that writes periodic snapshots and purges old files.
 pub(crate) struct SnapshotWriter<S> {
-    queue: Option<Sender<Job<S>>>,
-    thread: Option<JoinHandle<()>>,
+    worker: Worker<Job<S>>,
+    pub(crate) status: Arc<Status>,
+}
+
+/// The state that the snapshot thread shares with other threads.
+#[derive(Default)]
+pub(crate) struct Status {
     /// The durations of snapshot writes, in milliseconds.
-    times: Arc<Mutex<Distribution>>,
+    pub(crate) times: Mutex<Distribution>,
     /// The number of queued snapshots.
-    waiting: Arc<AtomicUsize>,
+    waiting: AtomicUsize,
 }
 
 enum Job<S> {
@@ -107,68 +140,35 @@ enum Job<S> {
     Wait(Sender<()>),
 }
 
-impl<S: 'static> SnapshotWriter<S> {
+impl<S: Send + 'static> SnapshotWriter<S> {
     pub(crate) fn spawn<P: Payload<Snapshot = S>, C: Codec<P>>(
         layout: Layout,
         codec: C,
         disk: Disk,
-    ) -> std::io::Result<Self>
-    where
-        Snapshot<S>: Send,
-    {
-        let (queue, jobs) = channel::<Job<S>>();
-        let times = Arc::<Mutex<Distribution>>::default();
-        let kept = Arc::clone(&times);
-        let waiting = Arc::<AtomicUsize>::default();
-        let queued = Arc::clone(&waiting);
-        let thread = thread::Builder::new()
-            .name("snapshot".to_owned())
-            .spawn(move || work(&layout, &codec, &disk, &jobs, &queued, &kept))?;
-        Ok(Self {
-            queue: Some(queue),
-            thread: Some(thread),
-            times,
-            waiting,
-        })
-    }
-
-    pub(crate) fn times(&self) -> Arc<Mutex<Distribution>> {
-        Arc::clone(&self.times)
+    ) -> io::Result<Self> {
+        let status = Arc::<Status>::default();
+        let shared = Arc::clone(&status);
+        let run = move |jobs| work(&layout, &codec, &disk, &jobs, &shared);
+        Worker::spawn("snapshot", run).map(|worker| Self { worker, status })
     }
 
     /// Queues a snapshot. The thread skips it if a newer one is queued before the write starts.
     pub(crate) fn write(&self, snapshot: Snapshot<S>) {
-        if let Some(queue) = &self.queue {
-            self.waiting.fetch_add(1, Ordering::Relaxed);
-            let _ = queue.send(Job::Write(snapshot));
-        }
+        self.status.waiting.fetch_add(1, Ordering::Relaxed);
+        self.worker.send(Job::Write(snapshot));
     }
 
     /// Drops a large value on the snapshot thread, so that the caller does not wait for it.
     pub(crate) fn drop_in_background(&self, outdated: impl Send + 'static) {
-        if let Some(queue) = &self.queue {
-            let _ = queue.send(Job::Drop(Box::new(outdated)));
-        }
+        self.worker.send(Job::Drop(Box::new(outdated)));
     }
 
     /// Blocks until all queued jobs are done.
     pub(crate) fn wait(&self) {
         let (done, wait) = channel();
-        if let Some(queue) = &self.queue
-            && queue.send(Job::Wait(done)).is_ok()
-        {
-            // An error means that the thread has exited, so no job is pending either.
-            let _ = wait.recv();
-        }
-    }
-}
-
-impl<S> Drop for SnapshotWriter<S> {
-    fn drop(&mut self) {
-        self.queue = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        self.worker.send(Job::Wait(done));
+        // An error means that the thread has exited, so no job is pending either.
+        let _ = wait.recv();
     }
 }
 
@@ -178,8 +178,7 @@ fn work<P: Payload, C: Codec<P>>(
     codec: &C,
     disk: &Disk,
     jobs: &Receiver<Job<P::Snapshot>>,
-    waiting: &AtomicUsize,
-    times: &Mutex<Distribution>,
+    Status { times, waiting }: &Status,
 ) {
     let interval = match layout.purge {
         Purge::Every(interval) => {

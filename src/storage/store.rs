@@ -38,12 +38,13 @@ use crate::flushed::FlushMarker;
 use crate::format::{Codec, append_record};
 use crate::high_water::{self, HighWaterMark};
 use crate::identity::ensure_same_file;
-use crate::layout::Layout;
+use crate::layout::{Layout, file_name};
 use crate::lineage;
 use crate::recovery::{end_of, epoch_file, finish_replacement};
 use crate::save::Save;
 use crate::segment::Segment;
 use crate::snapshots;
+use std::io::Write;
 use std::path::PathBuf;
 use types::{Epoch, Zxid};
 use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
@@ -115,9 +116,13 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let mut count = 0;
         for save in saves {
             match save {
-                Save::Next(entry) => self.append(entry)?,
+                Save::Next(entry) => {
+                    self.log(&entry)?;
+                    self.saved.history.append(entry.zxid, entry.txn);
+                }
                 Save::Whole(storage) => {
-                    if self.removes(&storage) {
+                    let change = diff(&self.saved.history, &storage.history);
+                    if !matches!(change, LogChange::Append(_)) {
                         wait_for_snapshots();
                     }
                     self.apply(*storage)?;
@@ -127,14 +132,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         }
         self.flush()?;
         Ok(count)
-    }
-
-    /// Returns whether applying `next` would remove transactions.
-    fn removes(&self, next: &Storage<P>) -> bool {
-        !matches!(
-            diff(&self.saved.history, &next.history),
-            LogChange::Append(_)
-        )
     }
 
     /// Durably records whether the disk is intact, new or wiped.
@@ -149,13 +146,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             self.saved.disk_state = disk_state;
             self.saved.lineage = lineage;
         }
-        Ok(())
-    }
-
-    /// Applies a save that only appends one transaction.
-    fn append(&mut self, entry: Entry<P::Txn>) -> Result<(), StorageError> {
-        self.log(&entry)?;
-        self.saved.history.append(entry.zxid, entry.txn);
         Ok(())
     }
 
@@ -178,7 +168,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if next.accepted_epoch != self.saved.accepted_epoch {
             self.flush()?;
             let epoch = epoch_file(self.layout.accepted_epoch(), next.accepted_epoch);
-            self.write_mark_and(next.accepted_epoch, self.end, Some(epoch))?;
+            self.write_mark(next.accepted_epoch, self.end, Some(epoch))?;
         }
         let change = diff(&self.saved.history, &next.history);
         let after = match change {
@@ -222,7 +212,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             return Ok(());
         };
         match (log.is_new, log.dirty) {
-            (true, _) => self.write_mark(self.mark.accepted, self.end)?,
+            (true, _) => self.raise_mark()?,
             (false, true) => self.disk.sync(&log.file, &log.path)?,
             (false, false) => {}
         }
@@ -244,18 +234,15 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.disk.remove(&self.layout.flushed())
     }
 
-    /// Raises the high-water mark to the end of the history. Call it after a flush.
+    /// Raises the high-water mark to the end of the history. The log must be flushed, unless its
+    /// file is new.
     pub(crate) fn raise_mark(&mut self) -> Result<(), StorageError> {
-        self.write_mark(self.mark.accepted, self.end)
+        self.write_mark(self.mark.accepted, self.end, None)
     }
 
-    fn write_mark(&mut self, accepted: Epoch, zxid: Zxid) -> Result<(), StorageError> {
-        self.write_mark_and(accepted, zxid, None)
-    }
-
-    /// Writes the high-water mark and then `other`, with one shared flush. A newly created log file
-    /// becomes durable before both.
-    fn write_mark_and(
+    /// Writes the high-water mark and then `other`, with one shared flush. A newly created log
+    /// file becomes durable before both.
+    fn write_mark(
         &mut self,
         accepted: Epoch,
         zxid: Zxid,
@@ -288,7 +275,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let kept = self.mark.zxid.min(self.end).min(to);
         self.flushed.set(&self.disk, self.end.min(to))?;
         self.end = to;
-        self.write_mark(self.mark.accepted, kept)
+        self.write_mark(self.mark.accepted, kept, None)
     }
 
     /// Returns the new snapshot to write, if there is one. In that case the log continues in a new
@@ -344,13 +331,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let incoming = self.layout.incoming();
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
         self.lower_marks(snapshot.zxid)?;
-        let target = self.layout.snapshot(snapshot.zxid);
-        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        let name = file_name(&self.layout.snapshot(snapshot.zxid));
         let marker = format!("{name} {}", lineage::format(next.disk_state, &next.lineage));
+        let content = |file: &mut dyn Write| file.write_all(with_checksum(&marker).as_bytes());
         self.disk
-            .write_file(&self.layout.replacement_marker(), |file| {
-                file.write_all(with_checksum(&marker).as_bytes())
-            })?;
+            .write_file(&self.layout.replacement_marker(), content)?;
         finish_replacement(&self.layout, &self.disk)?;
         self.saved.disk_state = next.disk_state;
         self.saved.lineage = next.lineage.clone();

@@ -9,13 +9,13 @@ use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::format::Codec;
 use crate::save::Save;
-use crate::snapshots::SnapshotWriter;
+use crate::snapshots::{SnapshotWriter, Status};
 use crate::store::Store;
+use crate::worker::Worker;
 use metrics::Distribution;
 use std::fs::File;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 use zab::Payload;
 
@@ -37,10 +37,10 @@ pub enum LogEvent {
 
 /// The handle of a server's log writer thread. Dropping it flushes all queued saves.
 pub struct LogWriter<P: Payload> {
-    queue: Option<Sender<Vec<Save<P>>>>,
-    thread: Option<JoinHandle<()>>,
-    snapshot_times: Arc<Mutex<Distribution>>,
-    /// The directory locks, held until everything is written.
+    worker: Worker<Vec<Save<P>>>,
+    snapshots: Arc<Status>,
+    /// The directory locks. They are declared after the worker, so they are held until everything
+    /// is written.
     _locks: Vec<File>,
 }
 
@@ -57,28 +57,21 @@ where
         dir: DataDir<P, C>,
         report: impl FnMut(LogEvent) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let (queue, saves) = channel();
         let mut store = dir.store;
-        let snapshots = SnapshotWriter::spawn(
-            store.layout.clone(),
-            store.codec.clone(),
-            store.disk.clone().shared(),
-        )?;
-        let snapshot_times = snapshots.times();
-        let thread = thread::Builder::new()
-            .name("log".to_owned())
-            .spawn(move || write_log(&mut store, &saves, &snapshots, report))?;
+        let (layout, disk) = (store.layout.clone(), store.disk.clone().shared());
+        let snapshots = SnapshotWriter::spawn(layout, store.codec.clone(), disk)?;
+        let status = Arc::clone(&snapshots.status);
+        let run = move |saves| write_log(&mut store, &saves, &snapshots, report);
         Ok(Self {
-            queue: Some(queue),
-            thread: Some(thread),
-            snapshot_times,
+            worker: Worker::spawn("log", run)?,
+            snapshots: status,
             _locks: dir.locks,
         })
     }
 
     /// Returns the durations of the snapshot writes so far, in milliseconds.
     pub fn snapshot_times(&self) -> Distribution {
-        let times = self.snapshot_times.lock();
+        let times = self.snapshots.times.lock();
         times.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -90,18 +83,7 @@ where
     /// Queues several saves that share one flush, without blocking.
     pub fn save_all(&self, saves: Vec<Save<P>>) {
         // The thread exits early only after it has reported a failure that stops the server.
-        if let Some(queue) = &self.queue {
-            let _ = queue.send(saves);
-        }
-    }
-}
-
-impl<P: Payload> Drop for LogWriter<P> {
-    fn drop(&mut self) {
-        self.queue = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        self.worker.send(saves);
     }
 }
 
@@ -168,6 +150,7 @@ fn write_log<P: Payload, C: Codec<P>>(
 mod tests {
     use super::*;
     use crate::tests::{Op, Plain, layout, open, scratch, script, write};
+    use std::sync::mpsc::channel;
 
     #[test]
     fn writer_drops_outdated_history_and_updates_the_high_water_mark_on_exit() {

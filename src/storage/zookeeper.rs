@@ -54,27 +54,34 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         if !self.digests {
             return Ok(None);
         }
-        let snapshot = history.snapshot();
-        let mut tree = snapshot.state.clone();
-        let mut mismatch = None;
-        let mut some_agree = false;
-        for Entry { zxid, txn } in history.after(snapshot.zxid) {
-            // The outcome mattered only to the client that sent the request.
-            let _ = tree.apply(*zxid, txn);
-            let Some(written) = txn.digest else { continue };
-            let found = tree.digest();
-            if found == written {
-                mismatch = None;
-                some_agree = true;
-            } else {
+        let (end, mismatch) = replay(history, history.last_zxid());
+        mismatch.map_or(Ok(Some(end.state)), Err)
+    }
+}
+
+/// Replays a history up to `to`. Returns the resulting state and, if the last logged digest
+/// is wrong, the first transaction from which all digests are wrong.
+pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>, Option<Mismatch>) {
+    let mut end = history.snapshot().clone();
+    let (mut mismatch, mut some_agree) = (None, false);
+    for entry in history.after(end.zxid).take_while(|entry| entry.zxid <= to) {
+        let zxid = entry.zxid;
+        // The outcome mattered only to the client that sent the request.
+        let _ = end.state.apply(zxid, &entry.txn);
+        end.zxid = zxid;
+        let found = end.state.digest();
+        match entry.txn.digest {
+            None => {}
+            Some(written) if written == found => (mismatch, some_agree) = (None, true),
+            Some(written) => {
                 mismatch.get_or_insert(Mismatch {
-                    zxid: *zxid,
+                    zxid,
                     written,
                     found,
                     some_agree,
                 });
             }
         }
-        mismatch.map_or(Ok(Some(tree)), Err)
     }
+    (end, mismatch)
 }

@@ -11,7 +11,8 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::checksummed::{LineFile, parse_line_file};
-use crate::format::{END_OF_RECORD, HEADER, RECORD_HEADER_BYTES};
+use crate::format::{END_OF_RECORD, HEADER, RECORD_HEADER_BYTES, checksum_matches, head};
+use crate::layout::file_name;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
@@ -21,80 +22,47 @@ pub(crate) fn of_log(file: &Path) -> String {
     let Ok(bytes) = fs::read(file) else {
         return "cannot read it either".to_owned();
     };
-    match bytes.first_chunk::<4>() {
-        None if bytes.is_empty() => {
-            return "removes it if it is the last log, and otherwise does not start".to_owned();
-        }
-        None => return "does not start: the header is incomplete".to_owned(),
-        // ZooKeeper checks only the first four bytes.
-        Some(magic) if !HEADER.starts_with(magic) => {
-            return "does not start: the magic number is wrong".to_owned();
-        }
-        Some(_) => {}
-    }
-    let (mut at, mut count) = (HEADER.len(), 0u64);
-    let end = loop {
-        match record(bytes.get(at..).unwrap_or_default()) {
-            Ok(length) => (at, count) = (at + length, count + 1),
-            Err(end) => break end,
-        }
-    };
-    match end {
-        StopReason::File => format!("reads {count} records"),
-        StopReason::Silent if bytes[at..].iter().all(|byte| *byte == 0) => {
-            format!("reads {count} records")
-        }
-        StopReason::Silent => format!("reads {count} records, and silently drops the rest"),
-        StopReason::Partial => {
-            format!("reads {count} records, and reports that the last one was partial")
-        }
-        StopReason::Fatal(why) => format!("does not start: {why} after {count} records"),
-    }
-}
-
-/// The reason why ZooKeeper stops reading a log.
-enum StopReason {
-    /// The file ends.
-    File,
-    /// ZooKeeper treats the remaining bytes as preallocated zeros or as the end of the file.
-    Silent,
-    /// The record has no end marker.
-    Partial,
-    /// ZooKeeper aborts its startup for this reason.
-    Fatal(&'static str),
-}
-
-/// Returns the total size of the record at the start of `bytes`.
-fn record(bytes: &[u8]) -> Result<usize, StopReason> {
     if bytes.is_empty() {
-        return Err(StopReason::File);
+        return "removes it if it is the last log, and otherwise does not start".to_owned();
     }
-    let (Some(checksum), Some(length)) = (
-        bytes.first_chunk::<8>(),
-        bytes.get(8..).and_then(<[u8]>::first_chunk::<4>),
-    ) else {
-        return Err(StopReason::Silent);
-    };
-    let length = match i32::from_be_bytes(*length) {
-        0 => return Err(StopReason::Silent),
-        length => usize::try_from(length).map_err(|_| StopReason::Fatal("a length is negative"))?,
-    };
-    let end = RECORD_HEADER_BYTES + length;
-    match (bytes.get(RECORD_HEADER_BYTES..end), bytes.get(end)) {
-        (None, _) | (_, None) => Err(StopReason::Silent),
-        (_, Some(mark)) if *mark != END_OF_RECORD => Err(StopReason::Partial),
-        (Some(body), _) if sum(body) != *checksum => Err(StopReason::Fatal("\"CRC check failed\"")),
-        (Some(_), Some(_)) => Ok(end + 1),
+    // ZooKeeper checks only the first four bytes.
+    match bytes.first_chunk::<4>() {
+        None => "does not start: the header is incomplete".to_owned(),
+        Some(magic) if HEADER.starts_with(magic) => {
+            of_records(bytes.get(HEADER.len()..).unwrap_or_default())
+        }
+        Some(_) => "does not start: the magic number is wrong".to_owned(),
     }
 }
 
-fn sum(body: &[u8]) -> [u8; 8] {
-    u64::from(simd_adler32::adler32(&body)).to_be_bytes()
+/// Describes how ZooKeeper would treat the bytes after the header of a log.
+fn of_records(mut rest: &[u8]) -> String {
+    let mut count = 0u64;
+    while let Some((checksum, length @ 1..)) = head(rest, 0) {
+        if i32::try_from(length).is_err() {
+            return format!("does not start: a length is negative after {count} records");
+        }
+        let end = RECORD_HEADER_BYTES + length;
+        let Some(marker) = rest.get(end) else { break };
+        if *marker != END_OF_RECORD {
+            return format!("reads {count} records, and reports that the last one was partial");
+        }
+        if !checksum_matches(checksum, &rest[RECORD_HEADER_BYTES..end]) {
+            return format!("does not start: \"CRC check failed\" after {count} records");
+        }
+        (rest, count) = (&rest[end + 1..], count + 1);
+    }
+    // ZooKeeper treats the remaining bytes as preallocated zeros or as the end of the file.
+    if rest.iter().all(|byte| *byte == 0) {
+        format!("reads {count} records")
+    } else {
+        format!("reads {count} records, and silently drops the rest")
+    }
 }
 
 /// Describes how ZooKeeper would treat a snapshot. `is_corrupt` is the result of our own check.
 pub(crate) fn of_snapshot(file: &Path, is_corrupt: bool) -> String {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let name = file_name(file);
     let mut start = [0; 2];
     let read = File::open(file).and_then(|mut file| file.read_exact(&mut start));
     let by_name = match (name.ends_with(".gz"), name.ends_with(".snappy")) {

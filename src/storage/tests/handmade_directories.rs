@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::disk::Disk;
-use crate::testing::{Fault, Faults, Plan};
 use crate::format::{HEADER, append_record};
+use crate::testing::{Fault, Faults, Plan};
 use std::fs;
 use std::sync::Arc;
 use tempfile::TempDir;

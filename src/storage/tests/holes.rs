@@ -2,8 +2,8 @@
 //! reports a hole in flushed data as corruption.
 
 use super::*;
-use crate::testing::{Faults, Plan};
 use crate::format::SECTOR_BYTES;
+use crate::testing::{Faults, Plan};
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,9 +13,9 @@ mod stored_files;
 mod threads;
 mod zookeeper_files;
 
-use crate::testing::{Fault, Faults, Plan};
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
+use crate::testing::{Fault, Faults, Plan};
 use crate::*;
 use proptest::prelude::*;
 use std::fs;

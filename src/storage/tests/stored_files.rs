@@ -2,8 +2,8 @@
 //! repairs one file from another and would hide a mistake.
 
 use super::*;
-use crate::testing::{Fault, Faults, Plan};
 use crate::high_water::HighWaterMark;
+use crate::testing::{Fault, Faults, Plan};
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
