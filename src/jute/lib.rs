@@ -28,8 +28,8 @@ pub use reply::{
     encode_connect_response, encode_event, encode_reply,
 };
 pub use request::{
-    Dialect, decode_connect, decode_request, decode_request_in,
-    encode_connect, encode_request, opcode_of, peek_operation,
+    Dialect, decode_connect, decode_request, decode_request_in, encode_connect, encode_request,
+    opcode_of, peek_operation,
 };
 pub use snapshot::{SnapshotError, read_snapshot, read_snapshot_by, write_snapshot};
 pub use txnlog::{append_txn, decode_txn, encode_txn};

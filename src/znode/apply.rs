@@ -178,15 +178,14 @@ impl Tree {
         if path::basename(path).is_empty() || path.starts_with("//") {
             return Err(ErrorCode::BadArguments);
         }
+        let count = |parent: &mut Node<'_>| count_child(parent, parent_cversion, node.czxid);
         if let Some(there) = self.node(path) {
             // A fuzzy snapshot may contain the child together with an older version of the parent,
             // and it may lack the child's ACL.
             if *there.acl == acl::deny_all() {
                 self.replace_acl(path, node.acl);
             }
-            self.edit(above, |parent| {
-                count_child(parent, parent_cversion, node.czxid)
-            });
+            self.edit(above, count);
             return Err(ErrorCode::NodeExists);
         }
         let parent = self.node(above).ok_or(ErrorCode::NoNode)?;
@@ -196,9 +195,7 @@ impl Tree {
         events.push(event(TreeEventKind::Created, path, node.acl.clone()));
         let acl = parent.acl.clone();
         events.push(event(TreeEventKind::ChildrenChanged, above, acl));
-        self.insert(path, node, |parent| {
-            count_child(parent, parent_cversion, node.czxid)
-        });
+        self.insert(path, node, count);
         let bytes = node.data.len() as i64;
         self.begin_count(path);
         self.count_growth(path, Growth { count: 1, bytes });

@@ -180,16 +180,12 @@ impl<T: Item> Link<T> {
             count if count > MAX_BRANCH_ENTRIES => {
                 let mut links = mem::take(&mut branch.entries).into_iter();
                 let mut take = |count| Branch::of(links.by_ref().take(count).map(|(_, link)| link));
-                Some(
-                    [count / 2, count]
-                        .map(|count| take(count).into())
-                        .into_iter()
-                        .collect(),
-                )
+                let halves = [count / 2, count].map(|count| take(count).into());
+                Some(Links::from_iter(halves))
             }
             // The parent must update this branch's key or merge it with a neighbour.
             count if position == 0 || count <= MAX_BRANCH_ENTRIES / 4 => {
-                Some([self.clone()].into_iter().collect())
+                Some(Links::from_iter([self.clone()]))
             }
             _ => None,
         }
@@ -226,10 +222,10 @@ impl<T: Item> Branch<T> {
     }
 
     fn find_heads(&mut self) {
-        let (Some((_, first)), Some((_, last))) = (self.entries.first(), self.entries.last())
-        else {
+        let Some((_, last)) = self.entries.last() else {
             return;
         };
+        let first = &self.entries[0].1;
         let alike = first.key().iter().zip(last.key());
         let common = alike.take_while(|(one, other)| one == other).count();
         self.common = SmallVec::from_slice(&first.key()[..common]);
@@ -258,9 +254,8 @@ impl<T: Item> Branch<T> {
 
     fn replace(&mut self, position: usize, links: Links<T>) {
         let count = links.len();
-        let has_common = links
-            .iter()
-            .all(|link| link.key().starts_with(&self.common));
+        let keeps_prefix = |link: &Link<T>| link.key().starts_with(&self.common);
+        let has_common = links.iter().all(keeps_prefix);
         let entry = |link: Link<T>| {
             let rest = link.key().get(self.common.len()..);
             (rest.map_or(0, head), link)

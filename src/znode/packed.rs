@@ -59,7 +59,10 @@ impl Packed {
             DataRef::Bytes(data) => (OUT_OF_LINE, &[][..], Some(Bytes::copy_from_slice(data))),
             DataRef::Shared(data) => (OUT_OF_LINE, &[][..], Some(data.clone())),
         };
-        let mut varints = Varints::default();
+        let mut varints = Varints {
+            bytes: [0; Varints::MAX_BYTES],
+            length: 0,
+        };
         let groups = varints.put_all(&node.numbers);
         let [a, b, c, d] = digest::of_node(path, node).to_le_bytes();
         let fixed = [kind | groups, a, b, c, d];
@@ -172,15 +175,6 @@ impl PartialEq for Znode<'_> {
 struct Varints {
     bytes: [u8; Self::MAX_BYTES],
     length: usize,
-}
-
-impl Default for Varints {
-    fn default() -> Self {
-        Self {
-            bytes: [0; Self::MAX_BYTES],
-            length: 0,
-        }
-    }
 }
 
 impl Varints {

@@ -59,11 +59,8 @@ impl Page {
     pub(super) fn znodes(&self) -> impl Iterator<Item = Znode<'_>> {
         // The offset of each znode depends on the previous one. Touching every cache line first
         // lets the processor fetch them in parallel.
-        let lines = self
-            .bytes()
-            .iter()
-            .take(MAX_PAGE_BYTES)
-            .step_by(CACHE_LINE_BYTES);
+        let bytes = self.bytes().iter().take(MAX_PAGE_BYTES);
+        let lines = bytes.step_by(CACHE_LINE_BYTES);
         std::hint::black_box(lines.fold(0, |all, byte| all ^ byte));
         let (mut rest, acl, long) = (self.bytes(), self.acl(), self.long());
         std::iter::from_fn(move || Znode::take(&mut rest, acl, long))
@@ -90,10 +87,8 @@ impl Page {
     /// If the znode does not fit, the page is split at that range, so siblings that are created in
     /// order leave full pages.
     pub(super) fn with(&self, byte_range: Range<usize>, znode: Option<Znode<'_>>) -> Pages {
-        let (before, after) = (
-            &self.bytes()[..byte_range.start],
-            &self.bytes()[byte_range.end..],
-        );
+        let before = &self.bytes()[..byte_range.start];
+        let after = &self.bytes()[byte_range.end..];
         let part = |pieces: &[&[u8]]| match pieces.iter().map(|piece| piece.len()).sum() {
             0 => None,
             length if length == self.bytes().len() => Some(self.clone()),
@@ -207,11 +202,8 @@ impl PageBuilder {
     }
 
     pub(super) fn last(&self) -> Option<Znode<'_>> {
-        Znode::take(
-            &mut &self.open[self.last..],
-            self.acl.as_ref()?,
-            self.long.as_ref(),
-        )
+        let mut bytes = &self.open[self.last..];
+        Znode::take(&mut bytes, self.acl.as_ref()?, self.long.as_ref())
     }
 
     /// Changes the last znode, if there is one. Its ACL stays the same.

@@ -66,8 +66,7 @@ impl StatsTrack {
     }
 
     fn add(&mut self, name: &str, difference: i64) {
-        let value = self.get(name).saturating_add(difference);
-        self.0.insert(name.to_owned(), value);
+        self.set(name, self.get(name).saturating_add(difference));
     }
 }
 
@@ -76,10 +75,8 @@ impl StatsTrack {
 impl fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.get(COUNT), self.get(BYTES))?;
-        let others = self
-            .0
-            .iter()
-            .filter(|(name, _)| *name != COUNT && *name != BYTES);
+        let is_other = |(name, _): &(&String, _)| *name != COUNT && *name != BYTES;
+        let others = self.0.iter().filter(is_other);
         for (index, (name, value)) in others.enumerate() {
             let mark = if index == 0 { "=" } else { "" };
             write!(f, "{mark};{name}={value}")?;
@@ -112,13 +109,7 @@ pub struct QuotaViolation {
 
 impl fmt::Display for QuotaViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            path,
-            what,
-            there,
-            limit,
-            ..
-        } = self;
+        let (path, what, there, limit) = (&self.path, self.what, self.there, self.limit);
         let kind = if self.is_hard { "hard" } else { "soft" };
         write!(f, "{path} has {there} {what}; its {kind} limit is {limit}")
     }
@@ -196,13 +187,11 @@ impl Tree {
                 ahead.extend(children.map(|child| format!("{path}/{child}")));
             }
         }
-        track.0.insert(COUNT.to_owned(), count);
-        track.0.insert(BYTES.to_owned(), bytes);
+        track.set(COUNT, count);
+        track.set(BYTES, bytes);
         self.replace_data(created, track.to_string().as_bytes());
     }
-}
 
-impl Tree {
     /// Recomputes the usage of every quota.
     ///
     /// ZooKeeper does this whenever it loads a snapshot, because its snapshots are fuzzy. Call this

@@ -12,7 +12,6 @@ use super::packed::{Packed, Znode};
 use super::page::{Page, PageBuilder, Pages};
 use super::{AclList, SessionId, Tree, path};
 use std::cmp::Ordering;
-use std::fmt;
 use thiserror::Error;
 use types::Zxid;
 
@@ -166,10 +165,8 @@ impl TreeBuilder {
                 Some("") => "/",
                 Some(parent) => parent,
             };
-            if tree
-                .edit(parent, |parent| parent.num_children += run.count)
-                .is_none()
-            {
+            let counted = tree.edit(parent, |parent| parent.num_children += run.count);
+            if counted.is_none() {
                 faults.push(parent.to_owned());
             }
         }
@@ -183,11 +180,8 @@ impl TreeBuilder {
     /// Returns the open run for `prefix`, after closing all runs that are deeper in the tree.
     fn siblings(&mut self, prefix: &str) -> &mut OpenRun {
         self.close_while(|open| open.len() >= prefix.len() && open != prefix);
-        if self
-            .open
-            .last()
-            .is_none_or(|open| open.prefix.len() < prefix.len())
-        {
+        let deepest = self.open.last();
+        if deepest.is_none_or(|open| open.prefix.len() < prefix.len()) {
             let prefix = prefix.to_owned();
             self.open.push(OpenRun {
                 prefix,
@@ -200,14 +194,11 @@ impl TreeBuilder {
     /// Closes runs, starting with the deepest, while `is_done` is true for their prefix.
     fn close_while(&mut self, is_done: impl Fn(&str) -> bool) {
         while let Some(done) = self.open.pop_if(|open| is_done(&open.prefix)) {
-            let key = Key::new(&done.prefix);
+            let (key, above) = (Key::new(&done.prefix), self.open.last_mut());
             self.runs.push(Run {
                 hash: key.hash(),
                 key,
-                is_counted: self
-                    .open
-                    .last_mut()
-                    .is_some_and(|above| above.count_children(&done)),
+                is_counted: above.is_some_and(|above| above.count_children(&done)),
                 pages: done.filler.finish(),
                 count: done.count,
                 is_unsorted: done.is_unsorted,
@@ -216,18 +207,10 @@ impl TreeBuilder {
     }
 }
 
-impl fmt::Debug for TreeBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TreeBuilder").finish_non_exhaustive()
-    }
-}
-
 impl OpenRun {
     fn push(&mut self, znode: Znode<'_>) {
-        self.is_unsorted |= self
-            .filler
-            .last()
-            .is_some_and(|last| last.name >= znode.name);
+        let last = self.filler.last();
+        self.is_unsorted |= last.is_some_and(|last| last.name >= znode.name);
         self.count += 1;
         self.filler.push(znode);
     }
@@ -237,10 +220,8 @@ impl OpenRun {
     fn count_children(&mut self, below: &Self) -> bool {
         let parent = below.prefix.strip_suffix('/').unwrap_or_default();
         let name = parent.strip_prefix(&self.prefix).unwrap_or_default();
-        let is_last = self
-            .filler
-            .last()
-            .is_some_and(|last| last.name == name.as_bytes());
+        let last = self.filler.last();
+        let is_last = last.is_some_and(|last| last.name == name.as_bytes());
         if is_last {
             self.filler.edit_last(|last| {
                 let mut node = last.node();
@@ -254,10 +235,7 @@ impl OpenRun {
 
 impl Run {
     fn order(&self, other: &Self) -> Ordering {
-        let by_key = self
-            .hash
-            .cmp(&other.hash)
-            .then_with(|| self.key.cmp(&other.key));
+        let by_key = (self.hash, &self.key).cmp(&(other.hash, &other.key));
         by_key.then_with(|| self.pages[0].key().cmp(other.pages[0].key()))
     }
 

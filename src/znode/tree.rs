@@ -112,12 +112,9 @@ impl Tree {
 
     /// Returns the sorted names of the children of `path`, or `None` if the znode does not exist.
     pub fn children(&self, path: &str) -> Option<Vec<String>> {
-        let names = || {
-            self.nodes
-                .below(path)
-                .map(|child| child.name_as_str().to_owned())
-        };
-        self.contains(path).then(|| names().collect())
+        let name = |child: Znode<'_>| child.name_as_str().to_owned();
+        let names = || self.nodes.below(path).map(name).collect();
+        self.contains(path).then(names)
     }
 
     /// Iterates over the sorted names of the children of `path` without copying them. The iterator
@@ -133,19 +130,16 @@ impl Tree {
 
     /// Returns the sorted paths of the ephemeral znodes of a session.
     pub fn ephemerals(&self, session: SessionId) -> Vec<String> {
-        let is_session = Lifetime::of(session) == Lifetime::Ephemeral;
-        let paths = self.owned.get(&session).filter(|_| is_session);
-        paths.map_or_else(Vec::new, |paths| {
-            paths.iter().map(|p| (**p).into()).collect()
-        })
+        let paths = self.owned.get(&session).filter(|_| is_session(session));
+        let owned = |paths: &OrdSet<Arc<str>>| paths.iter().map(|path| (**path).into()).collect();
+        paths.map_or_else(Vec::new, owned)
     }
 
     /// Iterates over sessions that own ephemeral znodes but are not open. keepright never produces
     /// such a tree, but ZooKeeper does if it writes a snapshot while a session is being opened.
     pub fn owners_without_session(&self) -> impl Iterator<Item = SessionId> {
-        let of_session = |owner: &SessionId| Lifetime::of(*owner) == Lifetime::Ephemeral;
         let owners = self.owned.keys().copied();
-        owners.filter(move |owner| of_session(owner) && !self.sessions.contains_key(owner))
+        owners.filter(|owner| is_session(*owner) && !self.sessions.contains_key(owner))
     }
 
     /// Iterates over the paths of all containers and TTL znodes in a deterministic order.
@@ -190,8 +184,7 @@ impl Tree {
 
     /// Returns the number of ephemeral znodes.
     pub fn ephemeral_count(&self) -> usize {
-        let of_session = |owner: &SessionId| Lifetime::of(*owner) == Lifetime::Ephemeral;
-        let of_sessions = self.owned.iter().filter(|(owner, _)| of_session(owner));
+        let of_sessions = self.owned.iter().filter(|(owner, _)| is_session(**owner));
         of_sessions.map(|(_, paths)| paths.len()).sum()
     }
 
@@ -264,10 +257,7 @@ impl Tree {
             self.owned.entry(owner).or_default().extend(paths);
         }
         for (acl, users) in other.acls {
-            match self.acls.get_mut(&acl) {
-                Some(known) => known.count += users.count,
-                None => drop(self.acls.insert(acl, users)),
-            }
+            self.intern(&acl, users.count);
         }
     }
 
@@ -390,12 +380,8 @@ impl Tree {
             return users.share.clone();
         }
         let share = acl.clone();
-        let users = InternedAcl {
-            count,
-            share: share.clone(),
-        };
-        self.acls.insert(acl.clone(), users);
-        share
+        self.acls.insert(acl.clone(), InternedAcl { count, share });
+        acl.clone()
     }
 
     /// Decrements the reference count of a shared ACL.
@@ -407,4 +393,9 @@ impl Tree {
             }
         }
     }
+}
+
+/// Returns whether the owner of a znode is a session, and not an encoded lifetime.
+fn is_session(owner: SessionId) -> bool {
+    Lifetime::of(owner) == Lifetime::Ephemeral
 }
