@@ -52,7 +52,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool> {
         snapshots: options.snapshots,
     };
     let report = induction::check(Induction {
-        variant,
+        mutant: variant,
         threads: limits.threads,
         finds_all: variant == Mutant::Unmodified,
         is_cancelled: &is_over,
@@ -68,7 +68,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool> {
         "{} ghost states of three servers. {} server states and {} messages satisfy the lemmas; {} steps in {}.",
         grouped(report.ghosts),
         grouped(report.servers),
-        grouped(report.datagrams),
+        grouped(report.messages),
         grouped(report.steps),
         seconds(started.elapsed()),
     );

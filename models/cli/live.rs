@@ -6,9 +6,9 @@
 //!
 //! Spec: `spec/7-convergence.md`, `spec/13-liveness.md`.
 
+use super::bounds::{AllBounds, DEFAULT, Target};
 use super::run::{self, Engine, Format};
 use super::select::{Plan, zab_mutant};
-use super::bounds::{AllBounds, DEFAULT, Target};
 use crate::error::{Error, Result};
 use clap::Args;
 use console::errln;
@@ -68,7 +68,8 @@ impl Options {
             unbounded: self.unbounded,
             others: None,
         };
-        let needs_unbounded = self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
+        let needs_unbounded =
+            self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
         let implied = needs_unbounded.then_some(unbounded::NAME);
         let model = self.model.as_deref().or(implied);
         given.check_applicable(model)?;

@@ -1,32 +1,33 @@
 //! Interns servers and messages and caches their steps. Many ghost states share the same servers
 //! and messages.
 
-use crate::Writes;
-use crate::state::{Datagram, Server};
-use crate::step::{Disks, Input, taken};
+use crate::facts::snapshot_at;
+use crate::state::{Server, others, synthesized};
+use crate::step::{Input, Number, actor, runtime};
 use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use indexmap::IndexSet;
 use std::collections::HashMap;
 use std::sync::Arc;
-use verification::invariants;
-use zab::Zab;
-
-/// The index of an interned server or message.
-pub type Number = u32;
+use verification::prelude::*;
+use verification::runtime::{
+    self,
+    Input::{Deliver, Local, Timeout},
+};
+use verification::{Envelope, Mutant, Process, Writes, invariants};
+use zab::{Message, Msg, Role, Timer, Zab};
 
 /// The interned servers and messages of one thread, with their steps.
 pub struct StepCache {
     pub zab: Zab<Writes>,
     pub universe: Universe,
     servers: IndexSet<Server, RandomState>,
-    datagrams: IndexSet<Datagram, RandomState>,
+    envelopes: IndexSet<Envelope, RandomState>,
     /// The computed steps, keyed by server and input.
-    steps: HashMap<(Number, Input<Number>), Option<Arc<Step>>, RandomState>,
+    steps: HashMap<(Number, Input), Option<Arc<Step>>, RandomState>,
 }
 
 /// The result of a step.
-#[derive(Clone, Debug)]
 pub struct Step {
     pub after: Number,
     pub sent: Vec<Number>,
@@ -37,12 +38,12 @@ pub struct Step {
 }
 
 impl StepCache {
-    pub fn new(zab: Zab<Writes>, universe: Universe) -> Self {
+    pub fn new(mutant: Mutant, universe: Universe) -> Self {
         Self {
-            zab,
+            zab: actor(mutant),
             universe,
             servers: IndexSet::default(),
-            datagrams: IndexSet::default(),
+            envelopes: IndexSet::default(),
             steps: HashMap::default(),
         }
     }
@@ -51,20 +52,20 @@ impl StepCache {
         &self.servers[number as usize]
     }
 
-    pub fn datagram(&self, number: Number) -> &Datagram {
-        &self.datagrams[number as usize]
+    pub fn envelope(&self, number: Number) -> &Envelope {
+        &self.envelopes[number as usize]
     }
 
-    pub fn number_of(&mut self, server: Server) -> Number {
+    pub fn intern_server(&mut self, server: Server) -> Number {
         self.servers.insert_full(server).0 as Number
     }
 
-    pub fn number_of_datagram(&mut self, datagram: Datagram) -> Number {
-        self.datagrams.insert_full(datagram).0 as Number
+    pub fn intern_envelope(&mut self, envelope: Envelope) -> Number {
+        self.envelopes.insert_full(envelope).0 as Number
     }
 
     /// Returns the step that an input causes, or `None` if the input has no effect.
-    pub fn step(&mut self, server: Number, input: Input<Number>) -> Option<Arc<Step>> {
+    pub fn step(&mut self, server: Number, input: Input) -> Option<Arc<Step>> {
         if let Some(known) = self.steps.get(&(server, input)) {
             return known.clone();
         }
@@ -73,35 +74,75 @@ impl StepCache {
         step
     }
 
-    fn new_step(&mut self, number: Number, input: Input<Number>) -> Option<Step> {
-        let before = &self.servers[number as usize];
-        let input = input.map(|datagram| &self.datagrams[datagram as usize]);
-        let disks = if self.universe.pending_saves {
-            Disks::Slow
-        } else {
-            Disks::Fast
-        };
-        let mut outcome = taken(&self.zab, before, input, disks)?;
+    fn new_step(&mut self, number: Number, input: Input) -> Option<Step> {
+        let before = self.server(number);
+        let mut step = self.run(before, input)?;
+        step.check_omissions(&self.zab, before.state());
+        let mut after = Server::normalized(before.id, step.process);
         if self.universe.snapshots {
-            outcome.drop_refuse_messages();
+            // This model has no epoch ids, so a server with a snapshot from an epoch can mistake a repeated
+            // NewEpoch for a different history and reject it. For safety, a rejection is equivalent to a
+            // lost message.
+            step.sent
+                .retain(|e| !matches!(e.message, Message::Reject(_)));
+            let state = after.state();
+            if !state.diverged.is_empty() {
+                after.process.state = Some(synthesized(&after, state.committed, &state.role));
+            }
         }
-        let disk = &outcome.server.disk;
-        let mut sent = outcome.sent.iter();
-        let sends_too_early = !sent.all(|sent| invariants::is_durable(disk, &sent.message));
-        let (before, after) = (&before.state, &outcome.server.state);
-        let sent: Vec<_> = outcome.sent.iter().map(|d| (d.dst, &d.message)).collect();
-        let leaves_behind = invariants::leaves_behind(&self.zab, before, after, &sent);
-        let sent = outcome.sent.into_iter();
-        let mut sent: Vec<_> = sent.map(|sent| self.number_of_datagram(sent)).collect();
+        let is_durable = |e: &Envelope| invariants::is_durable(&after.disk, &e.message);
+        let sends_too_early = !step.sent.iter().all(is_durable);
+        let sent = step.sent.into_iter().map(|e| self.intern_envelope(e));
+        let mut sent: Vec<_> = sent.collect();
         sent.sort_unstable();
         sent.dedup();
-        let after = self.number_of(outcome.server);
+        let after = self.intern_server(after);
         let is_idle = after == number && sent.is_empty();
         (!is_idle).then_some(Step {
             after,
             sent,
-            leaves_behind,
+            leaves_behind: step.left_behind,
             sends_too_early,
         })
+    }
+
+    /// Runs the handlers for an input. Returns `None` if the input has no effect.
+    fn run(&self, server: &Server, input: Input) -> Option<runtime::Step> {
+        let (id, mutant) = (server.id, self.zab.mutant());
+        let runtime = runtime(&self.zab, id, self.universe.pending_saves);
+        let handle = |process: &Process, inputs: &[runtime::Input<'_>]| {
+            let (step, has_effect) = runtime.handle(process, inputs)?;
+            has_effect.then_some(step)
+        };
+        match input {
+            Input::Arrives(number) => handle(server, &[Deliver(self.envelope(number))]),
+            Input::Elected(leader) => handle(server, &[Local(Msg::Elected(leader))]),
+            // A transaction is the id of the leader that proposed it.
+            Input::Write => handle(server, &[Local(Msg::Propose(id.0))]),
+            Input::Fires(timer) => handle(server, &[Timeout(timer)]),
+            Input::AllTimeouts => {
+                let timers = others(id).map(Timer::Peer).chain([Timer::Establish]);
+                handle(server, &Vec::from_iter(timers.map(Timeout)))
+            }
+            Input::Snapshot(zxid, active) => {
+                let mut process = server.process.clone();
+                // The leader retains the transactions that its active learners have not acknowledged.
+                if server.state().broadcast().is_some()
+                    && let Some(Role::Leading(leader)) = process.role_mut()
+                {
+                    leader.active = active;
+                }
+                let snapshot = snapshot_at(&server.state().storage.history, zxid);
+                handle(&process, &[Local(Msg::Snapshot(snapshot))])
+            }
+            Input::Saved if server.unsaved.is_empty() => None,
+            Input::Saved => {
+                let mut process = server.process.clone();
+                let save = process.unsaved.remove(0);
+                process.persist(mutant, save);
+                handle(&process, &[Local(Msg::Saved(1))])
+            }
+            Input::Crash(left) => runtime.start(&server.disk_after(mutant, left)),
+        }
     }
 }

@@ -6,58 +6,28 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
-use crate::cache::{Number, Step, StepCache};
-use crate::consequences;
-use crate::counterexample::{Counterexample, NOT_LISTED, Report, Subject, Taken};
-use crate::datagrams::datagrams;
+use crate::cache::{Step, StepCache};
 use crate::facts::Facts;
 use crate::ghost::Ghost;
 use crate::induct::Context;
-use crate::lemmas;
-use crate::servers::servers;
+use crate::report::{NOT_LISTED, Report};
 use crate::state::SERVERS;
-use crate::step::{Input, crashes, snapshots};
+use crate::step::{self, Input, Number};
+use crate::{consequences, explain, lemmas, messages, servers};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
-use std::sync::Arc;
-use types::ServerId;
+use std::fmt::Display;
 use verification::prelude::*;
-use zab::Timer;
 
 /// A ghost state with all servers and messages that satisfy the lemmas.
 pub struct Candidates {
-    facts: Facts,
-    /// The servers that satisfy the lemmas.
+    pub facts: Facts,
     servers: Vec<Number>,
-    datagrams: Vec<Number>,
-    listed: Listed,
-}
-
-/// The same servers and messages as sets, for membership tests.
-struct Listed {
-    servers: HashSet<Number, RandomState>,
-    datagrams: HashSet<Number, RandomState>,
-}
-
-/// A step with its interned source server and input.
-struct TakenStep {
-    number: Number,
-    input: Input<Number>,
-    step: Arc<Step>,
-}
-
-impl TakenStep {
-    /// Returns the ghost state after this step.
-    fn observed(&self, cache: &StepCache, before: &Ghost) -> Ghost {
-        let server = cache.server(self.number);
-        let kept = match self.input {
-            Input::Crash(left) => usize::from(left.kept),
-            _ => 0,
-        };
-        let durable = server.unsaved.iter().take(kept);
-        let before = durable.fold(*before, |known, disk| known.with_disk(server.id, disk));
-        before.observed(cache.server(self.step.after))
-    }
+    envelopes: Vec<Number>,
+    /// The same servers as a set, for membership tests.
+    pub server_set: HashSet<Number, RandomState>,
+    /// The same messages as a set, for membership tests.
+    pub envelope_set: HashSet<Number, RandomState>,
 }
 
 /// The ghost state after a step, with its candidates if `Options::is_thorough` is set.
@@ -69,194 +39,147 @@ struct NextGhost {
 impl Candidates {
     pub fn of(cache: &mut StepCache, ghost: Ghost) -> Self {
         let facts = Facts::of(cache.universe, ghost);
-        let all = SERVERS.map(|id| servers(&cache.zab, &facts, id));
+        let all = SERVERS.map(|id| servers::all(&cache.zab, &facts, id));
         let all = all.into_iter().flatten();
-        let servers: Vec<_> = all.map(|server| cache.number_of(server)).collect();
-        let all = datagrams(&facts).into_iter();
-        let datagrams: Vec<_> = all.map(|sent| cache.number_of_datagram(sent)).collect();
-        let listed = Listed {
-            servers: servers.iter().copied().collect(),
-            datagrams: datagrams.iter().copied().collect(),
-        };
+        let servers: Vec<_> = all.map(|server| cache.intern_server(server)).collect();
+        let all = messages::all(&facts).into_iter();
+        let envelopes: Vec<_> = all.map(|sent| cache.intern_envelope(sent)).collect();
         Self {
+            server_set: servers.iter().copied().collect(),
+            envelope_set: envelopes.iter().copied().collect(),
             facts,
             servers,
-            datagrams,
-            listed,
+            envelopes,
         }
-    }
-
-    pub fn ghost(&self) -> &Ghost {
-        &self.facts.ghost
-    }
-
-    /// Returns whether the enumeration contains this server.
-    pub fn lists_server(&self, number: Number) -> bool {
-        self.listed.servers.contains(&number)
-    }
-
-    /// Returns whether the enumeration contains this message.
-    pub fn lists_datagram(&self, number: Number) -> bool {
-        self.listed.datagrams.contains(&number)
     }
 
     /// Takes every step, and evaluates the lemmas after it.
     pub fn check(&self, cache: &mut StepCache, context: &Context<'_>, report: &mut Report) {
         report.ghosts += 1;
         report.servers += self.servers.len();
-        report.datagrams += self.datagrams.len();
+        report.messages += self.envelopes.len();
         consequences::check(&self.facts, cache, &self.servers, report);
-        let mut later = Vec::new();
+        let (mut later, mut inputs) = (Vec::new(), Vec::new());
         for &number in &self.servers {
-            let id = cache.server(number).id;
-            let all = self.datagrams.iter().copied();
-            let for_it = all.filter(|sent| cache.datagram(*sent).dst == id);
-            let crashes = crashes(cache.zab.mutant(), cache.server(number));
-            let snapshots = if cache.universe.snapshots {
-                snapshots(cache.server(number))
-            } else {
-                Vec::new()
-            };
-            let own = own(id).chain(crashes.into_iter().map(Input::Crash));
-            let own = own.chain(snapshots);
-            let inputs: Vec<_> = for_it.map(Input::Arrives).chain(own).collect();
-            for input in inputs {
-                if let Some(step) = cache.step(number, input) {
-                    report.steps += 1;
-                    let taken = TakenStep {
-                        number,
-                        input,
-                        step,
-                    };
-                    self.check_step(cache, context, &taken, &mut later, report);
-                }
+            let (server, all) = (cache.server(number), self.envelopes.iter().copied());
+            let for_it = all.filter(|sent| cache.envelope(*sent).dst == server.id);
+            inputs.extend(for_it.map(Input::Arrives));
+            step::own_inputs(cache.zab.mutant(), server, &mut inputs);
+            if cache.universe.snapshots {
+                step::snapshots(server, &mut inputs);
+            }
+            for input in inputs.drain(..) {
+                let Some(step) = cache.step(number, input) else {
+                    continue;
+                };
+                report.steps += 1;
+                let mut check = StepCheck {
+                    before: self,
+                    number,
+                    input,
+                    step: &step,
+                    report,
+                };
+                check.run(cache, context, &mut later);
             }
         }
     }
+}
 
-    fn check_step(
-        &self,
-        cache: &mut StepCache,
-        context: &Context<'_>,
-        taken: &TakenStep,
-        later: &mut Vec<NextGhost>,
-        report: &mut Report,
-    ) {
-        let step = &taken.step;
-        if step.leaves_behind {
-            self.found(cache, "late_joiner_caught_up", taken, None, report);
+/// The check of one step, which the server with this `number` takes for this `input`.
+struct StepCheck<'a> {
+    before: &'a Candidates,
+    number: Number,
+    input: Input,
+    step: &'a Step,
+    report: &'a mut Report,
+}
+
+impl StepCheck<'_> {
+    /// Evaluates the lemmas after the step. `later` holds the ghost states to which earlier steps from
+    /// the same ghost state have led.
+    fn run(&mut self, cache: &mut StepCache, context: &Context<'_>, later: &mut Vec<NextGhost>) {
+        if self.step.leaves_behind {
+            self.found(cache, "late_joiner_caught_up", None);
         }
-        if step.sends_too_early {
-            self.found(cache, "durable_before_sent", taken, None, report);
+        if self.step.sends_too_early {
+            self.found(cache, "durable_before_sent", None);
         }
-        let before = self.facts.ghost;
-        let next = if step.after == taken.number {
-            before
-        } else {
-            taken.observed(cache, &before)
+        let next = (self.step.after != self.number).then(|| self.next_ghost(cache));
+        let Some(next) = next.filter(|next| *next != self.before.facts.ghost) else {
+            return self.check_outcome(cache, &self.before.facts, Some(self.before));
         };
-        if next == before {
-            return self.check_outcome(cache, taken, &self.facts, Some(&self.listed), report);
-        }
         let known = later.iter().position(|later| later.facts.ghost == next);
         let index = known.unwrap_or_else(|| {
-            let is_thorough = context.options.is_thorough;
             let facts = Facts::of(cache.universe, next);
-            self.check_others(cache, context, taken, &facts, report);
-            let all = is_thorough.then(|| Self::of(cache, next));
+            self.check_others(cache, context, &facts);
+            let is_thorough = context.options.is_thorough;
+            let all = is_thorough.then(|| Candidates::of(cache, next));
             later.push(NextGhost { facts, all });
             later.len() - 1
         });
-        let NextGhost { facts, all } = &later[index];
-        let listed = all.as_ref().map(|all| &all.listed);
-        self.check_outcome(cache, taken, facts, listed, report);
+        self.check_outcome(cache, &later[index].facts, later[index].all.as_ref());
     }
 
-    /// Checks the lemmas for the server that took a step and for the messages that it sent.
-    fn check_outcome(
-        &self,
-        cache: &StepCache,
-        taken: &TakenStep,
-        then: &Facts,
-        listed: Option<&Listed>,
-        report: &mut Report,
-    ) {
-        let after = taken.step.after;
-        let is_listed = listed.map(|listed| listed.servers.contains(&after));
-        let after = cache.server(after);
-        // The ghost state ignores pending promises, so a server can leave the universe before the
-        // ghost state does.
-        let is_within_universe = after.state.storage().accepted_epoch.0 <= cache.universe.epochs;
-        let listed = listed.filter(|_| is_within_universe);
-        let is_listed = is_listed.filter(|_| is_within_universe);
-        if let Some(violated) = verdict(is_listed, || lemmas::violated_by_server(then, after)) {
-            self.found(cache, violated, taken, Some(after.into()), report);
+    /// Returns the ghost state after the step.
+    fn next_ghost(&self, cache: &StepCache) -> Ghost {
+        let (server, mut ghost) = (cache.server(self.number), self.before.facts.ghost);
+        if let Input::Crash(left) = self.input {
+            for disk in &server.unsaved[..left.kept.into()] {
+                ghost = ghost.with_disk(server.id, disk);
+            }
         }
-        for sent in &taken.step.sent {
-            let is_listed = listed.map(|listed| listed.datagrams.contains(sent));
-            let sent = cache.datagram(*sent);
-            if let Some(violated) = verdict(is_listed, || lemmas::violated_by_datagram(then, sent))
-            {
-                self.found(cache, violated, taken, Some(sent.into()), report);
+        ghost.observed(cache.server(self.step.after))
+    }
+
+    /// Checks the lemmas for the server that took the step and for the messages that it sent.
+    fn check_outcome(&mut self, cache: &StepCache, then: &Facts, listed: Option<&Candidates>) {
+        let after = cache.server(self.step.after);
+        // The ghost state ignores pending promises, so a server can leave the universe before the ghost
+        // state does.
+        let is_within_universe = after.state().storage.accepted_epoch.0 <= cache.universe.epochs;
+        let listed = listed.filter(|_| is_within_universe);
+        let is_listed = listed.map(|listed| listed.server_set.contains(&self.step.after));
+        if let Some(violated) = verdict(is_listed, || lemmas::violated_by_server(then, after)) {
+            self.found(cache, violated, Some(after));
+        }
+        for sent in &self.step.sent {
+            let is_listed = listed.map(|listed| listed.envelope_set.contains(sent));
+            let sent = cache.envelope(*sent);
+            if let Some(violated) = verdict(is_listed, || lemmas::violated_by_message(then, sent)) {
+                self.found(cache, violated, Some(&format_args!("the message {sent}")));
             }
         }
     }
 
-    /// Checks the lemmas for the new ghost state, the other servers and all messages, after a step
+    /// Checks the lemmas for the new ghost state, the other servers and all messages, after the step
     /// changed the ghost state.
-    fn check_others(
-        &self,
-        cache: &StepCache,
-        context: &Context<'_>,
-        taken: &TakenStep,
-        then: &Facts,
-        report: &mut Report,
-    ) {
-        let is_listed = context.covers(&then.ghost);
-        let violated = lemmas::violated_by_ghost(&then.ghost);
-        if let Some(violated) = violated.or((!is_listed).then_some(NOT_LISTED)) {
-            self.found(cache, violated, taken, None, report);
+    fn check_others(&mut self, cache: &StepCache, context: &Context<'_>, then: &Facts) {
+        let not_listed = (!context.covers(&then.ghost)).then_some(NOT_LISTED);
+        if let Some(violated) = lemmas::violated_by_ghost(&then.ghost).or(not_listed) {
+            self.found(cache, violated, None);
         }
-        let id = cache.server(taken.number).id;
-        let others = self.servers.iter().map(|number| cache.server(*number));
+        let (id, before) = (cache.server(self.number).id, self.before);
+        let others = before.servers.iter().map(|number| cache.server(*number));
         for other in others.filter(|other| other.id != id) {
             if let Some(violated) = lemmas::violated_by_server(then, other) {
-                self.found(cache, violated, taken, Some(other.into()), report);
+                self.found(cache, violated, Some(other));
             }
         }
-        for sent in self.datagrams.iter().map(|number| cache.datagram(*number)) {
-            if let Some(violated) = lemmas::violated_by_datagram(then, sent) {
-                self.found(cache, violated, taken, Some(sent.into()), report);
+        for sent in before.envelopes.iter().map(|sent| cache.envelope(*sent)) {
+            if let Some(violated) = lemmas::violated_by_message(then, sent) {
+                self.found(cache, violated, Some(&format_args!("the message {sent}")));
             }
         }
     }
 
-    fn found(
-        &self,
-        cache: &StepCache,
-        violated: &'static str,
-        taken: &TakenStep,
-        of: Option<Subject>,
-        report: &mut Report,
-    ) {
-        let TakenStep {
-            number,
-            input,
-            step,
-        } = taken;
-        let after = cache.server(step.after);
-        let sent = step.sent.iter().map(|sent| cache.datagram(*sent).clone());
-        report.found(violated, || Counterexample {
-            violated,
-            before: self.facts.ghost,
-            step: Some(Taken {
-                before: cache.server(*number).clone(),
-                input: input.map(|sent| cache.datagram(sent).clone()),
-                after: after.clone(),
-                sent: sent.collect(),
-                then: taken.observed(cache, &self.facts.ghost),
-            }),
-            of: of.into_iter().collect(),
+    /// Reports a violation. `subject` is the server or message that violates the lemma, or `None` if
+    /// the ghost state or the step itself does.
+    fn found(&mut self, cache: &StepCache, violated: &'static str, subject: Option<&dyn Display>) {
+        let (before, then) = (&self.before.facts.ghost, self.next_ghost(cache));
+        self.report.found(violated, || {
+            let step = explain::step(cache, self.number, self.input, self.step);
+            explain::after_step(violated, before, &step, &then, subject)
         });
     }
 }
@@ -272,14 +195,4 @@ fn verdict(
         Some(false) => Some(violated().unwrap_or(NOT_LISTED)),
         None => violated(),
     }
-}
-
-/// Returns the inputs of a server other than messages, crashes and snapshots.
-fn own(id: ServerId) -> impl Iterator<Item = Input<Number>> {
-    let peers = SERVERS.into_iter().filter(move |peer| *peer != id);
-    let of_peers = peers.map(Timer::Peer);
-    let timers = of_peers.chain([Timer::Establish, Timer::Heartbeat]);
-    let elected = SERVERS.into_iter().map(Input::Elected);
-    let others = [Input::Write, Input::AllTimeouts, Input::Saved].into_iter();
-    others.chain(elected).chain(timers.map(Input::Fires))
 }

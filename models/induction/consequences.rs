@@ -4,16 +4,17 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
-use crate::Writes;
-use crate::cache::{Number, StepCache};
-use crate::counterexample::{Counterexample, Report, Subject};
+use crate::cache::StepCache;
+use crate::explain;
 use crate::facts::Facts;
-use crate::state::SERVERS;
+use crate::report::Report;
+use crate::state::{SERVERS, Server};
+use crate::step::Number;
 use std::collections::BTreeMap;
 use types::ServerId;
 use types::quorum::ServerSet;
-use verification::invariants::{self, Ensemble, Invariant, Record, Scope, Server};
-use zab::{Role, Stage};
+use verification::Writes;
+use verification::invariants::{self, Ensemble, Record, Scope};
 
 /// The ids of the invariants that follow from the lemmas.
 pub const IDS: &[&str] = &[
@@ -38,112 +39,80 @@ pub const IDS: &[&str] = &[
 ];
 
 /// Evaluates the invariants on all combinations of `servers`, and adds violations to `report`.
-pub fn check(facts: &Facts, cache: &StepCache, servers: &[Number], report: &mut Report) {
+pub(crate) fn check(facts: &Facts, cache: &StepCache, servers: &[Number], report: &mut Report) {
     let record = record(facts);
-    let representatives = SERVERS.map(|id| representatives(cache, servers, id));
-    for invariant in context() {
-        let mut ask = |of: &[Number]| {
-            let of = || of.iter().map(|number| cache.server(*number));
-            let seen = of().map(|server| Server {
+    let [ones, twos, threes] = &SERVERS.map(|id| representatives(cache, servers, id));
+    for invariant in Writes::invariants(IDS) {
+        let mut check = |servers: &[&Server]| {
+            let seen = servers.iter().map(|server| invariants::Server {
                 id: server.id,
                 disk: &server.disk,
-                state: Some(&server.state),
+                state: server.state.as_ref(),
             });
             let ensemble = Ensemble {
                 zab: &cache.zab,
                 servers: &seen.collect::<Vec<_>>(),
                 record: &record,
             };
-            if !(invariant.holds)(&ensemble) {
-                report.found(invariant.id, || Counterexample {
-                    violated: invariant.id,
-                    before: facts.ghost,
-                    step: None,
-                    of: of().map(Subject::from).collect(),
-                });
+            if !invariant.holds(&ensemble) {
+                let id = invariant.id;
+                report.found(id, || explain::in_state(id, &facts.ghost, servers));
             }
         };
-        let [ones, twos, threes] = &representatives;
         match invariant.scope {
-            Scope::Record => ask(&[]),
-            Scope::Server => representatives
+            Scope::Record => check(&[]),
+            Scope::Server => ones
                 .iter()
-                .flatten()
-                .for_each(|one| ask(&[*one])),
+                .chain(twos)
+                .chain(threes)
+                .for_each(|a| check(&[a])),
             Scope::Pair => {
                 for (these, those) in [(ones, twos), (ones, threes), (twos, threes)] {
-                    for one in these {
-                        those.iter().for_each(|other| ask(&[*one, *other]));
+                    for a in these {
+                        those.iter().for_each(|b| check(&[a, b]));
                     }
                 }
             }
             Scope::Ensemble => {
-                for (one, two) in ones
-                    .iter()
-                    .flat_map(|one| twos.iter().map(move |two| (one, two)))
-                {
-                    threes.iter().for_each(|three| ask(&[*one, *two, *three]));
+                for (a, b) in ones.iter().flat_map(|a| twos.iter().map(move |b| (a, b))) {
+                    threes.iter().for_each(|c| check(&[a, b, c]));
                 }
             }
         }
     }
 }
 
-fn context() -> impl Iterator<Item = Invariant<Writes>> {
-    let all = invariants::all().into_iter();
-    all.filter(|invariant| IDS.contains(&invariant.id))
-}
-
 /// Returns one server from each class that the invariants cannot distinguish. The invariants read
 /// only the histories, the epochs, the committed zxid and a leader's acknowledgements.
-fn representatives(cache: &StepCache, servers: &[Number], id: ServerId) -> Vec<Number> {
+fn representatives<'a>(cache: &'a StepCache, servers: &[Number], id: ServerId) -> Vec<&'a Server> {
     let mut representatives = BTreeMap::new();
-    for number in servers {
-        let server = cache.server(*number);
-        if server.id != id {
-            continue;
-        }
-        let acked = match server.state.role() {
-            Role::Leading(leader) => match &leader.stage {
-                Stage::Broadcast(ours) => Some((ours.established, ours.acked.clone())),
-                Stage::Discovery { .. } | Stage::NewEpoch { .. } => None,
-            },
-            Role::Looking(_) | Role::Following(_) => None,
-        };
-        let newest = server.state.storage();
-        let epochs = (newest.accepted_epoch, newest.current_epoch);
+    let servers = servers.iter().map(|number| cache.server(*number));
+    for server in servers.filter(|server| server.id == id) {
+        let state = server.state();
+        let acked = state.broadcast().map(|b| (b.established, &b.acked));
+        let epochs = (state.storage.accepted_epoch, state.storage.current_epoch);
         let ends = (server.disk.history.last_zxid(), server.last());
-        let view = (ends, epochs, server.state.committed(), acked);
-        representatives.entry(view).or_insert(*number);
+        let view = (ends, epochs, state.committed, acked);
+        representatives.entry(view).or_insert(server);
     }
     representatives.into_values().collect()
 }
 
 /// Converts the ghost state into the record that the invariants read.
 fn record(facts: &Facts) -> Record<u8> {
-    let known = &facts.ghost;
-    let begun = known.started_epochs();
-    let led = begun
-        .clone()
-        .filter(|(epoch, _)| known.is_established(*epoch));
-    let mut known_histories: Vec<_> = facts.known_histories().iter().collect();
-    known_histories.sort_by_key(|known_history| known_history.end);
-    let proposed = known_histories
-        .iter()
-        .filter_map(|known_history| known_history.history.entries().last().cloned());
-    let committed = known_histories
-        .iter()
-        .filter(|known_history| known_history.is_committed);
-    let longest = committed.max_by_key(|known_history| known_history.history.entries().len());
-    let delivered =
-        longest.map(|known_history| known_history.history.entries().iter().cloned().collect());
-    Record {
-        leaders: led
-            .map(|(epoch, b)| (epoch, ServerSet::of(b.leader)))
-            .collect(),
-        initial: begun.map(|(epoch, b)| (epoch, b.initial)).collect(),
-        proposed: proposed.collect(),
-        delivered: delivered.unwrap_or_default(),
-        ..Record::default()
+    let mut record = Record::default();
+    for (epoch, start) in facts.ghost.started_epochs() {
+        record.initial.push((epoch, start.initial));
+        if facts.ghost.is_established(epoch) {
+            record.leaders.push((epoch, ServerSet::of(start.leader)));
+        }
     }
+    for known in &facts.histories {
+        let entries = known.history.entries();
+        record.proposed.extend(entries.last().cloned());
+        if known.is_committed && entries.len() >= record.delivered.len() {
+            record.delivered = entries.iter().cloned().collect();
+        }
+    }
+    record
 }

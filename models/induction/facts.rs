@@ -1,21 +1,20 @@
 //! Values that are derived once from a ghost state: the possible histories, their lineages, and
 //! which of them are committed.
 
-use crate::Writes;
-use crate::ghost::{EpochStart, Ghost};
+use crate::ghost::Ghost;
 use crate::state::SERVERS;
 use crate::universe::Universe;
 use types::persistent::Vector;
-use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Zxid};
+use verification::Writes;
 use zab::{Difference, Entry, EpochRecord, History, Lineage, Snapshot};
 
 /// A ghost state with its derived values.
 pub struct Facts {
     pub universe: Universe,
     pub ghost: Ghost,
-    /// Every history that a server can have.
-    histories: Vec<KnownHistory>,
+    /// Every history that a server can have, ordered by its last zxid.
+    pub histories: Vec<KnownHistory>,
 }
 
 /// A prefix of the history of some leader.
@@ -33,10 +32,9 @@ pub struct KnownHistory {
 impl Facts {
     pub fn of(universe: Universe, ghost: Ghost) -> Self {
         let known_history = |end: Zxid| {
-            let mut zxids: Vec<_> = ghost.back_from(end).collect();
-            zxids.reverse();
+            let zxids: Vec<_> = ghost.back_from(end).collect();
             let mut history = History::default();
-            for zxid in zxids {
+            for zxid in zxids.into_iter().rev() {
                 history.append(zxid, ghost.txn(zxid));
             }
             KnownHistory {
@@ -58,31 +56,71 @@ impl Facts {
         }
     }
 
-    pub fn known_histories(&self) -> &[KnownHistory] {
-        &self.histories
+    /// Returns the history that ends at `end`, if one exists.
+    pub fn history(&self, end: Zxid) -> Option<&KnownHistory> {
+        self.histories.iter().find(|known| known.end == end)
     }
 
-    /// Returns the history that ends at `end`, if one exists.
-    pub fn known_history(&self, end: Zxid) -> Option<&KnownHistory> {
-        self.histories
-            .iter()
-            .find(|known_history| known_history.end == end)
+    /// Returns the forms in which a server can store the history that ends at `end`.
+    pub fn forms(&self, end: Zxid) -> &[History<Writes>] {
+        self.history(end).map_or(&[], |known| &known.forms)
+    }
+
+    /// Returns whether `lineage` is that of the history that ends at `end`.
+    pub fn is_lineage(&self, end: Zxid, lineage: &Lineage) -> bool {
+        self.history(end).map(|known| &known.lineage) == Some(lineage)
     }
 
     /// Returns the lineage of a server that has joined `epoch`.
     pub fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
         let initial = self.ghost.epoch_start(epoch)?.initial;
-        let known = &self.known_history(initial)?.lineage;
-        let mut terms = known.records().to_vec();
-        terms.push(term(epoch, initial));
-        Some(Lineage::of(terms))
+        let earlier = self.history(initial)?.lineage.records();
+        Some(Lineage::of([earlier, &[record(epoch, initial)]].concat()))
     }
 
     /// Returns the lineages of all epochs whose initial history ends at `end`.
     pub fn lineages_from(&self, end: Zxid) -> impl Iterator<Item = Lineage> + '_ {
-        let begun = self.ghost.started_epochs();
-        let from = begun.filter(move |(_, begun)| begun.initial == end);
+        let started = self.ghost.started_epochs();
+        let from = started.filter(move |(_, start)| start.initial == end);
         from.filter_map(|(epoch, _)| self.lineage_of(epoch))
+    }
+
+    /// Returns the transactions after `after` in the history that ends at `end`.
+    pub fn between(&self, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
+        let entries = |known: &KnownHistory| known.history.after(after).cloned().collect();
+        self.history(end).map_or(Vec::new(), entries)
+    }
+
+    /// Returns the DIFF from `after` to the history that ends at `end`.
+    pub fn diff(&self, after: Zxid, end: Zxid) -> Difference<Writes> {
+        let entries = self.between(after, end);
+        Difference::Diff { after, entries }
+    }
+
+    /// Returns each SNAP that the leader of an epoch can send, with the part of the initial history
+    /// that follows the snapshot.
+    pub fn snapshots_of(&self, epoch: Epoch) -> Vec<Difference<Writes>> {
+        let Some(start) = self.ghost.epoch_start(epoch) else {
+            return Vec::new();
+        };
+        let whole = self.history(start.end).into_iter();
+        let forms = whole.flat_map(KnownHistory::one_of_each_snapshot);
+        let forms = forms.filter(|form| form.snapshot().zxid > Zxid::ZERO);
+        let snap = |form: &History<Writes>| Difference::Snap {
+            snapshot: form.snapshot().clone().into(),
+            entries: self.between(form.snapshot().zxid, start.initial),
+        };
+        forms.map(snap).collect()
+    }
+}
+
+impl KnownHistory {
+    /// Returns the form without a snapshot, and one form for each possible snapshot.
+    pub fn one_of_each_snapshot(&self) -> impl Iterator<Item = &History<Writes>> {
+        self.forms.iter().filter(|form| {
+            let snapshot = form.snapshot().zxid;
+            form.start() == snapshot || snapshot == Zxid::ZERO
+        })
     }
 }
 
@@ -113,58 +151,15 @@ pub fn snapshot_at(history: &History<Writes>, zxid: Zxid) -> Snapshot<Vector<Ent
 fn lineage(ghost: &Ghost, end: Zxid) -> Lineage {
     let mut epochs: Vec<_> = ghost.back_from(end).map(Zxid::epoch).collect();
     epochs.dedup();
-    let terms = epochs.into_iter().rev().filter_map(|epoch| {
-        let epoch_start = ghost.epoch_start(epoch)?;
-        Some(term(epoch, epoch_start.initial))
-    });
-    Lineage::of(terms.collect())
+    let record = |epoch| Some(record(epoch, ghost.epoch_start(epoch)?.initial));
+    Lineage::of(epochs.into_iter().rev().filter_map(record).collect())
 }
 
-fn term(epoch: Epoch, after: Zxid) -> EpochRecord {
+fn record(epoch: Epoch, after: Zxid) -> EpochRecord {
     EpochRecord {
         epoch,
         id: EpochId::NONE,
         after,
-        voters: SERVERS.into_iter().collect::<ServerSet>(),
+        voters: SERVERS.into_iter().collect(),
     }
-}
-
-/// Returns each SNAP that the leader of an epoch can send, with the part of the initial history
-/// that follows the snapshot.
-pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
-    let begun = facts.ghost.epoch_start(epoch);
-    let with = |begun: EpochStart| {
-        let forms = facts
-            .known_history(begun.end)
-            .into_iter()
-            .flat_map(one_of_each_snapshot);
-        let some = forms.filter(|form| form.snapshot().zxid > Zxid::ZERO);
-        some.map(move |form| match form.up_to_snapshot() {
-            Difference::Snap { snapshot, .. } => Difference::Snap {
-                entries: between(facts, snapshot.zxid, begun.initial),
-                snapshot,
-            },
-            other => other,
-        })
-    };
-    begun.into_iter().flat_map(with).collect()
-}
-
-/// Returns the transactions after `after` in the history that ends at `end`.
-pub fn between(facts: &Facts, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
-    let known_history = facts.known_history(end);
-    let entries =
-        known_history.map(|known_history| known_history.history.after(after).cloned().collect());
-    entries.unwrap_or_default()
-}
-
-/// Returns the form of a history without a snapshot, and one form for each possible snapshot.
-pub fn one_of_each_snapshot(
-    known_history: &KnownHistory,
-) -> impl Iterator<Item = &History<Writes>> {
-    let is_least = |form: &&History<Writes>| {
-        let snapshot = form.snapshot().zxid;
-        form.start() == snapshot || snapshot == Zxid::ZERO
-    };
-    known_history.forms.iter().filter(is_least)
 }

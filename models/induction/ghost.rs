@@ -5,11 +5,11 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
-use crate::Writes;
 use crate::state::{SERVERS, Server, is_quorum};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Role, Stage, Storage};
+use verification::Writes;
+use zab::{Role, Stage, StateSummary, Storage};
 
 /// The number of epochs that the ghost state can hold. A universe has at most one fewer, because a
 /// step can start one more epoch.
@@ -57,7 +57,7 @@ pub struct EpochStart {
     pub end: Zxid,
 }
 
-fn index(id: ServerId) -> usize {
+pub fn index(id: ServerId) -> usize {
     usize::from(id.0) - 1
 }
 
@@ -86,16 +86,29 @@ impl ServerGhost {
 }
 
 impl Ghost {
-    pub fn server_ghost(&self, id: ServerId) -> &ServerGhost {
+    pub fn server(&self, id: ServerId) -> &ServerGhost {
         &self.servers[index(id)]
     }
 
-    pub fn server_ghost_mut(&mut self, id: ServerId) -> &mut ServerGhost {
+    pub fn server_mut(&mut self, id: ServerId) -> &mut ServerGhost {
         &mut self.servers[index(id)]
     }
 
+    /// Returns the latest epoch that any server has durably promised.
+    pub fn latest_promise(&self) -> Epoch {
+        let promises = self.servers.iter().map(|server| server.accepted);
+        promises.max().unwrap_or_default()
+    }
     pub fn proposal(&self, id: ServerId) -> Option<EpochProposal> {
         self.proposals[index(id)]
+    }
+
+    /// Returns the summary of a history that ends at `last_zxid` in the current epoch of server `id`.
+    pub fn summary(&self, id: ServerId, last_zxid: Zxid) -> StateSummary {
+        StateSummary {
+            current_epoch: self.server(id).current(),
+            last_zxid,
+        }
     }
 
     /// Returns the start of an epoch, or `None` if it has not started.
@@ -106,21 +119,23 @@ impl Ghost {
     /// Returns every epoch that has started.
     pub fn started_epochs(&self) -> impl Iterator<Item = (Epoch, EpochStart)> + Clone + '_ {
         let all = (1..).map(Epoch).zip(&self.epochs);
-        all.filter_map(|(epoch, epoch_start)| Some((epoch, (*epoch_start)?)))
+        all.filter_map(|(epoch, start)| Some((epoch, (*start)?)))
     }
 
+    /// Returns the last zxid of the initial history of an epoch.
+    pub fn initial(&self, epoch: Epoch) -> Option<Zxid> {
+        self.epoch_start(epoch).map(|start| start.initial)
+    }
     /// Returns the last zxid of the history of an epoch.
     pub fn end(&self, epoch: Epoch) -> Option<Zxid> {
-        self.epoch_start(epoch).map(|epoch_start| epoch_start.end)
+        self.epoch_start(epoch).map(|start| start.end)
     }
 
     /// Returns the predecessor of a transaction. It is the same in every history that contains the
     /// transaction.
     pub fn before(&self, zxid: Zxid) -> Zxid {
         match zxid.counter() {
-            0 | 1 => self
-                .epoch_start(zxid.epoch())
-                .map_or(Zxid::ZERO, |epoch_start| epoch_start.initial),
+            0 | 1 => self.initial(zxid.epoch()).unwrap_or_default(),
             counter => Zxid::new(zxid.epoch(), counter - 1),
         }
     }
@@ -142,15 +157,14 @@ impl Ghost {
 
     /// Returns the payload of a transaction, which is the id of the leader that proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
-        let epoch_start = self.epoch_start(zxid.epoch());
-        epoch_start.map_or(0, |epoch_start| epoch_start.leader.0)
+        self.epoch_start(zxid.epoch())
+            .map_or(0, |start| start.leader.0)
     }
 
     /// Returns every zxid at which a history can end.
     pub fn ends(&self) -> impl Iterator<Item = Zxid> + '_ {
         let of_epoch = |(epoch, _)| {
-            let counters = 1..;
-            let all = counters.map(move |counter| Zxid::new(epoch, counter));
+            let all = (1..).map(move |counter| Zxid::new(epoch, counter));
             all.take_while(|zxid| self.is_known(*zxid))
         };
         std::iter::once(Zxid::ZERO).chain(self.started_epochs().flat_map(of_epoch))
@@ -168,26 +182,20 @@ impl Ghost {
     /// Returns the transactions proposed in an epoch, newest first, followed by the last zxid of
     /// its initial history.
     pub fn written(&self, epoch: Epoch) -> impl Iterator<Item = Zxid> + '_ {
-        let epoch_start = self.epoch_start(epoch);
-        let initial = epoch_start.map(|epoch_start| epoch_start.initial);
-        let end = self.end(epoch).unwrap_or_default();
-        let written = self.back_from(end);
-        written
-            .take_while(move |zxid| Some(*zxid) > initial)
-            .chain(initial)
+        let initial = self.initial(epoch);
+        let all = self.back_from(self.end(epoch).unwrap_or_default());
+        let proposed = all.take_while(move |zxid| Some(*zxid) > initial);
+        proposed.chain(initial)
     }
 
     /// Returns the highest zxid of an epoch's history that a quorum has held or can still hold.
     /// Returns `None` if the epoch has not started, or if no quorum can ever join it.
     pub fn possible(&self, epoch: Epoch) -> Option<Zxid> {
-        let may_have = |zxid: &Zxid| {
-            is_quorum(|id| {
-                let server_ghost = self.server_ghost(id);
-                server_ghost.accepted <= epoch
-                    || server_ghost.held(epoch).is_some_and(|held| held >= *zxid)
-            })
+        let may_have = |id, zxid| {
+            self.server(id).accepted <= epoch || self.server(id).held(epoch) >= Some(zxid)
         };
-        self.written(epoch).find(may_have)
+        self.written(epoch)
+            .find(|zxid| is_quorum(|id| may_have(id, *zxid)))
     }
 
     /// Returns whether the history that ends at `end` contains `zxid`, and all its later
@@ -201,7 +209,7 @@ impl Ghost {
     pub fn is_committed(&self, zxid: Zxid, until: Epoch) -> bool {
         let in_epoch = |epoch| {
             is_quorum(|id| {
-                let held = self.server_ghost(id).held(epoch);
+                let held = self.server(id).held(epoch);
                 held.is_some_and(|held| self.has(held, zxid))
             })
         };
@@ -211,29 +219,25 @@ impl Ghost {
 
     /// Returns whether a quorum has joined an epoch.
     pub fn is_established(&self, epoch: Epoch) -> bool {
-        is_quorum(|id| self.server_ghost(id).held(epoch).is_some())
+        is_quorum(|id| self.server(id).held(epoch).is_some())
     }
 
     /// Returns whether `leader` has started `epoch`.
     pub fn has_started(&self, leader: ServerId, epoch: Epoch) -> bool {
-        let epoch_start = self.epoch_start(epoch);
-        epoch_start.is_some_and(|epoch_start| epoch_start.leader == leader)
+        self.epoch_start(epoch).map(|start| start.leader) == Some(leader)
     }
 
     /// Returns whether `leader` can no longer start `epoch`, because it has started it, has joined
     /// it, or has promised a later epoch.
     pub fn is_ended(&self, leader: ServerId, epoch: Epoch) -> bool {
-        let server_ghost = self.server_ghost(leader);
-        server_ghost.accepted > epoch
-            || server_ghost.held(epoch).is_some()
-            || self.has_started(leader, epoch)
+        let server = self.server(leader);
+        server.accepted > epoch || server.held(epoch).is_some() || self.has_started(leader, epoch)
     }
 
     /// Returns whether `leader` has proposed `epoch` or can no longer start it.
     pub fn has_proposed(&self, leader: ServerId, epoch: Epoch) -> bool {
-        let proposals =
-            || self.server_ghost(leader).accepted == epoch && self.proposal(leader).is_some();
-        self.is_ended(leader, epoch) || proposals()
+        self.is_ended(leader, epoch)
+            || self.server(leader).accepted == epoch && self.proposal(leader).is_some()
     }
 
     /// Returns whether server `id` has promised `epoch` to `leader`, or `leader` can no longer
@@ -241,20 +245,20 @@ impl Ghost {
     pub fn has_promised(&self, id: ServerId, leader: ServerId, epoch: Epoch) -> bool {
         let proposal = self.proposal(leader);
         let is_recorded = || proposal.is_some_and(|proposal| proposal.promised_by.contains(id));
-        self.is_ended(leader, epoch) || self.server_ghost(leader).accepted == epoch && is_recorded()
+        self.is_ended(leader, epoch) || self.server(leader).accepted == epoch && is_recorded()
     }
 
     /// Returns the ghost state after `disk` has become durable at server `id`.
     pub fn with_disk(&self, id: ServerId, disk: &Storage<Writes>) -> Self {
         let mut next = *self;
-        if disk.accepted_epoch > next.server_ghost(id).accepted {
-            next.server_ghost_mut(id).accepted = disk.accepted_epoch;
+        if disk.accepted_epoch > next.server(id).accepted {
+            next.server_mut(id).accepted = disk.accepted_epoch;
             next.proposals[index(id)] = None;
         }
         if disk.current_epoch == disk.accepted_epoch
             && let Some(slot) = slot(disk.current_epoch)
         {
-            let held = &mut next.server_ghost_mut(id).held[slot];
+            let held = &mut next.server_mut(id).held[slot];
             *held = (*held).max(Some(disk.history.last_zxid()));
             next.proposals[index(id)] = None;
         }
@@ -263,15 +267,13 @@ impl Ghost {
 
     /// Returns the ghost state after a step that resulted in `server`.
     pub fn observed(&self, server: &Server) -> Self {
-        let Server {
-            id, disk, state, ..
-        } = server;
-        let (mut next, id) = (self.with_disk(*id, disk), *id);
+        let (id, disk, state) = (server.id, &server.disk, server.state());
+        let mut next = self.with_disk(id, disk);
         match state.role() {
             Role::Looking(_) => {}
             Role::Following(follower) => {
                 let promised = follower.epoch.filter(|_| follower.promised);
-                let to = next.server_ghost(follower.leader).accepted;
+                let to = next.server(follower.leader).accepted;
                 if promised == Some(to)
                     && state.storage().current_epoch < to
                     && server.has_saved_promise()
@@ -287,18 +289,18 @@ impl Ghost {
                         end: disk.history.last_zxid(),
                         promised_by: ServerSet::EMPTY,
                     };
-                    let is_in = next.server_ghost(id).held(disk.accepted_epoch).is_some();
+                    let is_in = next.server(id).held(disk.accepted_epoch).is_some();
                     if server.has_saved_promise() && !is_in {
                         next.proposals[index(id)].get_or_insert(proposal);
                     }
                 }
                 Stage::Broadcast(ours) => {
-                    let epoch_start = EpochStart {
+                    let start = EpochStart {
                         leader: id,
                         initial: ours.initial,
                         end: server.last(),
                     };
-                    next.begin(ours.epoch, epoch_start);
+                    next.begin(ours.epoch, start);
                     next.proposals[index(id)] = None;
                 }
             },
@@ -306,14 +308,11 @@ impl Ghost {
         next
     }
 
-    fn begin(&mut self, epoch: Epoch, epoch_start: EpochStart) {
+    fn begin(&mut self, epoch: Epoch, start: EpochStart) {
         if let Some(known) = slot(epoch).and_then(|slot| self.epochs.get_mut(slot)) {
-            let other = |known: EpochStart| {
-                (known.leader, known.initial) != (epoch_start.leader, epoch_start.initial)
-            };
-            self.started_twice |= known.is_some_and(other);
-            let known = known.get_or_insert(epoch_start);
-            known.end = known.end.max(epoch_start.end);
+            let known = known.get_or_insert(start);
+            self.started_twice |= (known.leader, known.initial) != (start.leader, start.initial);
+            known.end = known.end.max(start.end);
         }
     }
 
@@ -321,15 +320,12 @@ impl Ghost {
     pub fn renamed(&self, names: &[ServerId; 3]) -> Self {
         let name = |id: ServerId| names[index(id)];
         let mut next = *self;
-        for epoch_start in next.epochs.iter_mut().flatten() {
-            epoch_start.leader = name(epoch_start.leader);
+        for start in next.epochs.iter_mut().flatten() {
+            start.leader = name(start.leader);
         }
-        for (id, (server_ghost, proposal)) in SERVERS
-            .into_iter()
-            .zip(self.servers.iter().zip(&self.proposals))
-        {
-            *next.server_ghost_mut(name(id)) = *server_ghost;
-            next.proposals[index(name(id))] = proposal.map(|proposal| EpochProposal {
+        for id in SERVERS {
+            *next.server_mut(name(id)) = *self.server(id);
+            next.proposals[index(name(id))] = self.proposal(id).map(|proposal| EpochProposal {
                 promised_by: proposal.promised_by.iter().map(name).collect(),
                 ..proposal
             });

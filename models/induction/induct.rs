@@ -4,16 +4,16 @@
 
 use crate::cache::StepCache;
 use crate::candidates::Candidates;
-use crate::counterexample::{Counterexample, NOT_LISTED, Report, Subject};
-use crate::facts::Facts;
 use crate::ghost::Ghost;
 use crate::ghosts::canonical;
-use crate::lemmas;
-use crate::state::SERVERS;
-use crate::step::{Outcome, actor, started};
+use crate::report::{NOT_LISTED, Report};
+use crate::state::{SERVERS, Server};
+use crate::step::runtime;
 use crate::universe::Universe;
+use crate::{explain, lemmas};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
+use std::panic::resume_unwind;
 use verification::Mutant;
 use zab::Storage;
 
@@ -26,7 +26,7 @@ pub struct Options<'a> {
     /// The limits on the enumerated states.
     pub universe: Universe,
     /// The unmodified protocol or a mutant.
-    pub variant: Mutant,
+    pub mutant: Mutant,
     /// The number of worker threads.
     pub threads: usize,
     /// Whether to continue after the first batch with a violation.
@@ -43,7 +43,7 @@ impl Options<'_> {
     pub fn of(universe: Universe) -> Self {
         Self {
             universe,
-            variant: Mutant::Unmodified,
+            mutant: Mutant::Unmodified,
             threads: 1,
             finds_all: true,
             is_cancelled: &|| false,
@@ -72,28 +72,20 @@ pub fn check(options: Options<'_>) -> Report {
     let Some(ghosts) = options.universe.ghosts(options.is_cancelled) else {
         return Report::default();
     };
-    let context = Context {
+    let context = &Context {
         options,
         ghosts: ghosts.iter().copied().collect(),
     };
     let threads = options.threads.max(1);
-    let new = || StepCache::new(actor(options.variant), options.universe);
+    let new = || StepCache::new(options.mutant, options.universe);
     let mut caches: Vec<_> = (0..threads).map(|_| new()).collect();
-    let mut all = check_base_case(&mut new(), &context);
+    let mut all = check_base_case(&mut new(), context);
     for round in ghosts.chunks(BATCH_SIZE) {
-        let share = round.len().div_ceil(threads);
         std::thread::scope(|scope| {
-            let shares = round.chunks(share).zip(&mut caches);
-            let started = shares.map(|(share, cache)| {
-                let context = &context;
-                scope.spawn(move || check_batch(share, cache, context))
-            });
-            let started: Vec<_> = started.collect();
-            for thread in started {
-                match thread.join() {
-                    Ok(report) => all.add(report),
-                    Err(panic) => std::panic::resume_unwind(panic),
-                }
+            let shares = round.chunks(round.len().div_ceil(threads)).zip(&mut caches);
+            let spawn = |(share, cache)| scope.spawn(move || check_batch(share, cache, context));
+            for thread in Vec::from_iter(shares.map(spawn)) {
+                all.add(thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
             }
         });
         if (options.is_cancelled)() || !options.finds_all && !all.violations.is_empty() {
@@ -116,25 +108,20 @@ fn check_batch(ghosts: &[Ghost], cache: &mut StepCache, context: &Context<'_>) -
 /// Checks that new servers satisfy the lemmas and are among the enumerated states. Without this
 /// check, the induction could hold vacuously.
 fn check_base_case(cache: &mut StepCache, context: &Context<'_>) -> Report {
-    let mut report = Report::default();
-    let server_ghost = Ghost::default();
-    let all = Candidates::of(cache, server_ghost);
-    let new = SERVERS.map(|id| started(&cache.zab, id, Storage::default()));
-    for Outcome { server, sent } in new.into_iter().flatten() {
-        let facts = Facts::of(cache.universe, server_ghost);
-        let violated = lemmas::violated_by_server(&facts, &server);
-        let mut found = sent.iter();
-        let found = found.find_map(|sent| lemmas::violated_by_datagram(&facts, sent));
-        let subject = Subject::from(&server);
-        let is_listed = context.covers(&server_ghost) && all.lists_server(cache.number_of(server));
-        let left_out = (!is_listed).then_some(NOT_LISTED);
-        if let Some(violated) = violated.or(found).or(left_out) {
-            report.found(violated, || Counterexample {
-                violated,
-                before: server_ghost,
-                step: None,
-                of: vec![subject],
-            });
+    let (mut report, ghost) = (Report::default(), Ghost::default());
+    let all = Candidates::of(cache, ghost);
+    for id in SERVERS {
+        let start = runtime(&cache.zab, id, true).start(&Storage::default());
+        let start = start.expect("a server can start from an empty disk");
+        let server = Server::normalized(id, start.process);
+        let number = cache.intern_server(server.clone());
+        let is_listed = context.covers(&ghost) && all.server_set.contains(&number);
+        let mut sent = start.sent.iter();
+        if let Some(violated) = lemmas::violated_by_server(&all.facts, &server)
+            .or_else(|| sent.find_map(|sent| lemmas::violated_by_message(&all.facts, sent)))
+            .or((!is_listed).then_some(NOT_LISTED))
+        {
+            report.found(violated, || explain::in_state(violated, &ghost, &[&server]));
         }
     }
     report

@@ -10,15 +10,15 @@
 mod cache;
 mod candidates;
 pub mod consequences;
-mod counterexample;
-mod datagrams;
 mod explain;
 mod facts;
 mod ghost;
 mod ghosts;
 mod induct;
-pub mod lemmas;
+mod lemmas;
+mod messages;
 mod observer;
+mod report;
 mod saves;
 mod servers;
 mod state;
@@ -27,24 +27,8 @@ mod step;
 mod tests;
 mod universe;
 
-pub use counterexample::{Counterexample, Report};
 pub use induct::{Options, check};
 pub use observer::Observer;
-pub use state::{Datagram, Server};
+pub use report::Report;
+pub use state::Server;
 pub use universe::Universe;
-
-use types::persistent::Vector;
-use zab::{Entry, Payload};
-
-/// The replicated payload. A transaction is the id of the leader that proposed it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Writes;
-
-impl Payload for Writes {
-    type Txn = u8;
-    type Snapshot = Vector<Entry<u8>>;
-
-    fn describe(txn: &u8) -> String {
-        format!("w{txn}")
-    }
-}

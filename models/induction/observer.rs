@@ -5,23 +5,20 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
-use crate::Writes;
 use crate::cache::StepCache;
 use crate::candidates::Candidates;
 use crate::ghost::Ghost;
 use crate::ghosts::canonical;
-use crate::state::{Datagram, Server};
-use crate::step::{actor, normalized};
+use crate::state::Server;
 use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
-use verification::Mutant;
+use verification::{Envelope, Mutant, Writes};
 use zab::Storage;
 
 /// Tracks the ghost state of three servers that start with empty disks.
 pub struct Observer {
-    universe: Universe,
     ghosts: HashSet<Ghost, RandomState>,
     cache: StepCache,
     now: Candidates,
@@ -30,10 +27,9 @@ pub struct Observer {
 impl Observer {
     /// Enumerates the ghost states of `universe` and starts the first run.
     pub fn new(universe: Universe) -> Self {
-        let mut cache = StepCache::new(actor(Mutant::Unmodified), universe);
+        let mut cache = StepCache::new(Mutant::Unmodified, universe);
         let all = universe.ghosts(&|| false);
         Self {
-            universe,
             ghosts: all.into_iter().flatten().collect(),
             now: Candidates::of(&mut cache, Ghost::default()),
             cache,
@@ -47,46 +43,45 @@ impl Observer {
 
     /// Updates the ghost state after a step that resulted in `server`.
     pub fn observe(&mut self, server: &Server) {
-        self.advance(self.now.ghost().observed(server));
+        self.advance(self.now.facts.ghost.observed(server));
     }
 
     /// Updates the ghost state for a save that became durable at server `id`.
     pub fn observe_disk(&mut self, id: ServerId, disk: &Storage<Writes>) {
-        self.advance(self.now.ghost().with_disk(id, disk));
+        self.advance(self.now.facts.ghost.with_disk(id, disk));
     }
 
     fn advance(&mut self, next: Ghost) {
-        if next != *self.now.ghost() {
+        if next != self.now.facts.ghost {
             self.now = Candidates::of(&mut self.cache, next);
         }
     }
 
     /// Returns whether the run is still within the universe.
     pub fn is_within_universe(&self) -> bool {
-        self.universe.contains(self.now.ghost())
+        self.cache.universe.contains(&self.now.facts.ghost)
     }
 
     /// Returns whether the induction enumerates the current ghost state.
     pub fn lists_ghost(&self) -> bool {
-        let known = canonical(self.now.ghost());
-        self.ghosts.contains(&known)
+        self.ghosts.contains(&canonical(&self.now.facts.ghost))
     }
 
     /// Returns whether the induction enumerates this server for the current ghost state.
     pub fn lists_server(&mut self, server: Server) -> bool {
-        let state = normalized(server.id, server.state);
-        let number = self.cache.number_of(Server { state, ..server });
-        self.now.lists_server(number)
+        self.now
+            .server_set
+            .contains(&self.cache.intern_server(server))
     }
 
     /// Returns whether the induction enumerates this message for the current ghost state.
-    pub fn lists_datagram(&mut self, datagram: Datagram) -> bool {
-        let number = self.cache.number_of_datagram(datagram);
-        self.now.lists_datagram(number)
+    pub fn lists_message(&mut self, envelope: Envelope) -> bool {
+        let number = self.cache.intern_envelope(envelope);
+        self.now.envelope_set.contains(&number)
     }
 
     /// Returns the payload of a transaction, which is the id of the leader that proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
-        self.now.ghost().txn(zxid)
+        self.now.facts.ghost.txn(zxid)
     }
 }

@@ -2,30 +2,23 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
-use crate::Writes;
-use crate::facts::{Facts, between, one_of_each_snapshot, snapshots_of};
+use crate::facts::{Facts, KnownHistory};
 use crate::lemmas::{self, is_sync_target};
 use crate::state::Server;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Difference, History, Storage};
+use verification::Writes;
+use zab::{Difference, History, Lineage, Storage};
 
 /// Returns every valid sequence that consists of a disk state followed by pending saves.
 pub fn all(facts: &Facts, id: ServerId) -> Vec<Vec<Storage<Writes>>> {
-    let mut all: Vec<_> = disks(facts, id)
-        .into_iter()
-        .map(|disk| vec![disk])
-        .collect();
-    if facts.universe.pending_saves {
-        let mut from = 0;
-        while let Some(saves) = all.get(from) {
-            let longer = after(facts, id, saves).into_iter().map(|next| {
-                let mut saves = saves.clone();
-                saves.push(next);
-                saves
-            });
-            all.extend(longer.collect::<Vec<_>>());
-            from += 1;
+    let disks = disks(facts, id).into_iter();
+    let mut all: Vec<_> = disks.map(|disk| vec![disk]).collect();
+    let mut from = 0;
+    while facts.universe.pending_saves && from < all.len() {
+        for next in after(facts, id, &all[from]) {
+            all.push([&all[from][..], &[next]].concat());
         }
+        from += 1;
     }
     all
 }
@@ -33,55 +26,43 @@ pub fn all(facts: &Facts, id: ServerId) -> Vec<Vec<Storage<Writes>>> {
 /// Returns whether each pending save of a server is a valid successor of the previous one.
 pub fn are_ordered(facts: &Facts, server: &Server) -> bool {
     let saves: Vec<_> = server.saves().cloned().collect();
-    let mut indexes = 1..saves.len();
-    indexes.all(|index| {
+    (1..saves.len()).all(|index| {
         let (before, save) = (&saves[..index], &saves[index]);
         is_promise(&saves[index - 1], save) || steps(facts, server.id, before).contains(save)
     })
 }
 
 fn disks(facts: &Facts, id: ServerId) -> Vec<Storage<Writes>> {
-    let server_ghost = facts.ghost.server_ghost(id);
-    let whole = facts.lineage_of(server_ghost.current());
+    let (accepted_epoch, current_epoch) = (
+        facts.ghost.server(id).accepted,
+        facts.ghost.server(id).current(),
+    );
+    let whole = facts.lineage_of(current_epoch);
     let mut all = Vec::new();
-    for known_history in facts.known_histories() {
-        let mut lineages = vec![known_history.lineage.clone()];
-        for other in whole
-            .clone()
-            .into_iter()
-            .chain(facts.lineages_from(known_history.end))
-        {
+    for known in &facts.histories {
+        let mut lineages = vec![known.lineage.clone()];
+        for other in whole.iter().cloned().chain(facts.lineages_from(known.end)) {
             if !lineages.contains(&other) {
                 lineages.push(other);
             }
         }
-        for (history, lineage) in each_with_each(&known_history.forms, &lineages) {
-            all.push(Storage {
-                accepted_epoch: server_ghost.accepted,
-                current_epoch: server_ghost.current(),
+        for history in &known.forms {
+            all.extend(lineages.iter().map(|lineage| Storage {
+                accepted_epoch,
+                current_epoch,
                 history: history.clone(),
                 lineage: lineage.clone(),
                 ..Storage::default()
-            });
+            }));
         }
     }
     all.retain(|disk| lemmas::is_disk(facts, id, disk));
     all
 }
 
-fn each_with_each<'a, A, B>(
-    ones: &'a [A],
-    others: &'a [B],
-) -> impl Iterator<Item = (&'a A, &'a B)> {
-    let with = move |one| others.iter().map(move |other| (one, other));
-    ones.iter().flat_map(with)
-}
-
-/// Returns every valid next save.
+/// Returns every valid next save after `saves`, which start with the disk.
 fn after(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<Writes>> {
-    let Some(newest) = saves.last() else {
-        return Vec::new();
-    };
+    let newest = &saves[saves.len() - 1];
     let later = newest.accepted_epoch.0 + 1..=facts.universe.epochs;
     let promises = later.map(|epoch| Storage {
         accepted_epoch: Epoch(epoch),
@@ -102,23 +83,23 @@ fn is_promise(before: &Storage<Writes>, save: &Storage<Writes>) -> bool {
 /// Returns the valid next saves other than promises. A server synchronizes with an epoch only after
 /// its promise is durable.
 fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<Writes>> {
-    let known = &facts.ghost;
-    let (Some(disk), Some(before)) = (saves.first(), saves.last()) else {
-        return Vec::new();
-    };
-    let last = before.history.last_zxid();
-    let with_history = |history| Storage {
+    let (disk, before) = (&saves[0], &saves[saves.len() - 1]);
+    let (epoch, last) = (before.accepted_epoch, before.history.last_zxid());
+    let with = |history, lineage: &Lineage| Storage {
         history,
+        lineage: lineage.clone(),
         ..before.clone()
     };
-    let mut all: Vec<_> = compacted(facts, &before.history)
-        .map(with_history)
-        .collect();
-    let epoch = before.accepted_epoch;
-    let begun = known
+    // The server can take a later snapshot of the same history.
+    let (first, snapshot) = (before.history.start(), before.history.snapshot().zxid);
+    let forms = facts.forms(last).iter();
+    let compacted = forms.filter(|form| form.snapshot().zxid > snapshot && form.start() >= first);
+    let mut all = Vec::from_iter(compacted.map(|form| with(form.clone(), &before.lineage)));
+    let start = facts
+        .ghost
         .epoch_start(epoch)
         .filter(|_| disk.accepted_epoch == epoch);
-    let (Some(begun), Some(whole)) = (begun, facts.lineage_of(epoch)) else {
+    let (Some(start), Some(whole)) = (start, facts.lineage_of(epoch)) else {
         return all;
     };
     let is_in = before.current_epoch == epoch;
@@ -129,62 +110,35 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
             ..before.clone()
         });
     }
-    let next = match (is_in, begun.leader == id) {
-        (true, _) => in_epoch(facts, epoch, last),
+    let next = match (is_in, start.leader == id) {
+        (true, _) => in_epoch(facts, epoch, last, start.end),
         // The leader saves the adopted history once, even if it equals its own history.
         (false, true) if saves.len() > 1 && saves[saves.len() - 2] == *before => Vec::new(),
-        (false, true) => adopted(facts, last, begun.initial),
-        (false, false) => led(facts, epoch, last),
+        (false, true) => adopted(facts, last, start.initial),
+        (false, false) => led(facts, epoch, last, start.initial),
     };
     for step in next {
         // Transactions in a snapshot cannot be truncated.
-        let kept = before.history.snapshot().zxid;
-        let Some(history) = before.history.apply(&step, kept) else {
-            continue;
-        };
-        let Some(known_history) = facts.known_history(history.last_zxid()) else {
-            continue;
-        };
-        let lineage = if is_in {
-            &whole
-        } else {
-            &known_history.lineage
-        };
-        let save = Storage {
-            lineage: lineage.clone(),
-            ..with_history(history)
-        };
-        if !all.contains(&save) {
-            all.push(save);
+        if let Some(history) = before.history.apply(&step, snapshot)
+            && let Some(known) = facts.history(history.last_zxid())
+        {
+            let save = with(history, if is_in { &whole } else { &known.lineage });
+            if !all.contains(&save) {
+                all.push(save);
+            }
         }
     }
     all
 }
 
-/// Returns the forms of a history that have a later snapshot.
-fn compacted<'a>(
-    facts: &'a Facts,
-    history: &History<Writes>,
-) -> impl Iterator<Item = History<Writes>> + 'a {
-    let (start, snapshot) = (history.start(), history.snapshot().zxid);
-    let known_history = facts.known_history(history.last_zxid()).into_iter();
-    let forms = known_history.flat_map(|known_history| &known_history.forms);
-    let later = forms.filter(move |form| form.snapshot().zxid > snapshot && form.start() >= start);
-    later.cloned()
-}
-
-/// Returns the changes for a server that has joined the epoch: the next transaction, or a snapshot
-/// of later transactions.
-fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
-    let known = &facts.ghost;
-    let mut written = known.written(epoch);
-    let next = written.find(|end| *end > last && known.before(*end) == last);
-    let next = next.map(|next| Difference::Diff {
-        after: last,
-        entries: between(facts, last, next),
-    });
-    let whole = known.end(epoch).and_then(|end| facts.known_history(end));
-    let forms = whole.into_iter().flat_map(one_of_each_snapshot);
+/// Returns the changes for a server that has joined the epoch, whose history ends at `end`: the
+/// next transaction, or a snapshot of later transactions.
+fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid, end: Zxid) -> Vec<Difference<Writes>> {
+    let mut written = facts.ghost.written(epoch);
+    let next = written.find(|next| *next > last && facts.ghost.before(*next) == last);
+    let next = next.map(|next| facts.diff(last, next));
+    let whole = facts.history(end).into_iter();
+    let forms = whole.flat_map(KnownHistory::one_of_each_snapshot);
     let later = forms.filter(|form| form.snapshot().zxid > last);
     let later = later.map(History::up_to_snapshot);
     next.into_iter().chain(later).collect()
@@ -192,29 +146,20 @@ fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> 
 
 /// Returns the changes by which a leader adopts the initial history of its epoch.
 fn adopted(facts: &Facts, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> {
-    let rest = Difference::Diff {
-        after: last,
-        entries: between(facts, last, initial),
-    };
-    let rest = facts.ghost.has(initial, last).then_some(rest);
-    let known_history = facts.known_history(initial).into_iter();
-    let whole = known_history
-        .flat_map(one_of_each_snapshot)
-        .map(History::whole);
-    rest.into_iter().chain(whole).collect()
+    let is_prefix = facts.ghost.has(initial, last);
+    let rest = is_prefix.then(|| facts.diff(last, initial));
+    let whole = facts.history(initial).into_iter();
+    let forms = whole.flat_map(KnownHistory::one_of_each_snapshot);
+    rest.into_iter().chain(forms.map(History::whole)).collect()
 }
 
 /// Returns the changes that move a follower one step towards the initial history.
-fn led(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
-    let Some(begun) = facts.ghost.epoch_start(epoch) else {
-        return Vec::new();
-    };
-    let initial = facts.known_history(begun.initial);
-    let step =
-        initial.and_then(|known_history| known_history.history.difference(last, begun.initial));
-    let snapshots = snapshots_of(facts, epoch).into_iter();
+fn led(facts: &Facts, epoch: Epoch, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> {
+    let target = facts.history(initial);
+    let step = target.and_then(|known| known.history.difference(last, initial));
+    let snapshots = facts.snapshots_of(epoch).into_iter();
     let is_new = |step: &Difference<Writes>| match step {
-        Difference::Snap { snapshot, .. } => snapshot.zxid.max(begun.initial) != last,
+        Difference::Snap { snapshot, .. } => snapshot.zxid.max(initial) != last,
         Difference::Diff { .. } | Difference::Trunc { .. } => true,
     };
     step.into_iter().chain(snapshots.filter(is_new)).collect()

@@ -3,46 +3,38 @@
 //! The enumeration must be complete. `candidates.rs` checks that it contains the result of each
 //! step.
 
-use crate::Writes;
-use crate::datagrams::{had, reports};
 use crate::facts::Facts;
-use crate::lemmas;
-use crate::saves;
-use crate::state::{Server, others, subsets};
-use crate::step::{normalized, started};
+use crate::state::{Server, others, subsets, synthesized};
+use crate::step::runtime;
+use crate::{lemmas, messages, saves};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
-use verification::prelude::*;
-use zab::{Broadcast, Follower, Leader, Lineage, Role, Stage, State, StateSummary, Storage, Zab};
+use verification::{Process, Writes};
+use zab::{Broadcast, Follower, Leader, Lineage, Role, Stage, StateSummary, Storage, Zab};
 
 /// Returns every state of server `id` that satisfies the lemmas.
-pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
+pub fn all(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
     let mut all = Vec::new();
     for mut saves in saves::all(facts, id) {
-        let Some(newest) = saves.last() else {
+        let newest = &saves[saves.len() - 1];
+        let Some(looking) = runtime(zab, id, true).start(newest) else {
             continue;
         };
-        let Some(looking) = started(zab, id, newest.clone()) else {
-            continue;
-        };
-        let mut roles = vec![looking.server.state.role().clone()];
-        roles.extend(following(facts, id, newest));
-        roles.extend(leading(facts, id, newest));
-        let disk = saves.remove(0);
-        for committed in facts
-            .known_histories()
-            .iter()
-            .filter(|known_history| known_history.is_committed)
-        {
+        let mut roles = Vec::from_iter(looking.process.role().cloned());
+        roles.extend(
+            following(facts, id, newest)
+                .into_iter()
+                .map(Role::Following),
+        );
+        roles.extend(leading(facts, id, newest).into_iter().map(Role::Leading));
+        let mut down = Process::down(saves.remove(0));
+        down.unsaved = saves;
+        for committed in facts.histories.iter().filter(|known| known.is_committed) {
             for role in &roles {
-                let state = State::synthesized(&disk, &saves, committed.end, role.clone());
-                all.push(Server {
-                    id,
-                    disk: disk.clone(),
-                    unsaved: saves.clone(),
-                    state: normalized(id, state),
-                });
+                let mut process = down.clone();
+                process.state = Some(synthesized(&down, committed.end, role));
+                all.push(Server::normalized(id, process));
             }
         }
     }
@@ -50,137 +42,123 @@ pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
     all
 }
 
-fn following(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writes>> {
-    let mut all = Vec::new();
+fn following(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Follower> {
+    let (mut all, epoch) = (Vec::new(), disk.accepted_epoch);
     for leader in others(id) {
-        let mut follower = Follower {
+        let follower = |epoch, leader_summary, promised, serving| Follower {
             leader,
             round: Round::default(),
-            epoch: None,
-            promised: false,
-            leader_summary: StateSummary::default(),
-            serving: false,
+            epoch,
+            promised,
+            leader_summary,
+            serving,
         };
-        all.push(follower.clone());
-        let epoch = disk.accepted_epoch;
-        follower.epoch = Some(epoch);
+        let unknown = StateSummary::default();
+        all.push(follower(None, unknown, false, false));
         if disk.current_epoch == epoch {
-            follower.promised = true;
-            all.push(follower.clone());
-            follower.serving = true;
-            all.push(follower);
+            all.extend([false, true].map(|serving| follower(Some(epoch), unknown, true, serving)));
             continue;
         }
-        let own = StateSummary {
-            current_epoch: disk.current_epoch,
-            last_zxid: disk.history.last_zxid(),
-        };
-        let mut known = had(facts, leader, epoch);
-        known.extend((!known.contains(&own)).then_some(own));
-        for leader_summary in known {
+        let mut summaries: Vec<_> = summaries(facts, leader, epoch).collect();
+        summaries.extend(Some(disk.summary()).filter(|own| !summaries.contains(own)));
+        for summary in summaries {
             for (promised, serving) in [(false, false), (false, true), (true, false), (true, true)]
             {
-                all.push(Follower {
-                    promised,
-                    leader_summary,
-                    serving,
-                    ..follower.clone()
-                });
+                all.push(follower(Some(epoch), summary, promised, serving));
             }
         }
     }
-    all.into_iter().map(Role::Following).collect()
+    all
 }
 
-fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writes>> {
-    let epoch = disk.accepted_epoch;
-    let mut all = Vec::new();
-    let normalized = |stage| Leader {
+fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Leader<Writes>> {
+    let (ghost, epoch) = (&facts.ghost, disk.accepted_epoch);
+    let leader = |stage, own_summary, own_lineage| Leader {
         round: Round::default(),
         active: ServerSet::EMPTY,
         serving: false,
-        own_summary: StateSummary::default(),
-        own_lineage: Lineage::default(),
+        own_summary,
+        own_lineage,
         stage,
     };
-    all.push(normalized(Stage::Discovery { highest: epoch }));
-    let last_zxid = disk.history.last_zxid();
+    let discovery = Stage::Discovery { highest: epoch };
+    let mut all = vec![leader(
+        discovery,
+        StateSummary::default(),
+        Lineage::default(),
+    )];
     // The ghost state records the proposal only after the leader's own promise is durable.
-    let is_saved = epoch == facts.ghost.server_ghost(id).accepted;
-    let proposal = facts.ghost.proposal(id);
-    if !is_saved || proposal.is_some_and(|proposal| proposal.end == last_zxid) {
+    let is_saved = epoch == ghost.server(id).accepted;
+    let proposed_with = ghost.proposal(id).map(|proposal| proposal.end);
+    if !is_saved || proposed_with == Some(disk.history.last_zxid()) {
         let one = others(id).flat_map(|peer| {
-            let reports = reports(facts, peer, id, epoch).into_iter();
-            let without_promise = reports.filter(|report| !report.promised);
-            without_promise.map(move |report| BTreeMap::from([(peer, report)]))
+            let reports = messages::reports(facts, peer, id, epoch).into_iter();
+            let without_promise = reports.filter(|report| !report.promise);
+            without_promise.map(move |report| Some((peer, report.into())))
         });
-        for reports in one.chain([BTreeMap::new()]) {
-            for active in subsets(id) {
-                let reports = reports.clone();
+        for report in one.chain([None]) {
+            let mut reports = BTreeMap::new();
+            reports.extend(report);
+            let stage = Stage::NewEpoch { epoch, reports };
+            let idle = leader(stage, disk.summary(), disk.known_lineage());
+            for active in subsets(others(id)) {
                 all.push(Leader {
                     active,
-                    own_summary: StateSummary {
-                        current_epoch: disk.current_epoch,
-                        last_zxid,
-                    },
-                    own_lineage: disk.known_lineage(),
-                    ..normalized(Stage::NewEpoch { epoch, reports })
+                    ..idle.clone()
                 });
             }
         }
     }
-    let begun = facts.ghost.epoch_start(epoch);
-    if let Some(begun) = begun.filter(|begun| begun.leader == id) {
-        for acked in acknowledged(facts, id, epoch, begun.initial) {
-            let had = had(facts, id, epoch);
-            for (had, established) in had.iter().flat_map(|had| [(*had, false), (*had, true)]) {
-                let Some(known_history) = facts.known_history(had.last_zxid) else {
-                    continue;
-                };
+    let Some(start) = ghost.epoch_start(epoch).filter(|start| start.leader == id) else {
+        return all;
+    };
+    for acked in acknowledged(facts, id, epoch) {
+        for (summary, known) in summaries(facts, id, epoch).zip(&facts.histories) {
+            for established in [false, true] {
+                let stage = Stage::Broadcast(Broadcast {
+                    epoch,
+                    initial: start.initial,
+                    acked: acked.clone(),
+                    recovering: BTreeMap::new(),
+                    incarnations: BTreeMap::new(),
+                    established,
+                });
                 all.push(Leader {
                     serving: established,
-                    own_summary: had,
-                    own_lineage: known_history.lineage.clone(),
-                    ..normalized(Stage::Broadcast(Broadcast {
-                        epoch,
-                        initial: begun.initial,
-                        acked: acked.clone(),
-                        recovering: BTreeMap::new(),
-                        incarnations: BTreeMap::new(),
-                        established,
-                    }))
+                    ..leader(stage, summary, known.lineage.clone())
                 });
             }
         }
     }
-    all.into_iter().map(Role::Leading).collect()
+    all
+}
+
+/// Returns the candidates for the current epoch and last zxid of a server when it promised `epoch`,
+/// one for each of [`Facts::histories`].
+fn summaries(facts: &Facts, id: ServerId, epoch: Epoch) -> impl Iterator<Item = StateSummary> {
+    let current_epoch = facts.ghost.server(id).before(epoch);
+    facts.histories.iter().map(move |known| StateSummary {
+        current_epoch,
+        last_zxid: known.end,
+    })
 }
 
 /// Returns every possible map of acknowledgements from the other servers.
-fn acknowledged(
-    facts: &Facts,
-    id: ServerId,
-    epoch: Epoch,
-    initial: Zxid,
-) -> Vec<BTreeMap<ServerId, Zxid>> {
+fn acknowledged(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<BTreeMap<ServerId, Zxid>> {
     let mut all = vec![BTreeMap::new()];
     for other in others(id) {
-        let Some(held) = facts.ghost.server_ghost(other).held(epoch) else {
-            continue;
-        };
-        let mut zxids: Vec<_> = facts.ghost.back_from(held).collect();
-        zxids.push(Zxid::ZERO);
-        zxids.retain(|zxid| *zxid >= initial);
-        let with = |known: &BTreeMap<_, _>| {
-            let known = known.clone();
-            zxids.iter().map(move |zxid| {
-                let mut known = known.clone();
-                known.insert(other, *zxid);
-                known
-            })
-        };
-        let with: Vec<_> = all.iter().flat_map(with).collect();
-        all.extend(with);
+        let held = facts.ghost.server(other).held(epoch);
+        for without in all.clone() {
+            for zxid in facts
+                .ghost
+                .written(epoch)
+                .filter(|zxid| Some(*zxid) <= held)
+            {
+                let mut acked = without.clone();
+                acked.insert(other, zxid);
+                all.push(acked);
+            }
+        }
     }
     all
 }

@@ -1,8 +1,8 @@
 //! Tests that the induction holds, that its enumeration is complete, and that it fails for mutants.
 
-use crate::counterexample::Report;
 use crate::induct::{Options, check};
-use crate::lemmas::{DATAGRAM_LEMMAS, GHOST_LEMMAS, SERVER_LEMMAS};
+use crate::lemmas::{GHOST_LEMMAS, MESSAGE_LEMMAS, SERVER_LEMMAS};
+use crate::report::Report;
 use crate::universe::Universe;
 use std::collections::BTreeSet;
 use verification::Mutant;
@@ -38,7 +38,7 @@ const BUGS: [(&str, Mutant); 5] = [
     ("zk3911", Mutant::SaveAtUpToDate),
 ];
 
-fn context(options: Options<'_>) -> Report {
+fn run(options: Options<'_>) -> Report {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     check(Options { threads, ..options })
 }
@@ -54,13 +54,13 @@ fn assert_holds(report: &Report) {
 
 #[test]
 fn lemmas_are_inductive() {
-    assert_holds(&context(Options::of(SMALL)));
+    assert_holds(&run(Options::of(SMALL)));
 }
 
 #[test]
 fn lemmas_are_inductive_with_pending_saves() {
     for (epochs, max_history) in [(1, 2), (2, 0)] {
-        assert_holds(&context(Options::of(Universe {
+        assert_holds(&run(Options::of(Universe {
             epochs,
             max_history,
             ..SLOW
@@ -70,7 +70,7 @@ fn lemmas_are_inductive_with_pending_saves() {
 
 #[test]
 fn lemmas_are_inductive_with_snapshots() {
-    assert_holds(&context(Options::of(WITH_SNAPSHOTS)));
+    assert_holds(&run(Options::of(WITH_SNAPSHOTS)));
 }
 
 /// The induction is sound only if it enumerates every state that satisfies the lemmas.
@@ -86,7 +86,7 @@ fn enumeration_contains_the_result_of_every_step() {
         ..of_two
     };
     for universe in [of_two, SMALL, SLOW, of_snapshots] {
-        assert_holds(&context(Options {
+        assert_holds(&run(Options {
             is_thorough: true,
             ..Options::of(universe)
         }));
@@ -96,7 +96,7 @@ fn enumeration_contains_the_result_of_every_step() {
 /// Enumerating a large universe takes long, so the enumeration itself must be cancellable.
 #[test]
 fn stops_when_cancelled() {
-    let report = context(Options {
+    let report = run(Options {
         is_cancelled: &|| true,
         ..Options::of(Universe {
             epochs: 3,
@@ -109,9 +109,9 @@ fn stops_when_cancelled() {
 }
 
 /// Returns the ids that a mutant violates in the first batch that has a violation.
-fn violated_by(variant: Mutant, universe: Universe) -> BTreeSet<&'static str> {
-    let report = context(Options {
-        variant,
+fn violated_by(mutant: Mutant, universe: Universe) -> BTreeSet<&'static str> {
+    let report = run(Options {
+        mutant,
         finds_all: false,
         ..Options::of(universe)
     });
@@ -119,7 +119,7 @@ fn violated_by(variant: Mutant, universe: Universe) -> BTreeSet<&'static str> {
 }
 
 /// Returns the mutant or historical bug with this name.
-fn variant(name: &str) -> Mutant {
+fn mutant_named(name: &str) -> Mutant {
     let letters = name.split('_').flat_map(|word| {
         let mut letters = word.chars();
         let first = letters.next().map(|first| first.to_ascii_uppercase());
@@ -128,8 +128,8 @@ fn variant(name: &str) -> Mutant {
     let letters: String = letters.collect();
     let mut all = Mutant::ALL.iter().copied();
     let bug = BUGS.into_iter().find(|(bug, _)| *bug == name);
-    let variant = all.find(|variant| format!("{variant:?}") == letters);
-    variant.or(bug.map(|(_, variant)| variant)).expect(name)
+    let mutant = all.find(|mutant| format!("{mutant:?}") == letters);
+    mutant.or(bug.map(|(_, mutant)| mutant)).expect(name)
 }
 
 #[test]
@@ -144,13 +144,13 @@ fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
     let found: Vec<_> = rows.iter().map(|(id, _)| *id).collect();
     let of_ghost = GHOST_LEMMAS.iter().map(|(id, _)| *id);
     let of_servers = SERVER_LEMMAS.iter().map(|(id, _)| *id);
-    let of_datagrams = DATAGRAM_LEMMAS.iter().map(|(id, _)| *id);
-    let known: Vec<_> = of_ghost.chain(of_servers).chain(of_datagrams).collect();
+    let of_messages = MESSAGE_LEMMAS.iter().map(|(id, _)| *id);
+    let known: Vec<_> = of_ghost.chain(of_servers).chain(of_messages).collect();
     assert_eq!(found, known);
     let mutants: BTreeSet<_> = rows.iter().map(|(_, mutant)| *mutant).collect();
     for mutant in mutants {
-        let mut violated = violated_by(variant(mutant), SMALL);
-        violated.extend(violated_by(variant(mutant), SLOW));
+        let mut violated = violated_by(mutant_named(mutant), SMALL);
+        violated.extend(violated_by(mutant_named(mutant), SLOW));
         for (id, _) in rows.iter().filter(|(_, by)| *by == mutant) {
             assert!(
                 violated.contains(id),
@@ -177,6 +177,9 @@ fn other_mutants_break_the_induction_too() {
         ("directory_not_flushed", SLOW),
         ("zk1319", WITH_SNAPSHOTS),
     ] {
-        assert!(!violated_by(variant(name), universe).is_empty(), "{name}");
+        assert!(
+            !violated_by(mutant_named(name), universe).is_empty(),
+            "{name}"
+        );
     }
 }

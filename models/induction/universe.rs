@@ -17,15 +17,8 @@ pub struct Universe {
 
 impl Universe {
     /// Returns whether a ghost state is within the limits on epochs and history length.
-    pub fn contains(self, known: &Ghost) -> bool {
-        let latest = known
-            .servers
-            .iter()
-            .map(|server_ghost| server_ghost.accepted.0)
-            .max();
-        latest <= Some(self.epochs)
-            && known
-                .ends()
-                .all(|end| known.back_from(end).count() <= self.max_history)
+    pub(crate) fn contains(self, ghost: &Ghost) -> bool {
+        let fits = |end| ghost.back_from(end).count() <= self.max_history;
+        ghost.latest_promise().0 <= self.epochs && ghost.ends().all(fits)
     }
 }

@@ -15,6 +15,8 @@ use search::memo::{Key, Memo};
 use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
+use verification::prelude::*;
+use verification::runtime::Input;
 use zab::{Elections, Message, Msg, Role, State, Timer};
 
 /// The transaction that a client writes during the schedule. No model uses this number for its own
@@ -398,7 +400,7 @@ impl<'a> RoundRunner<'a> {
         }
         for _ in 0..runner.process.unsaved.len() {
             let save = runner.process.unsaved.remove(0);
-            model.report(&mut runner.process, save);
+            runner.process.persist(model.zab.mutant(), save);
             runner.take(Event::Saved);
         }
         let events = (inputs.links.map(Event::Links).into_iter())
@@ -420,25 +422,15 @@ impl<'a> RoundRunner<'a> {
     /// Runs the handler for an event. Nothing happens if the server is down and does not start.
     fn take(&mut self, event: Event) {
         let (model, id, process) = (self.model, self.id, &self.process);
-        let receive = |src: ServerId, msg| {
-            let handled = model.handle(id, process, |zab, me, state, out| {
-                zab.on_msg(me, state, src.into(), msg, out)
-            });
-            handled.map(|(step, _)| step)
-        };
+        let handle = |input| Some(model.handle(id, process, &[input])?.0);
         let step = match event {
             Event::Start => model.start(id, &process.disk),
-            Event::Saved => receive(id, Msg::Saved(1)),
-            Event::Links(links) => receive(id, Msg::Links(links)),
-            Event::Elected(leader) => receive(id, Msg::Elected(leader)),
-            Event::Write => receive(id, Msg::Propose(WRITE)),
-            Event::Deliver(envelope) => receive(envelope.src, Msg::Peer(envelope.message.clone())),
-            Event::Fire(timer) => {
-                let handled = model.handle(id, process, |zab, me, state, out| {
-                    zab.on_timeout(me, state, &timer, out)
-                });
-                handled.map(|(step, _)| step)
-            }
+            Event::Saved => handle(Input::Local(Msg::Saved(1))),
+            Event::Links(links) => handle(Input::Local(Msg::Links(links))),
+            Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
+            Event::Write => handle(Input::Local(Msg::Propose(WRITE))),
+            Event::Deliver(envelope) => handle(Input::Deliver(envelope.get())),
+            Event::Fire(timer) => handle(Input::Timeout(timer)),
         };
         let Some(mut step) = step else { return };
         if model.setting.election_alone {

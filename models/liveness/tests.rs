@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
+use verification::runtime::Input;
 use verification::{Mutant, torn};
 use zab::{EpochRecord, History, Msg, Snapshot, Storage};
 
@@ -107,9 +108,7 @@ fn with_a_write_at(model: &Environment, ensemble: &RoundState, leader: ServerId)
     let mut ensemble = ensemble.clone();
     let member = &mut ensemble.members[usize::from(leader.0) - 1];
     let process = &member.process.get().process;
-    let written = model.handle(leader, process, |zab, id, state, out| {
-        zab.on_msg(id, state, id, Msg::Propose(1), out);
-    });
+    let written = model.handle(leader, process, &[Input::Local(Msg::Propose(1))]);
     let (step, has_effect) = written.expect("the leader is up");
     assert!(has_effect, "it is established");
     member.process = model.intern_process(step.process);

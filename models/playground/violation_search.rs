@@ -8,7 +8,7 @@ use super::run::Run;
 use super::step::Step;
 use crate::zab::bounds::Bounds;
 use crate::zab::model::{Action, Environment};
-use crate::zab::state::{Budget, HashSums, World};
+use crate::zab::state::{Budget, World};
 use crate::zab::successors::SuccessorCache;
 use explore::properties::{self, IndexedProperties};
 use search::engine::{self, End, Expand, Limits, Progress, Successor};
@@ -102,7 +102,7 @@ impl Continuation {
             budget: Budget::of(&smallest_bounds),
             fingerprint: 0,
         };
-        start.fingerprint = HashSums::of(&start).seal(start.budget);
+        start.seal();
         Self { environment, start }
     }
 }

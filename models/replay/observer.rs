@@ -268,11 +268,11 @@ impl Observer {
             record: &self.window.record,
         };
         for finding in &mut self.findings {
-            let Invariant { holds, witness, .. } = finding.invariant;
-            if !finding.is_skipped && finding.violated_in.is_none() && !holds(&ensemble) {
+            let invariant = &finding.invariant;
+            if !finding.is_skipped && finding.violated_in.is_none() && !invariant.holds(&ensemble) {
                 finding.violated_in = Some(number);
             }
-            if finding.witnessed_in.is_none() && witness(&ensemble) {
+            if finding.witnessed_in.is_none() && (invariant.witness)(&ensemble) {
                 finding.witnessed_in = Some(number);
             }
         }

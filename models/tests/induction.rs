@@ -9,8 +9,8 @@ use super::zab;
 use crate::simulate::rng::Rng;
 use crate::zab::bounds::Bounds;
 use crate::zab::model::Action;
-use crate::zab::state::World;
-use ::induction::{Datagram, Observer, Server, Universe};
+use crate::zab::state::{Envelope, World};
+use ::induction::{Observer, Server, Universe};
 use ::zab::{Role, Stage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,7 +19,7 @@ use stateright::Model as _;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
 
-/// Converts a value to the induction's payload type, in which a transaction is the id of its leader
+/// Converts a value to the induction's convention, in which a transaction is the id of its leader
 /// and not the number of the write.
 fn translated<T: DeserializeOwned>(observer: &Observer, value: &impl Serialize) -> T {
     let mut value = serde_json::to_value(value).expect("it has a serial form");
@@ -45,19 +45,15 @@ fn rename(observer: &Observer, value: &mut Value) {
 
 /// Converts a server, or returns `None` if it is down.
 fn server(observer: &Observer, world: &World, id: ServerId) -> Option<Server> {
-    let process = world.server(id).get();
-    let state = process.state.as_ref()?;
-    Some(Server {
-        id,
-        disk: translated(observer, &process.disk),
-        unsaved: translated(observer, &process.unsaved),
-        state: translated(observer, state),
-    })
+    let process = &world.server(id).get().process;
+    let is_up = process.state.is_some();
+    is_up.then(|| Server::normalized(id, translated(observer, process)))
 }
 
 /// Returns the phase of a server and whether it serves clients.
 fn stage(server: &Server) -> (&'static str, bool) {
-    let stage = match server.state.role() {
+    let state = server.state.as_ref().expect("the server is up");
+    let stage = match state.role() {
         Role::Looking(_) => "looking",
         Role::Following(follower) if follower.epoch.is_none() => "follows",
         Role::Following(_) => "follows in an epoch",
@@ -67,7 +63,7 @@ fn stage(server: &Server) -> (&'static str, bool) {
             Stage::Broadcast(_) => "leads an epoch",
         },
     };
-    (stage, server.state.serving())
+    (stage, state.serving())
 }
 
 #[test]
@@ -133,14 +129,10 @@ fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
                 }
             }
             for envelope in world.network() {
-                let datagram = Datagram {
-                    src: envelope.src,
-                    dst: envelope.dst,
-                    message: translated(&observer, &envelope.message),
-                };
-                datagrams.insert(datagram.clone());
-                let message = format!("{at}: {datagram:?} is not listed");
-                assert!(observer.lists_datagram(datagram), "{message}");
+                let envelope: Envelope = translated(&observer, envelope.get());
+                datagrams.insert(envelope.clone());
+                let message = format!("{at}: {envelope:?} is not listed");
+                assert!(observer.lists_message(envelope), "{message}");
             }
             let mut actions = Vec::new();
             environment.actions(&world, &mut actions);

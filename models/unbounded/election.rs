@@ -7,7 +7,7 @@
 //! Spec: `spec/12-unbounded-model.md`.
 
 use crate::zab::model::Environment;
-use crate::zab::state::{Budget, CachedProcess, HashSums, Inbox, World};
+use crate::zab::state::{Budget, CachedProcess, Inbox, World};
 use search::intern::Interned;
 use std::collections::HashSet;
 use types::{Epoch, ServerId};
@@ -47,7 +47,7 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
         inbox.sort_by_key(|envelope| envelope.order());
         *node = environment.intern_node(node.id, node.process, inbox);
     }
-    next.fingerprint = HashSums::of(&next).seal(next.budget);
+    next.seal();
     next
 }
 

@@ -10,7 +10,7 @@ use super::quotient::{self, QuotientCache, Retain};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
-use crate::zab::state::{Budget, HashSums, Process, World, Writes};
+use crate::zab::state::{Budget, Process, World, Writes};
 use crate::zab::successors;
 use explore::properties::IndexedProperties;
 use search::engine::{self, Expand, Successor};
@@ -105,7 +105,7 @@ impl Unbounded {
         if is_between_epochs(world) {
             next.budget.timeouts = 0;
         }
-        next.fingerprint = HashSums::of(&next).seal(next.budget);
+        next.seal();
         Some(next)
     }
 
@@ -148,7 +148,7 @@ impl Unbounded {
     /// rounds.
     fn in_the_election(&self, mut world: World) -> Option<World> {
         world.budget = Budget::of(&self.environment.bounds);
-        world.fingerprint = HashSums::of(&world).seal(world.budget);
+        world.seal();
         let is_tracked_round =
             |id| election::is_tracked_round(&self.environment, &world.server(id));
         world.ids().all(is_tracked_round).then_some(world)

@@ -14,7 +14,6 @@ use crate::zab::state::{Envelope, Node, Process, RemoteEffect, World};
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;
 use types::{Epoch, ServerId};
-use verification::prelude::*;
 use zab::{Message, Role, Stage, State, StateSummary};
 
 /// An epoch that a server leads or has proposed.
@@ -142,7 +141,7 @@ impl Unbounded {
                 || (!moves_on && self.is_relevant(node, active_epochs, *envelope))
         });
         let mut process = process.clone();
-        match process.state.as_mut().map(State::role_mut) {
+        match process.role_mut() {
             Some(Role::Following(follower)) => {
                 let led_epoch = active_epochs.of_epoch(follower.leader, follower.epoch);
                 if led_epoch.is_some_and(|led_epoch| led_epoch.has_started) {

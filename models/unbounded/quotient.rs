@@ -17,9 +17,8 @@ use std::cell::Cell;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
 use verification::invariants::Record;
-use verification::prelude::*;
 use verification::renumber::Renumbering;
-use zab::{Entry, Message, Role, State, Storage};
+use zab::{Entry, Message, Role, State};
 
 /// Caches of transformed nodes and records for one search.
 #[derive(Default)]
@@ -161,7 +160,7 @@ pub fn canonical(
     }
     let known = |epoch| numbering.knows(epoch);
     let record = || {
-        let mut record = world.record.renumbered(&numbering.numbers(), known);
+        let mut record = numbering.numbers().record(&world.record, known);
         // Epochs before the latest one cannot start again, so their leaders do not matter.
         let over = record.leaders.iter_mut().rev().skip(1);
         over.filter(|_| !retain.leaders).for_each(|(_, leaders)| {
@@ -229,7 +228,7 @@ pub fn apart(
             .nodes
             .get(key(*node, by), || renumbered(environment, *node, &to));
     }
-    let record = || world.record.renumbered(&to, |_| true);
+    let record = || to.record(&world.record, |_| true);
     next.record = with_members(environment, parts, &next, by, record);
     next
 }
@@ -295,21 +294,6 @@ fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering 
     }
 }
 
-impl Process {
-    /// Clears the fields that no later step reads.
-    pub fn without_dead_fields(&self) -> Self {
-        let unsaved = self.unsaved.iter().cloned();
-        Self {
-            disk: self.disk.clone().without_dead_fields(),
-            unsaved: unsaved.map(Storage::without_dead_fields).collect(),
-            state: self
-                .state
-                .clone()
-                .map(|state| state.without_dead_fields().with_normalized_storage()),
-        }
-    }
-}
-
 /// Maps the epochs of a server through `epoch`.
 pub fn with_epochs(process: &Process, epoch: impl Fn(Epoch) -> Epoch + Copy) -> Process {
     let to = Renumbering {
@@ -317,7 +301,7 @@ pub fn with_epochs(process: &Process, epoch: impl Fn(Epoch) -> Epoch + Copy) -> 
         epoch,
         promised: epoch,
     };
-    renumbered_process(process, &to)
+    to.process(process)
 }
 
 /// Clears the fields and messages of a node that no later step depends on.
@@ -327,7 +311,7 @@ fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
     let others = others.filter(|id| *id != node.id).collect();
     let mut process = process.without_dead_fields();
     // A leader responds to every server, whether or not that server is in its active set.
-    if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
+    if let Some(Role::Leading(leader)) = process.role_mut() {
         leader.active = others;
     }
     let inbox = node.inbox.iter().copied();
@@ -345,7 +329,7 @@ pub fn with_active_learner(
     let by = fingerprint(&("hearing", learner));
     parts.nodes.get(key(node, by), || {
         let mut process = node.process.process.clone();
-        if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
+        if let Some(Role::Leading(leader)) = process.role_mut() {
             leader.active = learner.into_iter().collect();
         }
         intern(environment, node, process, node.inbox.clone())
@@ -363,8 +347,8 @@ pub fn with_accepted_epoch(
         epoch: |known| known,
         promised: |_| epoch,
     };
-    let mut process = renumbered_process(&node.process, &to).without_dead_fields();
-    if let Some(Role::Looking(election)) = process.state.as_mut().map(State::role_mut) {
+    let mut process = to.process(&node.process).without_dead_fields();
+    if let Some(Role::Looking(election)) = process.role_mut() {
         election.round = Round::default(); // The oracle does not use rounds.
     }
     intern(environment, node, process, node.inbox.clone())
@@ -375,9 +359,9 @@ fn renumbered(
     node: Interned<Node>,
     to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
 ) -> Interned<Node> {
-    let process = renumbered_process(&node.process, to);
+    let process = to.process(&node.process);
     let inbox = node.inbox.iter().filter_map(|envelope| {
-        let message = envelope.message.renumbered(to)?;
+        let message = to.message(&envelope.message)?;
         Some(Envelope {
             message,
             ..**envelope
@@ -385,21 +369,6 @@ fn renumbered(
     });
     let inbox = environment.intern_envelopes(inbox.collect());
     intern(environment, node, process, inbox)
-}
-
-fn renumbered_process(
-    process: &Process,
-    to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
-) -> Process {
-    Process {
-        disk: process.disk.renumbered(to),
-        unsaved: process
-            .unsaved
-            .iter()
-            .map(|save| save.renumbered(to))
-            .collect(),
-        state: process.state.as_ref().map(|state| state.renumbered(to)),
-    }
 }
 
 /// Interns a node with the id of `node` and the given process and inbox.
@@ -417,7 +386,7 @@ pub(super) fn intern(
         if process.unsaved[index] == process.unsaved[index - 1] {
             process.unsaved.remove(index);
             if let Some(state) = &mut process.state {
-                state.forget_pending(index);
+                state.pending.remove(index);
             }
         }
     }
@@ -437,9 +406,9 @@ impl NodeSummary {
             epoch: |epoch| into(&seen, epoch),
             promised: |epoch| into(&promised, epoch),
         };
-        renumbered_process(&node.process, &note);
+        note.process(&node.process);
         for envelope in &node.inbox {
-            envelope.message.renumbered(&note);
+            note.message(&envelope.message);
         }
         Self {
             epochs: seen.get(),

@@ -7,10 +7,9 @@
 
 use super::quotient::{QuotientCache, Responses};
 use crate::zab::model::{Action, Environment};
-use crate::zab::state::{Budget, Envelope, LocalStep, Node, Process, Step, Writes};
+use crate::zab::state::{Budget, Envelope, LocalStep, Node, Step, Writes};
 use search::intern::Interned;
 use types::{Epoch, ServerId, Zxid};
-use verification::prelude::*;
 use zab::{DiskState, Lineage, Message, State};
 
 /// Returns the steps that send messages and leave the server unchanged. They are triggered by its
@@ -57,10 +56,7 @@ fn offer(environment: &Environment, node: &Node, to: ServerId) -> Option<&'stati
         newer: None,
     });
     let action = Action::Deliver(datagram(environment, to, node.id, report));
-    let compacted = Process {
-        state: Some(state.clone().compacted()),
-        ..process.clone()
-    };
+    let compacted = process.clone().compacted();
     let step = Step {
         process: process.clone(),
         ..environment.local_step(&compacted, &Budget::default(), action)?

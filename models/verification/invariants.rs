@@ -1,10 +1,20 @@
-//! The safety invariants of an ensemble, as named predicates.
+//! The safety invariants of an ensemble.
 //!
-//! An invariant must hold in every reachable state. Each one has a *witness*, a predicate that must
+//! An invariant must hold in every reachable state. Its function checks one state, and describes
+//! the first violation that it finds. Each invariant has a *witness*, a predicate that must
 //! hold in some reachable state within the same bounds. The witness shows that the invariant's
 //! premise occurs, so that the invariant does not hold vacuously.
 //!
 //! Spec: `spec/invariants.toml`.
+
+/// Returns a [`Violation`] with the formatted message unless the condition is true.
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
+        if !$condition {
+            return Err($crate::invariants::Violation(format!($($message)+)));
+        }
+    };
+}
 
 mod diagnosis;
 mod election;
@@ -12,21 +22,20 @@ mod lineage;
 mod reconfiguration;
 mod synchronization;
 
-pub use diagnosis::{LastStep, ViolationContext};
-pub use election::*;
-pub use lineage::{peer_rejected, standalone_writes_kept};
-pub use reconfiguration::{
-    activated_after_commit, membership_activated, reconfiguration_delivered, reconfigured_by_both,
-};
-pub use synchronization::*;
+pub use diagnosis::LastStep;
+pub use synchronization::leaves_behind;
 
+use diagnosis::{entry, history, list, servers};
+use election::*;
+use lineage::*;
+use reconfiguration::*;
 use serde::{Deserialize, Serialize};
+use synchronization::*;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{
-    Broadcast, Election, Entry, Leader, Message, Payload, Role, Stage, State, StateSummary,
-    Storage, Vote, Zab,
+    Broadcast, Election, Entry, Message, Payload, Role, Stage, State, StateSummary, Storage, Zab,
 };
 
 /// A payload whose snapshot is the list of all transactions that it covers, so that the invariants
@@ -116,13 +125,15 @@ impl<T: Clone + PartialEq> Record<T> {
             self.observe_proposals(before, after);
             self.observe_established(id, epoch);
         }
-        if let Role::Leading(leader) = after.role() {
-            self.observe_leader(id, leader);
-            if let Some(Role::Looking(election)) = before.map(State::role) {
-                self.lower_vote_won |= better_supporter(id, after, election, others).is_some();
-            }
+        if let Some(broadcast) = after.broadcast() {
+            self.observe_broadcast(id, broadcast);
         }
-        self.served_too_early |= synchronization::serves_too_early(&self.initial, before, after);
+        if after.is_leading()
+            && let Some(Role::Looking(election)) = before.map(State::role)
+        {
+            self.lower_vote_won |= better_supporter(id, after, election, others).is_some();
+        }
+        self.served_too_early |= serves_too_early(&self.initial, before, after);
         let delivered = delivered(after);
         if delivered.len() > self.delivered.len() {
             self.delivered = delivered.into_iter().cloned().collect();
@@ -134,40 +145,25 @@ impl<T: Clone + PartialEq> Record<T> {
         let last = before.storage().history.last_zxid();
         for entry in after.storage().history.after(last) {
             if !self.proposed.contains(entry) {
-                let index = self
-                    .proposed
-                    .partition_point(|known| known.zxid <= entry.zxid);
+                let index = self.proposed.partition_point(|t| t.zxid <= entry.zxid);
                 self.proposed.insert(index, entry.clone());
             }
         }
     }
 
-    fn observe_leader<P: Recorded<Txn = T>>(&mut self, id: ServerId, leader: &Leader<P>) {
-        let Stage::Broadcast(Broadcast {
-            epoch,
-            initial,
-            established,
-            ..
-        }) = leader.stage
-        else {
-            return;
-        };
-        if let Err(index) = self.initial.binary_search(&(epoch, initial)) {
-            self.initial.insert(index, (epoch, initial));
+    fn observe_broadcast(&mut self, id: ServerId, broadcast: &Broadcast) {
+        let initial = (broadcast.epoch, broadcast.initial);
+        if let Err(index) = self.initial.binary_search(&initial) {
+            self.initial.insert(index, initial);
         }
-        if established {
-            self.observe_established(id, epoch);
+        if broadcast.established {
+            self.observe_established(id, broadcast.epoch);
         }
     }
 
     fn observe_established(&mut self, id: ServerId, epoch: Epoch) {
-        match self
-            .leaders
-            .binary_search_by_key(&epoch, |(epoch, _)| *epoch)
-        {
-            Ok(index) => {
-                self.leaders[index].1.insert(id);
-            }
+        match self.leaders.binary_search_by_key(&epoch, |(led, _)| *led) {
+            Ok(index) => _ = self.leaders[index].1.insert(id),
             Err(index) => self.leaders.insert(index, (epoch, ServerSet::of(id))),
         }
     }
@@ -176,15 +172,9 @@ impl<T: Clone + PartialEq> Record<T> {
 /// Returns the old epoch if one step both established a leader and made it propose the next epoch.
 /// This happens if a proposal in that step uses the last zxid counter.
 fn rolled_over_epoch<P: Payload>(before: &State<P>, after: &State<P>) -> Option<Epoch> {
-    let (Role::Leading(led), Role::Leading(leads)) = (before.role(), after.role()) else {
-        return None;
-    };
-    match (&led.stage, &leads.stage) {
-        (Stage::Broadcast(broadcast), Stage::NewEpoch { .. }) if !broadcast.established => {
-            Some(broadcast.epoch)
-        }
-        _ => None,
-    }
+    let broadcast = before.broadcast()?;
+    let proposes_epoch = matches!(after.leading()?.stage, Stage::NewEpoch { .. });
+    (proposes_epoch && !broadcast.established).then_some(broadcast.epoch)
 }
 
 /// Returns a supporter of the election's winner that had a better vote than the winner.
@@ -199,16 +189,7 @@ fn better_supporter<'a, P: Payload>(
     election: &Election,
     others: impl Fn(ServerId) -> Option<&'a State<P>>,
 ) -> Option<ServerId> {
-    let Vote {
-        current_epoch,
-        last_zxid,
-        ..
-    } = election.vote;
-    let voted_for = StateSummary {
-        current_epoch,
-        last_zxid,
-    };
-    if state.summary() != voted_for {
+    if state.summary() != StateSummary::from(election.vote) {
         return None;
     }
     let rank = |sid, state: &State<P>| (state.summary(), sid);
@@ -220,7 +201,7 @@ fn better_supporter<'a, P: Payload>(
             Role::Looking(theirs)
                 if theirs.round == election.round && theirs.vote == election.vote =>
             {
-                let is_candidate = !election::is_excluded(&other.storage().history, *sid)
+                let is_candidate = !is_excluded(&other.storage().history, *sid)
                     && !other.service_declines
                     && other.links.is_none();
                 is_candidate && rank(*sid, other) >= rank(winner, state)
@@ -253,9 +234,9 @@ pub enum Scope {
 pub struct Invariant<P: Payload> {
     /// The id in `spec/invariants.toml`.
     pub id: &'static str,
-    /// The predicate that must be true in every reachable state.
-    pub holds: fn(&Ensemble<'_, P>) -> bool,
-    /// The part of the ensemble that `holds` must see at once.
+    /// The check that must succeed in every reachable state.
+    check: fn(&Ensemble<'_, P>) -> Verdict,
+    /// The part of the ensemble that `check` must see at once.
     pub scope: Scope,
     /// The premise of the invariant, which must be true in some reachable state.
     pub witness: fn(&Ensemble<'_, P>) -> bool,
@@ -263,152 +244,239 @@ pub struct Invariant<P: Payload> {
     pub witness_scope: Scope,
     /// The id of the witness.
     pub witness_id: &'static str,
-    /// Describes which servers and values violate the invariant. Returns `None` if it holds.
-    pub explain: fn(&ViolationContext<'_, P>) -> Option<String>,
+}
+
+impl<P: Recorded> Invariant<P> {
+    /// Returns whether the invariant holds.
+    pub fn holds(&self, e: &Ensemble<'_, P>) -> bool {
+        (self.check)(e).is_ok()
+    }
+
+    /// Describes which servers and values violate the invariant. Returns `None` if it holds. `step`
+    /// is the step that led to this state, if it is known.
+    pub fn explain(&self, e: &Ensemble<'_, P>, step: Option<&LastStep<'_, P>>) -> Option<String> {
+        let Violation(description) = (self.check)(e).err()?;
+        let of_step = step.and_then(|step| step.explain(self.id, e));
+        Some(of_step.unwrap_or(description))
+    }
+}
+
+/// A description of the servers and values that violate an invariant.
+struct Violation(String);
+
+/// The result of checking an invariant in one state.
+type Verdict = Result<(), Violation>;
+
+/// Checks an invariant that concerns a step. No state shows its violation, so the record has a flag
+/// for it.
+fn unless_flagged(is_flagged: bool) -> Verdict {
+    ensure!(!is_flagged, "it was broken by an earlier step");
+    Ok(())
 }
 
 /// Returns the transactions that a server has delivered, in the order of its history.
 pub fn delivered<P: Recorded>(state: &State<P>) -> Vec<&Entry<P::Txn>> {
-    let history = &state.storage().history;
-    let committed = state.committed();
-    let snapshot = history.snapshot();
-    let old = snapshot.state.iter();
-    let new = history
-        .entries()
-        .iter()
-        .filter(|entry| entry.zxid > snapshot.zxid);
-    old.chain(new)
-        .filter(|entry| entry.zxid <= committed)
-        .collect()
+    let all = whole(state.storage());
+    all.filter(|entry| entry.zxid <= state.committed).collect()
 }
 
 /// Returns all transactions of a history, including those in its snapshot.
 fn whole<P: Recorded>(storage: &Storage<P>) -> impl Iterator<Item = &Entry<P::Txn>> {
-    let snapshot = storage.history.snapshot();
-    let new = storage
-        .history
-        .entries()
-        .iter()
-        .filter(|entry| entry.zxid > snapshot.zxid);
-    snapshot.state.iter().chain(new)
+    let (snapshot, entries) = (storage.history.snapshot(), storage.history.entries());
+    let later = entries.iter().filter(|entry| entry.zxid > snapshot.zxid);
+    snapshot.state.iter().chain(later)
 }
 
+/// A running server.
+type Running<'a, P> = (ServerId, &'a State<P>);
+
+/// A server, its storage, and a phrase that tells whether that storage is in memory or on disk.
+type Stored<'a, P> = (ServerId, &'a Storage<P>, &'static str);
+
 impl<'a, P: Recorded> Ensemble<'a, P> {
-    fn running(&self) -> impl Iterator<Item = (ServerId, &'a State<P>)> + use<'_, 'a, P> {
-        self.servers
-            .iter()
-            .filter_map(|server| Some((server.id, server.state?)))
+    fn running(&self) -> impl Iterator<Item = Running<'a, P>> {
+        self.servers.iter().filter_map(|s| Some((s.id, s.state?)))
+    }
+
+    /// Returns all pairs of running servers, with the lower id first.
+    fn pairs_of_running(&self) -> impl Iterator<Item = (Running<'a, P>, Running<'a, P>)> {
+        self.running().flat_map(|one| {
+            let others = self.running().filter(move |other| other.0 > one.0);
+            others.map(move |other| (one, other))
+        })
+    }
+
+    /// Returns the leaders that have completed discovery, each with the state of its epoch.
+    fn epochs(&self) -> impl Iterator<Item = (ServerId, &'a State<P>, &'a Broadcast)> {
+        self.running()
+            .filter_map(|(id, state)| Some((id, state, state.broadcast()?)))
     }
 
     /// Returns the leaders that are currently established.
-    fn established(
-        &self,
-    ) -> impl Iterator<Item = (ServerId, Epoch, &'a State<P>)> + use<'_, 'a, P> {
-        self.running().filter_map(|(id, state)| match state.role() {
-            Role::Leading(leader) if leader.established() => Some((id, leader.epoch()?, state)),
-            Role::Leading(_) | Role::Following(_) | Role::Looking(_) => None,
+    fn established(&self) -> impl Iterator<Item = (ServerId, Epoch, &'a State<P>)> {
+        let established = self
+            .epochs()
+            .filter(|(_, _, broadcast)| broadcast.established);
+        established.map(|(id, state, broadcast)| (id, broadcast.epoch, state))
+    }
+
+    /// Returns the storage of each server, in memory and on disk.
+    fn stored(&self) -> impl Iterator<Item = Stored<'a, P>> {
+        self.servers.iter().flat_map(|s| {
+            let in_memory = s.state.map(|state| (s.id, state.storage(), "in memory"));
+            in_memory.into_iter().chain([(s.id, s.disk, "on its disk")])
         })
     }
 
-    fn pairs_of_running(
-        &self,
-    ) -> impl Iterator<Item = (&'a State<P>, &'a State<P>)> + use<'_, 'a, P> {
-        self.running().flat_map(|(i, a)| {
-            self.running()
-                .filter(move |(j, _)| *j > i)
-                .map(move |(_, b)| (a, b))
-        })
+    fn server(&self, id: ServerId) -> Option<&'a Server<'a, P>> {
+        self.servers.iter().find(|s| s.id == id)
+    }
+
+    /// Returns the transactions of epochs before `epoch` that any server has ever delivered.
+    fn delivered_before(&self, epoch: Epoch) -> impl Iterator<Item = &'a Entry<P::Txn>> {
+        let delivered = self.record.delivered.iter();
+        delivered.filter(move |t| t.zxid.epoch() < epoch)
+    }
+
+    /// Returns the last zxid of the initial history of `epoch`, once for each leader that started
+    /// the epoch.
+    fn initial_ends(&self, epoch: Epoch) -> impl Iterator<Item = Zxid> {
+        let initial = self.record.initial.iter();
+        initial.filter_map(move |(of, zxid)| (*of == epoch).then_some(*zxid))
     }
 }
 
 /// Invariant: at any time, each epoch has at most one established leader.
-pub fn leadership1<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.established().all(|(i, epoch, _)| {
-        e.established()
-            .all(|(j, other, _)| i == j || epoch != other)
-    })
+fn leadership1<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (i, epoch, _) in e.established() {
+        for (j, other, _) in e.established() {
+            ensure!(
+                i == j || epoch != other,
+                "server {i} and server {j} are established leaders of epoch {epoch}"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: two servers are established leaders at the same time, because one has not yet noticed
 /// that it was replaced.
-pub fn two_leaders_at_once<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+fn two_leaders_at_once<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.established().count() > 1
 }
 
 /// Invariant: over the whole run, each epoch has at most one established leader.
-pub fn leadership2<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.record
-        .leaders
-        .iter()
-        .all(|(_, leaders)| leaders.len() <= 1)
+fn leadership2<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (epoch, all) in &e.record.leaders {
+        ensure!(
+            all.len() <= 1,
+            "epoch {epoch} has been led by {}",
+            servers(*all)
+        );
+    }
+    Ok(())
 }
 
 /// Witness: two epochs have had an established leader.
-pub fn two_epochs_led<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+fn two_epochs_led<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.record.leaders.len() > 1
 }
 
 /// Invariant: of any two servers, one has delivered a prefix of what the other has delivered.
-pub fn prefix_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.pairs_of_running().all(|(a, b)| {
-        a.committed() == Zxid::ZERO
-            || b.committed() == Zxid::ZERO
-            || delivered(a).iter().zip(delivered(b)).all(|(x, y)| *x == y)
-    })
+fn prefix_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for ((i, a), (j, b)) in e.pairs_of_running() {
+        ensure!(
+            a.committed() == Zxid::ZERO
+                || b.committed() == Zxid::ZERO
+                || delivered(a).iter().zip(delivered(b)).all(|(x, y)| *x == y),
+            "server {i} has delivered {}, server {j} has delivered {}; neither is a prefix of the \
+             other",
+            list::<P>(delivered(a)),
+            list::<P>(delivered(b))
+        );
+    }
+    Ok(())
 }
 
 /// Witness: two servers have delivered different, nonzero numbers of transactions.
-pub fn two_have_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.pairs_of_running().any(|(a, b)| {
+fn two_have_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.pairs_of_running().any(|((_, a), (_, b))| {
         let (a, b) = (delivered(a).len(), delivered(b).len());
         a > 0 && b > 0 && a != b
     })
 }
 
 /// Invariant: every delivered transaction was proposed by a leader.
-pub fn integrity<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running().all(|(_, state)| {
-        delivered(state)
-            .iter()
-            .all(|entry| e.record.proposed.contains(entry))
-    })
+fn integrity<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        for t in delivered(state) {
+            ensure!(
+                e.record.proposed.contains(t),
+                "server {id} has delivered {}, which no leader has proposed; the proposals are {}",
+                entry::<P>(t),
+                list::<P>(&e.record.proposed)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a server that is not leading has delivered a transaction.
-pub fn follower_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+fn follower_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running()
         .any(|(_, state)| !state.is_leading() && !delivered(state).is_empty())
 }
 
 /// Invariant: if one server delivers t and another delivers u, one of them has delivered both.
-pub fn agreement<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.pairs_of_running().all(|(a, b)| {
+fn agreement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for ((i, a), (j, b)) in e.pairs_of_running() {
         let (a, b) = (delivered(a), delivered(b));
-        a.iter().all(|t| b.contains(t)) || b.iter().all(|u| a.contains(u))
-    })
+        let Some(t) = a.iter().find(|t| !b.contains(t)) else {
+            continue;
+        };
+        for u in &b {
+            ensure!(
+                a.contains(u),
+                "server {i} has delivered {}, and server {j} has not; \
+                 server {j} has delivered {}, and server {i} has not",
+                entry::<P>(t),
+                entry::<P>(u)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Invariant: if a server delivers t before u, every server that delivers u delivers t first.
-pub fn total_order<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    let ordered = |a: &[&Entry<P::Txn>], b: &[&Entry<P::Txn>]| {
-        a.iter().enumerate().all(|(i, u)| {
-            b.iter()
-                .position(|entry| entry == u)
-                .is_none_or(|j| a[..i].iter().all(|t| b[..j].contains(t)))
-        })
+fn total_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    let check = |i, a: &[&Entry<P::Txn>], j, b: &[&Entry<P::Txn>]| {
+        for (position, u) in a.iter().enumerate() {
+            let Some(end) = b.iter().position(|other| other == u) else {
+                continue;
+            };
+            for t in &a[..position] {
+                ensure!(
+                    b[..end].contains(t),
+                    "server {i} has delivered {t} before {u}; server {j} has delivered {u}, \
+                     but not {t} before it",
+                    t = entry::<P>(t),
+                    u = entry::<P>(u)
+                );
+            }
+        }
+        Ok(())
     };
-    e.pairs_of_running().all(|(a, b)| {
+    e.pairs_of_running().try_for_each(|((i, a), (j, b))| {
         let (a, b) = (delivered(a), delivered(b));
-        ordered(&a, &b) && ordered(&b, &a)
+        check(i, &a, j, &b)?;
+        check(j, &b, i, &a)
     })
 }
 
 /// Witness: two servers have each delivered two transactions.
-pub fn two_have_delivered_two<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running()
-        .filter(|(_, state)| delivered(state).len() >= 2)
-        .count()
-        >= 2
+fn two_have_delivered_two<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    let have_two = e.running().filter(|(_, state)| delivered(state).len() >= 2);
+    have_two.count() >= 2
 }
 
 /// Invariant: before a server delivers a transaction, it has delivered all earlier proposals of the
@@ -416,109 +484,136 @@ pub fn two_have_delivered_two<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 ///
 /// Apache's specification quantifies existentially over two transactions that may be equal, so its
 /// version holds vacuously.
-pub fn local_primary_order<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running().all(|(_, state)| {
-        let delivered = delivered(state);
-        delivered.iter().enumerate().all(|(i, u)| {
-            e.record
-                .proposed
-                .iter()
-                .filter(|t| t.zxid.epoch() == u.zxid.epoch() && t.zxid < u.zxid)
-                .all(|t| delivered[..i].contains(&t))
-        })
-    })
+fn local_primary_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        let all = delivered(state);
+        for (position, u) in all.iter().enumerate() {
+            let proposed = e.record.proposed.iter();
+            for t in proposed.filter(|t| t.zxid.epoch() == u.zxid.epoch() && t.zxid < u.zxid) {
+                ensure!(
+                    all[..position].contains(&t),
+                    "server {id} has delivered {} without first delivering {}, which the same \
+                     leader proposed earlier; it has delivered {}",
+                    entry::<P>(u),
+                    entry::<P>(t),
+                    list::<P>(delivered(state))
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a server has delivered two transactions of one epoch.
-pub fn two_of_one_epoch_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running().any(|(_, state)| {
-        delivered(state)
-            .windows(2)
-            .any(|pair| pair[0].zxid.epoch() == pair[1].zxid.epoch())
-    })
+fn two_of_one_epoch_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    let same_epoch = |pair: &[&Entry<P::Txn>]| pair[0].zxid.epoch() == pair[1].zxid.epoch();
+    e.running()
+        .any(|(_, state)| delivered(state).windows(2).any(same_epoch))
 }
 
 /// Invariant: a server delivers transactions of an earlier epoch before those of a later one.
-pub fn global_primary_order<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running()
-        .all(|(_, state)| delivered(state).is_sorted_by_key(|entry| entry.zxid.epoch()))
+fn global_primary_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        for pair in delivered(state).windows(2) {
+            ensure!(
+                pair[0].zxid.epoch() <= pair[1].zxid.epoch(),
+                "server {id} has delivered {} before {}, which is from an earlier epoch",
+                entry::<P>(pair[0]),
+                entry::<P>(pair[1])
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a server has delivered transactions of two epochs.
-pub fn two_epochs_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running().any(|(_, state)| {
-        delivered(state)
-            .windows(2)
-            .any(|pair| pair[0].zxid.epoch() != pair[1].zxid.epoch())
-    })
+fn two_epochs_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    let two_epochs = |pair: &[&Entry<P::Txn>]| pair[0].zxid.epoch() != pair[1].zxid.epoch();
+    e.running()
+        .any(|(_, state)| delivered(state).windows(2).any(two_epochs))
 }
 
 /// Invariant: a leader that proposes has delivered every transaction of an earlier epoch that any
 /// server has delivered.
-pub fn primary_integrity<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    proposing_leaders(e).all(|(epoch, state)| {
-        let delivered = delivered(state);
-        e.record
-            .delivered
-            .iter()
-            .filter(|t| t.zxid.epoch() < epoch)
-            .all(|t| delivered.contains(&t))
-    })
+fn primary_integrity<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, epoch, state) in proposing_leaders(e) {
+        let (entries, all) = (state.storage().history.entries(), delivered(state));
+        for t in e.delivered_before(epoch) {
+            ensure!(
+                all.contains(&t),
+                "server {id}, the leader of epoch {epoch}, has proposed {}; it has delivered {}, \
+                 but not {}, which was delivered in an earlier epoch",
+                list::<P>(entries.iter().filter(|own| own.zxid.epoch() == epoch)),
+                list::<P>(all),
+                entry::<P>(t)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a leader has proposed a transaction after one of an earlier epoch was delivered.
-pub fn proposal_after_older_delivery<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    proposing_leaders(e).any(|(epoch, _)| e.record.delivered.iter().any(|t| t.zxid.epoch() < epoch))
+fn proposal_after_older_delivery<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    proposing_leaders(e).any(|(_, epoch, _)| e.delivered_before(epoch).next().is_some())
 }
 
 /// Returns the established leaders that have proposed a transaction in their epoch.
 fn proposing_leaders<'a, P: Recorded>(
     e: &Ensemble<'a, P>,
-) -> impl Iterator<Item = (Epoch, &'a State<P>)> {
-    e.established().filter_map(|(_, epoch, state)| {
-        (state.storage().history.last_zxid().epoch() == epoch).then_some((epoch, state))
-    })
+) -> impl Iterator<Item = (ServerId, Epoch, &'a State<P>)> {
+    e.established()
+        .filter(|(_, epoch, state)| state.summary().last_zxid.epoch() == *epoch)
 }
 
 /// Invariant: every transaction that was ever delivered is on the disks of a quorum, and in the
 /// history of the established leader of the latest epoch.
-pub fn committed_survives<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+fn committed_survives<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     let Some(last) = e.record.delivered.last() else {
-        return true;
+        return Ok(());
     };
-    let holders = reconfiguration::holders(e, last);
-    let on_quorum = reconfiguration::lacking(e, &holders).is_none();
+    let holders = holders(e, last);
+    for membership in deciding_memberships(e) {
+        ensure!(
+            membership.is_quorum(&holders),
+            "{} has been delivered, but is on the disk of {}, which is not a quorum of {} voters",
+            entry::<P>(last),
+            servers(holders),
+            membership.voters.len()
+        );
+    }
     let latest = e.record.leaders.last().map(|(epoch, _)| *epoch);
-    on_quorum
-        && e.established()
-            .filter(|(_, epoch, _)| Some(*epoch) == latest)
-            .all(|(_, _, state)| {
-                let prefix: Vec<_> = whole(state.storage())
-                    .take_while(|t| t.zxid <= last.zxid)
-                    .collect();
-                prefix.len() == e.record.delivered.len()
-                    && prefix.iter().zip(&e.record.delivered).all(|(a, b)| *a == b)
-            })
+    for (id, epoch, state) in e.established() {
+        let prefix = whole(state.storage()).take_while(|t| t.zxid <= last.zxid);
+        ensure!(
+            Some(epoch) != latest || prefix.eq(&e.record.delivered),
+            "{} has been delivered; server {id}, the leader of epoch {epoch}, has {}",
+            list::<P>(&e.record.delivered),
+            history(state.storage())
+        );
+    }
+    Ok(())
 }
 
 /// Witness: a leader is established after a transaction of an earlier epoch was delivered.
-pub fn leader_after_delivery<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+fn leader_after_delivery<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     let first = e.record.delivered.first().map(|t| t.zxid.epoch());
     first.is_some_and(|first| e.established().any(|(_, epoch, _)| epoch > first))
 }
 
 /// Invariant: two histories that contain the same zxid agree on all transactions up to it.
-pub fn history_identified<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    let histories = || {
-        e.servers
-            .iter()
-            .flat_map(|s| s.state.map(State::storage).into_iter().chain([s.disk]))
-    };
-    histories().enumerate().all(|(i, a)| {
-        histories()
-            .skip(i)
-            .all(|b| std::ptr::eq(a, b) || a.history == b.history || agree(a, b))
-    })
+fn history_identified<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (position, (i, a, here)) in e.stored().enumerate() {
+        for (j, b, there) in e.stored().skip(position + 1) {
+            ensure!(
+                a.history == b.history || agree(a, b),
+                "server {i} has {} {here}, server {j} has {} {there}: they contain the same zxid, \
+                 but differ at or before it",
+                history(a),
+                history(b)
+            );
+        }
+    }
+    Ok(())
 }
 
 fn agree<P: Recorded>(a: &Storage<P>, b: &Storage<P>) -> bool {
@@ -529,10 +624,9 @@ fn agree<P: Recorded>(a: &Storage<P>, b: &Storage<P>) -> bool {
 
 /// Witness: the histories of two servers start with the same transaction and end at different
 /// zxids.
-pub fn histories_fork<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.pairs_of_running().any(|(a, b)| {
-        let ends = |s: &State<P>| s.storage().history.last_zxid();
-        ends(a) != ends(b)
+fn histories_fork<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.pairs_of_running().any(|((_, a), (_, b))| {
+        a.summary().last_zxid != b.summary().last_zxid
             && whole(a.storage()).next().is_some()
             && whole(a.storage()).next() == whole(b.storage()).next()
     })
@@ -541,54 +635,46 @@ pub fn histories_fork<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// Invariant: a server that has adopted an epoch holds that epoch's initial history, on disk and in
 /// memory. This ends when it promises a later epoch, because the later leader may then change its
 /// history.
-pub fn initial_history<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.servers.iter().all(|s| {
-        s.state
-            .map(State::storage)
-            .into_iter()
-            .chain([s.disk])
-            .all(|storage| {
-                e.record
-                    .initial
-                    .iter()
-                    .filter(|(epoch, _)| {
-                        *epoch == storage.current_epoch && *epoch == storage.accepted_epoch
-                    })
-                    .all(|(_, zxid)| *zxid == Zxid::ZERO || whole(storage).any(|t| t.zxid == *zxid))
-            })
-    })
+fn initial_history<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, storage, location) in e.stored() {
+        let epoch = storage.current_epoch;
+        for zxid in e.initial_ends(epoch) {
+            ensure!(
+                epoch != storage.accepted_epoch || holds(storage, zxid),
+                "server {id} has adopted epoch {epoch} {location}, with {}; \
+                 the epoch's initial history ends at {zxid}",
+                history(storage)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a follower has adopted an epoch whose initial history is not empty.
-pub fn history_adopted<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running()
-        .filter(|(_, state)| !state.is_leading())
-        .any(|(_, state)| {
-            let current = state.storage().current_epoch;
-            e.record
-                .initial
-                .iter()
-                .any(|(epoch, zxid)| *epoch == current && *zxid > Zxid::ZERO)
-        })
+fn history_adopted<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running().any(|(_, state)| {
+        let mut ends = e.initial_ends(state.storage().current_epoch);
+        !state.is_leading() && ends.any(|zxid| zxid > Zxid::ZERO)
+    })
 }
 
 /// Invariant: the current epoch never exceeds the accepted epoch, on disk or in memory.
-pub fn epochs_ordered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.servers.iter().all(|s| {
-        s.state
-            .map(State::storage)
-            .into_iter()
-            .chain([s.disk])
-            .all(|storage| storage.current_epoch <= storage.accepted_epoch)
-    })
+fn epochs_ordered<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, storage, location) in e.stored() {
+        let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+        ensure!(
+            current <= accepted,
+            "server {id} has current epoch {current} {location}, above its accepted epoch {accepted}"
+        );
+    }
+    Ok(())
 }
 
 /// Witness: a server that has adopted an epoch has promised a later one, and has not adopted that
 /// one yet.
-pub fn epoch_promised<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.servers
-        .iter()
-        .any(|s| Epoch(0) < s.disk.current_epoch && s.disk.current_epoch < s.disk.accepted_epoch)
+fn epoch_promised<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    let mut disks = e.servers.iter().map(|s| s.disk);
+    disks.any(|disk| Epoch(0) < disk.current_epoch && disk.current_epoch < disk.accepted_epoch)
 }
 
 /// Returns whether the content of `message` is durable on its sender's disk. This concerns the
@@ -596,14 +682,10 @@ pub fn epoch_promised<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// every message at the moment of sending.
 pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
     match message {
-        Message::AckEpoch(zab::AckEpoch {
-            epoch, last_zxid, ..
-        }) => disk.accepted_epoch >= *epoch && disk.history.covers(*last_zxid),
-        Message::Ack(zab::Ack { epoch, zxid }) => {
-            disk.current_epoch >= *epoch && disk.history.covers(*zxid)
-        }
+        Message::AckEpoch(m) => disk.accepted_epoch >= m.epoch && disk.history.covers(m.last_zxid),
+        Message::Ack(m) => disk.current_epoch >= m.epoch && disk.history.covers(m.zxid),
         // NewEpoch implies the leader's own promise.
-        Message::NewEpoch(zab::NewEpoch { epoch, .. }) => disk.accepted_epoch >= *epoch,
+        Message::NewEpoch(m) => disk.accepted_epoch >= m.epoch,
         Message::Notification(_)
         | Message::FollowerInfo(_)
         | Message::Reject(_)
@@ -616,27 +698,26 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
 }
 
 /// Invariant: no server sends a promise or acknowledgement that is not durable; see [`is_durable`].
-pub fn durable_before_sent<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    !e.record.sent_before_durable
+fn durable_before_sent<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.sent_before_durable)
 }
 
 /// Witness: a leader has been established, which requires promises and acknowledgements.
-pub fn leader_established<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+fn leader_established<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     !e.record.leaders.is_empty()
 }
 
 /// Returns all invariants with their witnesses.
 pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
     macro_rules! invariants {
-        ($($holds:ident of $scope:ident / $witness:ident of $witness_scope:ident),* $(,)?) => {
+        ($($check:ident of $scope:ident / $witness:ident of $witness_scope:ident),* $(,)?) => {
             vec![$(Invariant {
-                id: stringify!($holds),
-                holds: $holds::<P>,
+                id: stringify!($check),
+                check: $check::<P>,
                 scope: Scope::$scope,
                 witness: $witness::<P>,
                 witness_scope: Scope::$witness_scope,
                 witness_id: stringify!($witness),
-                explain: diagnosis::$holds::<P>,
             }),*]
         };
     }

@@ -6,194 +6,167 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use crate::invariants::Record;
+use crate::{Envelope, Process};
 use std::collections::BTreeMap;
-use types::quorum::Names;
+use types::quorum::ServerSet;
 use types::{EpochId, ServerId};
-use zab::{
-    Broadcast, Election, EpochRecord, Follower, Leader, Lineage, Message, Notification, Payload,
-    PeerState, Report, Role, Stage, State, Storage, Vote,
-};
-use zab::{Diverged, Divergence, lineage::Reason};
+use zab::lineage::Reason;
+use zab::{Divergence, EpochRecord, Leader, Lineage, Message, Payload, PeerState, Role, Stage};
+use zab::{State, Storage};
+
+/// A function that returns the new id of each server.
+pub type Names<'a> = &'a dyn Fn(ServerId) -> ServerId;
 
 /// A value that contains server ids.
-pub trait Rename {
+pub trait Rename: Clone {
+    /// Replaces every server id according to `names`.
+    fn rename(&mut self, names: Names<'_>);
+
     /// Returns a copy in which every server id is replaced according to `names`.
-    fn renamed(&self, names: &impl Names) -> Self;
+    fn renamed(&self, names: Names<'_>) -> Self {
+        let mut copy = self.clone();
+        copy.rename(names);
+        copy
+    }
+}
+
+impl Rename for Process {
+    fn rename(&mut self, names: Names<'_>) {
+        self.saves_mut().for_each(|save| save.rename(names));
+        self.state.iter_mut().for_each(|state| state.rename(names));
+    }
+}
+
+impl Rename for Envelope {
+    fn rename(&mut self, names: Names<'_>) {
+        (self.src, self.dst) = (names(self.src), names(self.dst));
+        self.message.rename(names);
+    }
+}
+
+impl Rename for Record<u8> {
+    fn rename(&mut self, names: Names<'_>) {
+        self.leaders
+            .iter_mut()
+            .for_each(|(_, set)| set.rename(names));
+        self.alone.iter_mut().for_each(|(id, _)| *id = names(*id));
+    }
 }
 
 impl<P: Payload> Rename for State<P> {
-    fn renamed(&self, names: &impl Names) -> Self {
-        let role = match &self.role {
-            Role::Looking(election) => Role::Looking(election.renamed(names)),
-            Role::Following(follower) => Role::Following(Follower {
-                leader: names(follower.leader),
-                ..follower.clone()
-            }),
-            Role::Leading(leader) => Role::Leading(leader.renamed(names)),
-        };
-        let diverged = self.diverged.iter().map(|(peer, diverged)| {
-            let divergence = diverged.divergence.renamed(names);
-            (
-                names(*peer),
-                Diverged {
-                    divergence,
-                    ..*diverged
-                },
-            )
-        });
-        Self {
-            role,
-            storage: self.storage.renamed(names),
-            diverged: diverged.collect(),
-            links: self.links.map(|links| links.renamed(names)),
-            ..self.clone()
+    fn rename(&mut self, names: Names<'_>) {
+        match &mut self.role {
+            Role::Looking(election) => {
+                election.vote.leader = names(election.vote.leader);
+                election.supporters.rename(names);
+            }
+            Role::Following(follower) => follower.leader = names(follower.leader),
+            Role::Leading(leader) => leader.rename(names),
         }
+        self.storage.rename(names);
+        rename_keys(&mut self.diverged, names);
+        for diverged in self.diverged.values_mut() {
+            diverged.divergence.rename(names);
+        }
+        self.links.iter_mut().for_each(|links| links.rename(names));
     }
 }
 
 impl<P: Payload> Rename for Storage<P> {
-    fn renamed(&self, names: &impl Names) -> Self {
-        Self {
-            lineage: self.lineage.renamed(names),
-            ..self.clone()
-        }
-    }
-}
-
-impl Rename for Lineage {
-    /// Shares the records if they do not change, which is usual when all servers are voters.
-    fn renamed(&self, names: &impl Names) -> Self {
-        let rename = |record: &EpochRecord| EpochRecord {
-            id: rename_epoch(record.id, names),
-            voters: record.voters.renamed(names),
-            ..*record
-        };
-        if self
-            .records()
-            .iter()
-            .all(|record| rename(record) == *record)
-        {
-            self.clone()
-        } else {
-            Self::of(self.records().iter().map(rename).collect())
-        }
-    }
-}
-
-fn rename_epoch(name: EpochId, names: &impl Names) -> EpochId {
-    match name {
-        EpochId::NONE => name,
-        EpochId {
-            leader,
-            incarnation,
-        } => EpochId {
-            leader: names(leader),
-            incarnation,
-        },
-    }
-}
-
-impl Rename for Divergence {
-    fn renamed(&self, names: &impl Names) -> Self {
-        let reason = match self.reason {
-            Reason::DisjointQuorums(one, other) => {
-                Reason::DisjointQuorums(one.renamed(names), other.renamed(names))
-            }
-            Reason::DuplicateEpoch(_) | Reason::Committed(_) => self.reason,
-        };
-        Self { reason, ..*self }
-    }
-}
-
-impl<P: Payload> Rename for Report<P> {
-    fn renamed(&self, names: &impl Names) -> Self {
-        Self {
-            lineage: self.lineage.renamed(names),
-            ..self.clone()
-        }
+    fn rename(&mut self, names: Names<'_>) {
+        self.lineage.rename(names);
     }
 }
 
 impl<P: Payload> Rename for Leader<P> {
-    fn renamed(&self, names: &impl Names) -> Self {
-        let stage = match self.stage.clone() {
-            Stage::Discovery { highest } => Stage::Discovery { highest },
-            Stage::NewEpoch { epoch, reports } => Stage::NewEpoch {
-                epoch,
-                reports: rename_keys(reports, names)
-                    .into_iter()
-                    .map(|(peer, report)| (peer, report.renamed(names)))
-                    .collect(),
-            },
-            Stage::Broadcast(broadcast) => Stage::Broadcast(Broadcast {
-                acked: rename_keys(broadcast.acked, names),
-                recovering: rename_keys(broadcast.recovering, names),
-                incarnations: rename_keys(broadcast.incarnations, names),
-                ..broadcast
-            }),
-        };
-        Self {
-            active: self.active.renamed(names),
-            own_lineage: self.own_lineage.renamed(names),
-            stage,
-            ..self.clone()
-        }
-    }
-}
-
-fn rename_keys<V>(map: BTreeMap<ServerId, V>, names: &impl Names) -> BTreeMap<ServerId, V> {
-    map.into_iter()
-        .map(|(sid, value)| (names(sid), value))
-        .collect()
-}
-
-impl Rename for Election {
-    fn renamed(&self, names: &impl Names) -> Self {
-        let vote = self.vote.renamed(names);
-        Self {
-            round: self.round,
-            vote,
-            supporters: self.supporters.renamed(names),
-        }
-    }
-}
-
-impl Rename for Vote {
-    fn renamed(&self, names: &impl Names) -> Self {
-        Self {
-            leader: names(self.leader),
-            ..*self
+    fn rename(&mut self, names: Names<'_>) {
+        self.active.rename(names);
+        self.own_lineage.rename(names);
+        match &mut self.stage {
+            Stage::Discovery { .. } => {}
+            Stage::NewEpoch { reports, .. } => {
+                rename_keys(reports, names);
+                for report in reports.values_mut() {
+                    report.lineage.rename(names);
+                }
+            }
+            Stage::Broadcast(broadcast) => {
+                rename_keys(&mut broadcast.acked, names);
+                rename_keys(&mut broadcast.recovering, names);
+                rename_keys(&mut broadcast.incarnations, names);
+            }
         }
     }
 }
 
 impl<P: Payload> Rename for Message<P> {
-    fn renamed(&self, names: &impl Names) -> Self {
-        let mut renamed = self.clone();
-        match &mut renamed {
-            Self::Notification(Notification { peer_state, .. }) => match peer_state {
-                PeerState::Looking(vote) => *vote = vote.renamed(names),
+    fn rename(&mut self, names: Names<'_>) {
+        match self {
+            Self::Notification(notification) => match &mut notification.peer_state {
+                PeerState::Looking(vote) => vote.leader = names(vote.leader),
                 PeerState::Following(leader) => *leader = names(*leader),
                 PeerState::Asking | PeerState::Leading { .. } => {}
             },
-            Self::NewEpoch(zab::NewEpoch {
-                id: name, lineage, ..
-            }) => {
-                *name = rename_epoch(*name, names);
-                *lineage = lineage.renamed(names);
+            Self::NewEpoch(proposal) => {
+                proposal.id.rename(names);
+                proposal.lineage.rename(names);
             }
-            Self::AckEpoch(zab::AckEpoch { lineage, .. })
-            | Self::Sync(zab::SyncStep { lineage, .. })
-            | Self::NewLeader(zab::NewLeader { lineage, .. }) => *lineage = lineage.renamed(names),
-            Self::Reject(zab::Rejection { divergence, .. }) => {
-                *divergence = divergence.renamed(names)
-            }
+            Self::AckEpoch(ack) => ack.lineage.rename(names),
+            Self::Sync(sync) => sync.lineage.rename(names),
+            Self::NewLeader(new_leader) => new_leader.lineage.rename(names),
+            Self::Reject(rejection) => rejection.divergence.rename(names),
             Self::FollowerInfo(_)
             | Self::Propose(_)
             | Self::Ack(_)
             | Self::Commit(_)
             | Self::Inform(_) => {}
         }
-        renamed
+    }
+}
+
+impl Rename for Lineage {
+    /// Shares the records if they do not change, which is usual when all servers are voters.
+    fn rename(&mut self, names: Names<'_>) {
+        let renamed = self.records().iter().map(|record| EpochRecord {
+            id: record.id.renamed(names),
+            voters: record.voters.renamed(names),
+            ..*record
+        });
+        if !renamed.clone().eq(self.records().iter().copied()) {
+            *self = Self::of(renamed.collect());
+        }
+    }
+}
+
+impl Rename for Divergence {
+    fn rename(&mut self, names: Names<'_>) {
+        match &mut self.reason {
+            Reason::DisjointQuorums(one, other) => {
+                one.rename(names);
+                other.rename(names);
+            }
+            Reason::DuplicateEpoch(_) | Reason::Committed(_) => {}
+        }
+    }
+}
+
+impl Rename for EpochId {
+    fn rename(&mut self, names: Names<'_>) {
+        if *self != Self::NONE {
+            self.leader = names(self.leader);
+        }
+    }
+}
+
+impl Rename for ServerSet {
+    fn rename(&mut self, names: Names<'_>) {
+        *self = self.iter().map(names).collect();
+    }
+}
+
+fn rename_keys<V>(map: &mut BTreeMap<ServerId, V>, names: Names<'_>) {
+    for (id, value) in std::mem::take(map) {
+        map.insert(names(id), value);
     }
 }

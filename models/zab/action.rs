@@ -1,11 +1,12 @@
 //! The actions of the Zab models.
 
 use super::graph::Links;
-use super::state::{Budget, Envelope, Process, World, Writes};
+use super::state::{Budget, Envelope, World};
 use search::intern::Interned;
 use types::ServerId;
-use verification::{Mutant, torn};
-use zab::Storage;
+use verification::Mutant;
+
+pub use verification::CrashOutcome;
 
 /// One step of the model.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl Action {
             Self::Write(_) => key(4, budget.writes.into()),
             Self::Timeout(_) => key(5, 0),
             Self::PeerTimeout { peer, .. } => key(6, peer.0.into()),
-            Self::Crash { left, .. } => key(7, left.code()),
+            Self::Crash { left, .. } => key(7, u16::from_le_bytes([left.kept, left.torn])),
             Self::DiskError { torn, .. } => key(8, torn.into()),
             Self::Wipe(_) => key(9, 0),
             Self::Restart(_) => key(10, 0),
@@ -116,42 +117,6 @@ impl Action {
             Self::Links { links, .. } => key(14, links.0.into()),
             Self::Outage(_) => unreachable!("an outage is a crash of each server"),
         }
-    }
-}
-
-/// The part of a server's pending saves that survives a crash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CrashOutcome {
-    /// The number of pending saves that are completely durable, counted from the oldest.
-    pub kept: u8,
-    /// The state of the next save: 0 if none of it was written, otherwise the 1-based index of an
-    /// intermediate disk state.
-    pub torn: u8,
-}
-
-impl CrashOutcome {
-    /// Encodes the outcome as a number for cache keys.
-    pub fn code(self) -> u16 {
-        u16::from_le_bytes([self.kept, self.torn])
-    }
-
-    /// Returns whether the outcome fits in one byte of [`OutageOutcome`].
-    pub(super) fn fits_in_a_byte(&self) -> bool {
-        self.kept <= 14 && self.torn <= 15
-    }
-
-    /// Returns every possible outcome of a crash of this server.
-    pub(super) fn all(variant: Mutant, process: &Process) -> impl Iterator<Item = Self> + '_ {
-        (0..=process.unsaved.len()).flat_map(move |kept| {
-            let before = on_disk(process, kept);
-            let next = process.unsaved.get(kept);
-            let torn = next.map_or(0, |after| torn::between(variant, before, after).len());
-            let left = move |torn| Self {
-                kept: kept as u8,
-                torn: torn as u8,
-            };
-            (0..=torn).map(left)
-        })
     }
 }
 
@@ -165,6 +130,10 @@ impl OutageOutcome {
     const DOWN: u8 = 0xff;
     pub(super) const ALL_DOWN: Self = Self(u64::MAX);
 
+    /// Returns whether the outcome of one crash fits in one byte.
+    pub(super) fn can_store(left: &CrashOutcome) -> bool {
+        left.kept <= 14 && left.torn <= 15
+    }
     pub(super) fn with(self, server: ServerId, left: CrashOutcome) -> Self {
         let mut bytes = self.0.to_le_bytes();
         bytes[usize::from(server.0) - 1] = left.kept.min(14) << 4 | left.torn.min(15);
@@ -181,34 +150,13 @@ impl OutageOutcome {
         })
     }
 
-    /// Splits the outage into one crash for each server that was up.
-    pub fn crashes(self) -> impl Iterator<Item = Action> {
-        self.of_servers()
-            .map(|(server, left)| Action::Crash { server, left })
-    }
-
-    pub(super) fn all(variant: Mutant, world: &World) -> Vec<Self> {
+    pub(super) fn all(mutant: Mutant, world: &World) -> Vec<Self> {
         let mut all = vec![Self::ALL_DOWN];
-        for server in world.ids() {
-            let process = world.server(server);
-            if process.state.is_some() {
-                all = all
-                    .iter()
-                    .flat_map(|outage| {
-                        CrashOutcome::all(variant, process.get())
-                            .map(|left| outage.with(server, left))
-                    })
-                    .collect();
-            }
+        for id in world.ids().filter(|id| world.server(*id).state.is_some()) {
+            let outcomes = || world.server(id).get().crash_outcomes(mutant);
+            let extend = |outage: Self| outcomes().map(move |left| outage.with(id, left));
+            all = all.into_iter().flat_map(extend).collect();
         }
         all
-    }
-}
-
-/// Returns the disk contents after the oldest `kept` pending saves are durable.
-pub(super) fn on_disk(process: &Process, kept: usize) -> &Storage<Writes> {
-    match kept {
-        0 => &process.disk,
-        kept => &process.unsaved[kept - 1],
     }
 }

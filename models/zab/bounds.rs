@@ -6,6 +6,7 @@ use std::num::ParseIntError;
 use std::str::FromStr;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet, Weight};
+use verification::transaction;
 
 /// The bounds of a model. Each budget limits the total number of such events in one run, over all
 /// servers.
@@ -142,8 +143,7 @@ impl Reconfiguration {
 
     /// Returns the new voters.
     pub fn voters(self) -> ServerSet {
-        let ids = (1..7u8).filter(|id| self.voters >> id & 1 == 1);
-        ids.map(ServerId).collect()
+        transaction::voters(self.voters)
     }
 
     /// Returns the same reconfiguration, performed by write number `write`.
@@ -271,14 +271,12 @@ impl Bounds {
             por: true,
             ..Self::new(self.servers, self.writes, self.timeouts, self.crashes)
         };
+        let is_write = |change: Reconfiguration| (1..=self.writes).contains(&change.write);
         if self.por && self != plain {
             Err(BoundsError::PorBounds)
         } else if self.membership().voters.is_empty() {
             Err(BoundsError::NoVoter)
-        } else if self
-            .reconfigure
-            .is_some_and(|r| !(1..=self.writes).contains(&r.write))
-        {
+        } else if !self.reconfigure.is_none_or(is_write) {
             Err(BoundsError::ReconfigurationWrite)
         } else if self.reconfigure.is_some() && self.wipes > 0 {
             Err(BoundsError::WipesWithReconfiguration)
@@ -287,9 +285,8 @@ impl Bounds {
         } else if self.disk_errors > 0 && !self.pending_saves {
             Err(BoundsError::DiskErrorsWithoutPendingSaves)
         } else if self.malformed_votes > self.servers / 2 {
-            Err(BoundsError::TooManyMalformedVotes {
-                servers: self.servers,
-            })
+            let servers = self.servers;
+            Err(BoundsError::TooManyMalformedVotes { servers })
         } else {
             Ok(self)
         }
@@ -319,11 +316,9 @@ impl Bounds {
     }
 
     /// Enables pending saves.
-    pub const fn with_pending_saves(self) -> Self {
-        Self {
-            pending_saves: true,
-            ..self
-        }
+    pub const fn with_pending_saves(mut self) -> Self {
+        self.pending_saves = true;
+        self
     }
 
     /// Enables partial-order reduction.
@@ -332,184 +327,115 @@ impl Bounds {
     }
 
     /// Disables all reductions.
-    pub const fn without_reductions(self) -> Self {
-        Self {
-            unreduced: true,
-            ..self
-        }
+    pub const fn without_reductions(mut self) -> Self {
+        self.unreduced = true;
+        self
     }
-}
 
-impl Bounds {
-    /// Returns the name and value of each optional budget that is not 0.
-    fn optional_budgets(&self) -> impl Iterator<Item = (&'static str, u8)> {
-        [
-            ("observers", self.observers),
-            ("outages", self.outages),
-            ("disk errors", self.disk_errors),
-            ("wipes", self.wipes),
-            ("link failures", self.link_failures),
-            ("snapshots", self.snapshots),
-            ("malformed votes", self.malformed_votes),
-        ]
-        .into_iter()
-        .filter(|(_, value)| *value > 0)
+    /// Lets write number `write` make servers `first..=last` the voters.
+    pub const fn with_reconfiguration(mut self, write: u8, first: u8, last: u8) -> Self {
+        self.reconfigure = Some(Reconfiguration::of_range(write, first, last));
+        self
     }
 
     /// Returns whether every run within `other` is also a run within these bounds.
     #[cfg(test)]
-    pub fn covers(&self, other: &Self) -> bool {
-        let budgets = |b: &Self| {
-            let Self {
-                servers: _,
-                observers,
-                writes,
-                timeouts,
-                crashes,
-                outages,
-                disk_errors,
-                wipes,
-                link_failures,
-                snapshots,
-                pending_saves,
-                malformed_votes,
-                unreduced,
-                por: _, // The reduction omits runs but does not change verdicts.
-                max_counter: _,
-                weights: _,
-                reconfigure: _,
-            } = *b;
-            // Pending saves include instant saves, because a save can be flushed in the next step.
-            [
-                observers,
-                writes,
-                timeouts,
-                crashes,
-                outages,
-                disk_errors,
-                wipes,
-                link_failures,
-                snapshots,
-                malformed_votes,
-                u8::from(pending_saves),
-                u8::from(unreduced),
-            ]
-        };
-        let (ours, theirs) = (budgets(self), budgets(other));
-        let enough = ours
-            .iter()
-            .zip(&theirs)
-            .all(|(ours, theirs)| ours >= theirs);
-        let fixed = |b: &Self| (b.servers, b.max_counter, b.weights, b.reconfigure);
-        enough && fixed(self) == fixed(other)
+    pub fn covers(mut self, other: &Self) -> bool {
+        // Raise `other` to these bounds. They cover it if the result is the same.
+        let mut raised = *other;
+        for budget in BUDGETS {
+            *budget(&mut raised) = *budget(&mut raised).max(budget(&mut self));
+        }
+        // Pending saves include instant saves, because a save can be flushed in the next step.
+        raised.pending_saves |= self.pending_saves;
+        raised.unreduced |= self.unreduced;
+        raised.por = self.por; // The reduction omits runs but does not change verdicts.
+        raised == self
     }
 
     /// Returns the next smaller bounds: one for each budget that can be reduced by 1, and one
     /// without pending saves.
     pub fn smaller(&self) -> Vec<Self> {
-        let mut all = Vec::new();
-        let fields: [fn(&mut Self) -> &mut u8; 10] = [
-            |b| &mut b.observers,
-            |b| &mut b.writes,
-            |b| &mut b.timeouts,
-            |b| &mut b.crashes,
-            |b| &mut b.outages,
-            |b| &mut b.disk_errors,
-            |b| &mut b.wipes,
-            |b| &mut b.link_failures,
-            |b| &mut b.snapshots,
-            |b| &mut b.malformed_votes,
-        ];
-        for field in fields {
-            let mut smaller = *self;
-            if *field(&mut smaller) > 0 {
-                *field(&mut smaller) -= 1;
-                all.push(smaller);
-            }
+        let mut all = [*self; BUDGETS.len() + 1];
+        for (smaller, budget) in all.iter_mut().zip(BUDGETS) {
+            *budget(smaller) = budget(smaller).saturating_sub(1);
         }
-        if self.pending_saves {
-            all.push(Self {
-                pending_saves: false,
-                ..*self
-            });
-        }
-        all
+        all[BUDGETS.len()].pending_saves = false;
+        all.into_iter().filter(|smaller| smaller != self).collect()
     }
 
     /// Formats the bounds as command-line flags.
     pub fn flags(&self) -> String {
-        let Self {
-            servers,
-            writes,
-            timeouts,
-            crashes,
-            ..
-        } = self;
-        let optional_budgets = self.more_flags();
+        let [servers, writes, timeouts, crashes] = self.main_numbers();
+        let more = self.more_flags();
         format!(
-            "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}{optional_budgets}"
+            "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}{more}"
         )
     }
 
     /// Formats all flags except --servers, --writes, --timeouts and --crashes. Each flag is
     /// preceded by a space.
     pub fn more_flags(&self) -> String {
-        let mut flags = String::new();
-        for (name, value) in self.optional_budgets() {
-            flags.push_str(&format!(" --{} {value}", name.replace(' ', "-")));
-        }
-        if self.max_counter != u32::MAX {
-            flags.push_str(&format!(" --max-counter {}", self.max_counter));
-        }
-        if self.weights != Weights::EQUAL {
-            flags.push_str(&format!(" --weights {}", self.weights));
-        }
-        if let Some(reconfiguration) = self.reconfigure {
-            flags.push_str(&format!(" --reconfigure {reconfiguration}"));
-        }
-        if self.pending_saves {
-            flags.push_str(" --pending-saves");
-        }
-        if self.unreduced {
-            flags.push_str(" --unreduced");
-        }
-        if self.por {
-            flags.push_str(" --por");
-        }
-        flags
+        let flags = self
+            .options()
+            .map(|(flag, _, value)| format!(" --{flag}{value}"));
+        flags.collect()
+    }
+
+    /// Returns the arguments of [`Self::new`].
+    fn main_numbers(&self) -> [u8; 4] {
+        [self.servers, self.writes, self.timeouts, self.crashes]
+    }
+
+    /// Returns the flag, the label and the value of each other bound that differs from its default.
+    /// The value is preceded by a space, or is empty for a switch.
+    fn options(&self) -> impl Iterator<Item = (&'static str, &'static str, String)> {
+        let budget = |count: u8| (count > 0).then(|| format!(" {count}"));
+        let switch = |is_on: bool| is_on.then(String::new);
+        let counter = (self.max_counter != u32::MAX).then(|| format!(" {}", self.max_counter));
+        let weights = (self.weights != Weights::EQUAL).then(|| format!(" {}", self.weights));
+        let reconfigure = self.reconfigure.map(|change| format!(" {change}"));
+        let malformed_votes = budget(self.malformed_votes);
+        [
+            ("observers", "observers", budget(self.observers)),
+            ("outages", "outages", budget(self.outages)),
+            ("disk-errors", "disk errors", budget(self.disk_errors)),
+            ("wipes", "wipes", budget(self.wipes)),
+            ("link-failures", "link failures", budget(self.link_failures)),
+            ("snapshots", "snapshots", budget(self.snapshots)),
+            ("malformed-votes", "malformed votes", malformed_votes),
+            ("max-counter", "counter", counter),
+            ("weights", "weights", weights),
+            ("reconfigure", "reconfigure", reconfigure),
+            ("pending-saves", "pending", switch(self.pending_saves)),
+            ("unreduced", "unreduced", switch(self.unreduced)),
+            ("por", "por", switch(self.por)),
+        ]
+        .into_iter()
+        .filter_map(|(flag, label, value)| Some((flag, label, value?)))
     }
 }
 
+/// The bounds for which a larger value allows every run that a smaller value allows.
+const BUDGETS: [fn(&mut Bounds) -> &mut u8; 10] = [
+    |b| &mut b.observers,
+    |b| &mut b.writes,
+    |b| &mut b.timeouts,
+    |b| &mut b.crashes,
+    |b| &mut b.outages,
+    |b| &mut b.disk_errors,
+    |b| &mut b.wipes,
+    |b| &mut b.link_failures,
+    |b| &mut b.snapshots,
+    |b| &mut b.malformed_votes,
+];
+
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            servers,
-            writes,
-            timeouts,
-            crashes,
-            ..
-        } = self;
+        let [servers, writes, timeouts, crashes] = self.main_numbers();
         write!(f, "({servers},{writes},{timeouts},{crashes})")?;
-        for (name, value) in self.optional_budgets() {
-            write!(f, " {name} {value}")?;
-        }
-        if self.max_counter != u32::MAX {
-            write!(f, " counter {}", self.max_counter)?;
-        }
-        if self.weights != Weights::EQUAL {
-            write!(f, " weights {}", self.weights)?;
-        }
-        if let Some(reconfiguration) = self.reconfigure {
-            write!(f, " reconfigure {reconfiguration}")?;
-        }
-        if self.pending_saves {
-            write!(f, " pending")?;
-        }
-        if self.unreduced {
-            write!(f, " unreduced")?;
-        }
-        if self.por {
-            write!(f, " por")?;
+        for (_, label, value) in self.options() {
+            write!(f, " {label}{value}")?;
         }
         Ok(())
     }

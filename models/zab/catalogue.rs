@@ -1,10 +1,7 @@
 //! The catalogue of Zab models, with the settings, invariants and recorded bounds of each.
 
-use super::bounds::{Bounds, BoundsError, Reconfiguration, Weights};
-use super::features::{
-    COUNTER, DISK_ERROR, LINK_FAILURE, OBSERVER, OUTAGE, PENDING, RECONFIG, SNAPSHOT,
-};
-use super::features::{WEIGHTS, WIPE, with_features};
+use super::bounds::{Bounds, BoundsError, Weights};
+use super::features::*;
 use super::model::{Disks, Environment, Setting};
 use verification::Mutant;
 use zab::Elections;
@@ -22,26 +19,16 @@ pub struct Spec {
 
 const ELECTION: Setting = Setting {
     name: "election",
-    elections: Elections::Held,
     start_down: true,
     election_alone: true,
-    heartbeats: false,
-    keeps_obsolete: false,
-    symmetry: false,
-    disks: Disks::Intact,
-    links: false,
+    ..ENSEMBLE
 };
 
 const ZAB: Setting = Setting {
     name: "zab",
     elections: Elections::External,
-    start_down: false,
-    election_alone: false,
-    heartbeats: false,
-    keeps_obsolete: false,
     symmetry: true,
-    disks: Disks::Intact,
-    links: false,
+    ..ENSEMBLE
 };
 
 const ENSEMBLE: Setting = Setting {
@@ -142,68 +129,32 @@ pub const ALL: &[Spec] = &[
         bounds: &[
             Bounds::new(3, 2, 1, 1),
             Bounds::new(3, 1, 3, 0).with_por(),
-            Bounds::new(3, 1, 1, 1).with_pending_saves().with_por(),
-            Bounds::new(3, 1, 2, 0).with_pending_saves(),
-            Bounds {
-                snapshots: 1,
-                ..Bounds::new(3, 2, 1, 0)
-            },
-            Bounds {
-                snapshots: 1,
-                ..Bounds::new(3, 2, 0, 1).with_pending_saves()
-            },
-            Bounds {
-                max_counter: 1,
-                ..Bounds::new(3, 2, 1, 0)
-            },
-            Bounds {
-                observers: 1,
-                wipes: 1,
-                ..Bounds::new(3, 1, 1, 0)
-            },
-            Bounds {
-                link_failures: 1,
-                ..Bounds::new(3, 2, 1, 0)
-            },
+            Bounds::new(3, 1, 1, 1).with(PENDING).with_por(),
+            Bounds::new(3, 1, 2, 0).with(PENDING),
+            Bounds::new(3, 2, 1, 0).with(SNAPSHOT),
+            Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING),
+            Bounds::new(3, 2, 1, 0).with(COUNTER),
+            Bounds::new(3, 1, 1, 0).with(OBSERVER | WIPE),
+            Bounds::new(3, 2, 1, 0).with(LINK_FAILURE),
             Bounds {
                 weights: Weights::of_three([3, 1, 1]),
                 ..Bounds::new(3, 1, 1, 0)
             },
-            Bounds {
-                outages: 1,
-                ..Bounds::new(3, 1, 0, 0).with_pending_saves()
-            },
-            Bounds::new(3, 2, 0, 1).with_pending_saves(),
-            Bounds {
-                outages: 1,
-                ..Bounds::new(3, 2, 0, 0).with_pending_saves()
-            },
-            Bounds {
-                disk_errors: 1,
-                ..Bounds::new(3, 1, 1, 0).with_pending_saves().with_por()
-            },
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                ..Bounds::new(2, 2, 1, 0)
-            },
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                ..Bounds::new(2, 1, 1, 1)
-            },
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                max_counter: 1,
-                ..Bounds::new(2, 1, 1, 0)
-            },
-            Bounds {
-                snapshots: 1,
-                reconfigure: Some(Reconfiguration::of_range(2, 1, 2)),
-                ..Bounds::new(3, 2, 1, 0)
-            },
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 2)),
-                ..Bounds::new(1, 2, 1, 1).with_pending_saves()
-            },
+            Bounds::new(3, 1, 0, 0).with(OUTAGE | PENDING),
+            Bounds::new(3, 2, 0, 1).with(PENDING),
+            Bounds::new(3, 2, 0, 0).with(OUTAGE | PENDING),
+            Bounds::new(3, 1, 1, 0).with(DISK_ERROR).with_por(),
+            Bounds::new(2, 2, 1, 0).with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 1, 1, 1).with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 1, 1, 0)
+                .with(COUNTER)
+                .with_reconfiguration(1, 2, 3),
+            Bounds::new(3, 2, 1, 0)
+                .with(SNAPSHOT)
+                .with_reconfiguration(2, 1, 2),
+            Bounds::new(1, 2, 1, 1)
+                .with(PENDING)
+                .with_reconfiguration(1, 2, 2),
             Bounds::new(3, 2, 2, 0),
             Bounds::new(3, 3, 1, 0),
             Bounds::new(4, 1, 1, 0),
@@ -211,114 +162,56 @@ pub const ALL: &[Spec] = &[
             Bounds::new(5, 0, 1, 0),
             // Small ensembles that add the remaining pairs of event kinds. `events.rs` tests the
             // coverage.
-            Bounds {
-                weights: Weights::of_three([2, 1, 1]),
-                ..Bounds::new(2, 2, 2, 0).with_pending_saves()
-            },
-            Bounds {
-                snapshots: 1,
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                ..Bounds::new(2, 2, 1, 0)
-            },
-            Bounds {
-                observers: 1,
-                snapshots: 1,
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                ..Bounds::new(2, 2, 0, 1)
-            },
-            Bounds {
-                observers: 1,
-                outages: 1,
-                link_failures: 1,
-                snapshots: 1,
-                max_counter: 1,
-                reconfigure: Some(Reconfiguration::of_range(1, 1, 2)),
-                ..Bounds::new(1, 2, 0, 0)
-            },
-            Bounds {
-                disk_errors: 1,
-                snapshots: 1,
-                weights: Weights::of_three([2, 1, 1]),
-                reconfigure: Some(Reconfiguration::of_range(1, 1, 2)),
-                ..Bounds::new(1, 2, 0, 0)
-                    .with_pending_saves()
-                    .without_reductions()
-            },
-            Bounds {
-                link_failures: 1,
-                max_counter: 1,
-                weights: Weights::of_three([2, 1, 1]),
-                ..Bounds::new(2, 2, 0, 1)
-            },
-            Bounds {
-                disk_errors: 1,
-                link_failures: 1,
-                max_counter: 1,
-                ..Bounds::new(2, 2, 0, 0)
-                    .with_pending_saves()
-                    .without_reductions()
-            },
-            Bounds {
-                observers: 1,
-                wipes: 1,
-                link_failures: 1,
-                weights: Weights::of_three([2, 1, 1]),
-                ..Bounds::new(2, 1, 0, 0).without_reductions()
-            },
-            Bounds {
-                observers: 1,
-                disk_errors: 1,
-                ..Bounds::new(2, 1, 0, 0).with_pending_saves()
-            },
-            Bounds {
-                outages: 1,
-                weights: Weights::of_three([2, 1, 1]),
-                ..Bounds::new(2, 1, 1, 1)
-            },
-            Bounds {
-                disk_errors: 1,
-                ..Bounds::new(2, 1, 0, 1).with_pending_saves()
-            },
-            Bounds {
-                outages: 1,
-                ..Bounds::new(2, 2, 0, 0)
-                    .with_pending_saves()
-                    .without_reductions()
-            },
-            Bounds {
-                outages: 1,
-                disk_errors: 1,
-                weights: Weights::of_three([2, 1, 1]),
-                ..Bounds::new(2, 1, 0, 0).with_pending_saves()
-            },
-            Bounds {
-                observers: 1,
-                wipes: 1,
-                ..Bounds::new(2, 2, 0, 1)
-            },
+            Bounds::new(2, 2, 2, 0).with(PENDING | WEIGHTS),
+            Bounds::new(2, 2, 1, 0)
+                .with(SNAPSHOT)
+                .with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 2, 0, 1)
+                .with(OBSERVER | SNAPSHOT)
+                .with_reconfiguration(1, 2, 3),
+            Bounds::new(1, 2, 0, 0)
+                .with(OBSERVER | SNAPSHOT | LINK_FAILURE | OUTAGE | COUNTER | RECONFIG),
+            Bounds::new(1, 2, 0, 0)
+                .with(SNAPSHOT | DISK_ERROR | WEIGHTS | RECONFIG)
+                .without_reductions(),
+            Bounds::new(2, 2, 0, 1).with(LINK_FAILURE | COUNTER | WEIGHTS),
+            Bounds::new(2, 2, 0, 0)
+                .with(LINK_FAILURE | DISK_ERROR | COUNTER)
+                .without_reductions(),
+            Bounds::new(2, 1, 0, 0)
+                .with(OBSERVER | WIPE | LINK_FAILURE | WEIGHTS)
+                .without_reductions(),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | DISK_ERROR),
+            Bounds::new(2, 1, 1, 1).with(OUTAGE | WEIGHTS),
+            Bounds::new(2, 1, 0, 1).with(DISK_ERROR),
+            Bounds::new(2, 2, 0, 0)
+                .with(OUTAGE | PENDING)
+                .without_reductions(),
+            Bounds::new(2, 1, 0, 0).with(OUTAGE | DISK_ERROR | WEIGHTS),
+            Bounds::new(2, 2, 0, 1).with(OBSERVER | WIPE),
             Bounds::new(3, 1, 0, 1).without_reductions(),
             Bounds::new(3, 2, 1, 0).without_reductions(),
             // Together with the other configurations, these cover every triple of features.
-            with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
-            with_features(2, 1, OBSERVER | PENDING | COUNTER | WEIGHTS),
-            with_features(2, 1, LINK_FAILURE | OUTAGE | PENDING | WEIGHTS | RECONFIG),
-            with_features(2, 2, SNAPSHOT | OUTAGE | COUNTER | WEIGHTS),
-            with_features(1, 1, OBSERVER | DISK_ERROR | COUNTER | RECONFIG),
-            with_features(1, 1, OBSERVER | LINK_FAILURE | OUTAGE | DISK_ERROR),
-            with_features(2, 2, OBSERVER | SNAPSHOT | LINK_FAILURE | WEIGHTS),
-            with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | COUNTER),
-            with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | OUTAGE),
-            with_features(2, 2, SNAPSHOT | DISK_ERROR | COUNTER),
-            with_features(2, 2, SNAPSHOT | OUTAGE | DISK_ERROR),
-            with_features(2, 1, LINK_FAILURE | DISK_ERROR | COUNTER | WEIGHTS),
-            with_features(1, 2, OBSERVER | SNAPSHOT | LINK_FAILURE | DISK_ERROR),
-            with_features(2, 1, OBSERVER | OUTAGE | WEIGHTS),
-            with_features(2, 1, OBSERVER | WEIGHTS | RECONFIG),
-            with_features(1, 1, LINK_FAILURE | DISK_ERROR | RECONFIG),
-            with_features(2, 1, OBSERVER | DISK_ERROR | WEIGHTS),
-            with_features(2, 1, OBSERVER | WIPE | DISK_ERROR),
-            with_features(2, 1, OUTAGE | DISK_ERROR | COUNTER),
-            with_features(1, 1, OUTAGE | DISK_ERROR | RECONFIG),
+            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | PENDING | COUNTER | WEIGHTS),
+            Bounds::new(2, 1, 0, 0).with(LINK_FAILURE | OUTAGE | PENDING | WEIGHTS | RECONFIG),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | OUTAGE | COUNTER | WEIGHTS),
+            Bounds::new(1, 1, 0, 0).with(OBSERVER | DISK_ERROR | COUNTER | RECONFIG),
+            Bounds::new(1, 1, 0, 0).with(OBSERVER | LINK_FAILURE | OUTAGE | DISK_ERROR),
+            Bounds::new(2, 2, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE | WEIGHTS),
+            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | COUNTER),
+            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | OUTAGE),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | DISK_ERROR | COUNTER),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | OUTAGE | DISK_ERROR),
+            Bounds::new(2, 1, 0, 0).with(LINK_FAILURE | DISK_ERROR | COUNTER | WEIGHTS),
+            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE | DISK_ERROR),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | OUTAGE | WEIGHTS),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | WEIGHTS | RECONFIG),
+            Bounds::new(1, 1, 0, 0).with(LINK_FAILURE | DISK_ERROR | RECONFIG),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | DISK_ERROR | WEIGHTS),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | DISK_ERROR),
+            Bounds::new(2, 1, 0, 0).with(OUTAGE | DISK_ERROR | COUNTER),
+            Bounds::new(1, 1, 0, 0).with(OUTAGE | DISK_ERROR | RECONFIG),
         ],
         invariants: &[
             SINGLE_WRITE_INVARIANTS,
@@ -336,15 +229,9 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 1, 0, 1),
             Bounds::new(3, 1, 1, 1),
             Bounds::new(2, 2, 1, 1),
-            Bounds::new(2, 2, 1, 1).with_pending_saves(),
-            Bounds {
-                observers: 1,
-                ..Bounds::new(2, 1, 0, 0)
-            },
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                ..Bounds::new(2, 1, 2, 0)
-            },
+            Bounds::new(2, 2, 1, 1).with(PENDING),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER),
+            Bounds::new(2, 1, 2, 0).with_reconfiguration(1, 2, 3),
             Bounds {
                 malformed_votes: 1,
                 ..Bounds::new(2, 1, 1, 1).without_reductions()
@@ -361,53 +248,29 @@ pub const ALL: &[Spec] = &[
         setting: REPLACED,
         about: "the model zab, with the disk of one voter replaced by an empty one",
         bounds: &[
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 2, 1, 0)
-            },
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 1, 1, 1)
-            },
-            Bounds {
-                wipes: 1,
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-                ..Bounds::new(2, 1, 1, 0)
-            },
-            Bounds {
-                wipes: 1,
-                snapshots: 1,
-                reconfigure: Some(Reconfiguration::of_range(1, 3, 3)),
-                ..Bounds::new(2, 2, 0, 0)
-            },
-            Bounds {
-                wipes: 1,
-                disk_errors: 1,
-                reconfigure: Some(Reconfiguration::of_range(1, 1, 1)),
-                ..Bounds::new(2, 1, 0, 0).with_pending_saves()
-            },
-            Bounds {
-                wipes: 1,
-                max_counter: 1,
-                ..Bounds::new(3, 2, 0, 0)
-            },
-            Bounds {
-                wipes: 1,
-                outages: 1,
-                ..Bounds::new(3, 1, 0, 0)
-            },
+            Bounds::new(3, 2, 1, 0).with(WIPE),
+            Bounds::new(3, 1, 1, 1).with(WIPE),
+            Bounds::new(2, 1, 1, 0)
+                .with(WIPE)
+                .with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 2, 0, 0)
+                .with(SNAPSHOT | WIPE)
+                .with_reconfiguration(1, 3, 3),
+            Bounds::new(2, 1, 0, 0).with(WIPE | DISK_ERROR | RECONFIG),
+            Bounds::new(3, 2, 0, 0).with(WIPE | COUNTER),
+            Bounds::new(3, 1, 0, 0).with(WIPE | OUTAGE),
             // These configurations cover every triple of features that includes a disk wipe.
-            with_features(3, 1, WIPE | COUNTER | WEIGHTS | RECONFIG),
-            with_features(2, 1, WIPE | OUTAGE | PENDING | COUNTER),
-            with_features(2, 1, WIPE | LINK_FAILURE | OUTAGE | RECONFIG),
-            with_features(2, 1, WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
-            with_features(2, 1, OBSERVER | WIPE | RECONFIG),
-            with_features(3, 1, WIPE | PENDING | WEIGHTS),
-            with_features(2, 2, SNAPSHOT | WIPE | DISK_ERROR),
-            with_features(2, 1, WIPE | OUTAGE | DISK_ERROR),
-            with_features(3, 1, SNAPSHOT | WIPE | WEIGHTS),
-            with_features(3, 0, WIPE | OUTAGE | WEIGHTS),
-            with_features(3, 0, WIPE | DISK_ERROR | WEIGHTS),
+            Bounds::new(3, 1, 0, 0).with(WIPE | COUNTER | WEIGHTS | RECONFIG),
+            Bounds::new(2, 1, 0, 0).with(WIPE | OUTAGE | PENDING | COUNTER),
+            Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | OUTAGE | RECONFIG),
+            Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | RECONFIG),
+            Bounds::new(3, 1, 0, 0).with(WIPE | PENDING | WEIGHTS),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WIPE | DISK_ERROR),
+            Bounds::new(2, 1, 0, 0).with(WIPE | OUTAGE | DISK_ERROR),
+            Bounds::new(3, 1, 0, 0).with(SNAPSHOT | WIPE | WEIGHTS),
+            Bounds::new(3, 0, 0, 0).with(WIPE | OUTAGE | WEIGHTS),
+            Bounds::new(3, 0, 0, 0).with(WIPE | DISK_ERROR | WEIGHTS),
         ],
         invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
     },
@@ -415,24 +278,15 @@ pub const ALL: &[Spec] = &[
         setting: ALONE,
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 2, 0, 0)
-            },
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 1, 1, 0)
-            },
+            Bounds::new(3, 2, 0, 0).with(WIPE),
+            Bounds::new(3, 1, 1, 0).with(WIPE),
         ],
         invariants: &[DISK_FAULT_INVARIANTS, STANDALONE_INVARIANTS],
     },
     Spec {
         setting: LINKS,
         about: "all four phases, with right or wrong reports about which peers are reachable",
-        bounds: &[Bounds {
-            link_failures: 1,
-            ..Bounds::new(3, 1, 0, 0)
-        }],
+        bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
         invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
     },
 ];
@@ -464,12 +318,7 @@ impl Spec {
 
     /// Builds the model of the unmodified protocol within `bounds`.
     pub fn unmodified(&self, bounds: Bounds) -> Environment {
-        Environment::new(
-            self.setting,
-            bounds,
-            Mutant::Unmodified,
-            &self.invariants(),
-            true,
-        )
+        let ids = self.invariants();
+        Environment::new(self.setting, bounds, Mutant::Unmodified, &ids, true)
     }
 }

@@ -1,20 +1,18 @@
 //! Implements [`Checked`] for the Zab models, so that `check` can explore, explain and draw them.
 
-use super::action::Action;
+use super::action::{Action, CrashOutcome};
 use super::diagram;
 use super::explain;
 use super::model::Environment;
 use super::state::{World, Writes};
-use super::transaction;
 use display::svg::Diagram;
 use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::coverage::Coverage;
 use serde_json::{Value, json};
-use types::ServerId;
 use verification::Mutant;
-use verification::invariants::{self, Invariant, LastStep, ViolationContext};
+use verification::invariants::{Invariant, LastStep};
 use verification::prelude::*;
-use zab::{Message, StepOutcome};
+use zab::StepOutcome;
 
 impl Checked for Environment {
     /// Compares two states in full. With symmetry reduction, states that differ only in server ids
@@ -36,9 +34,9 @@ impl Checked for Environment {
             Mutant::Unmodified => about,
             // A mutant can have cases with different bounds, so the trace records the bounds as
             // well.
-            variant => {
-                let variant = format!("{variant:?}");
-                about.with_mutant(self.mutant.unwrap_or(&variant), variant.clone())
+            mutant => {
+                let mutant = format!("{mutant:?}");
+                about.with_mutant(self.mutant.unwrap_or(&mutant), mutant.clone())
             }
         }
     }
@@ -52,7 +50,7 @@ impl Checked for Environment {
             return None; // An outage affects all servers, so no single handler gives a reason.
         }
         let server = action.server();
-        let reason = match self.reaction(before.server(server).get(), *action)? {
+        let reason = match self.outcome(before.server(server).get(), *action)? {
             StepOutcome::Handled => return None,
             StepOutcome::Ignored(why) => format!("ignored: {why}"),
             StepOutcome::StartedElection(why) => format!("server {server} is LOOKING: {why}"),
@@ -81,13 +79,9 @@ impl Checked for Environment {
         step: Option<(&World, &Action)>,
         world: &World,
     ) -> Option<String> {
-        let mut invariants = invariants::all().into_iter();
-        match invariants.find(|invariant| invariant.id == property) {
-            Some(invariant) => self.explain_invariant(&invariant, step, world),
-            None => {
-                let liveness = self.liveness.as_ref()?;
-                liveness.explain(self, property, world)
-            }
+        match Writes::invariants(&[property]).first() {
+            Some(invariant) => self.explain_invariant(invariant, step, world),
+            None => self.liveness.as_ref()?.explain(self, property, world),
         }
     }
 
@@ -116,38 +110,27 @@ impl Environment {
         step: Option<(&World, &Action)>,
         world: &World,
     ) -> Option<String> {
-        let taken = step.and_then(|(before, action)| {
-            if let Action::Outage(_) = action {
-                return None; // A crashed server sends no messages.
-            }
-            let server = action.server();
-            let process = &before.server(server).get().process;
+        // A crashed server sends no messages, so an outage explains nothing.
+        let step = step.filter(|(_, action)| !matches!(action, Action::Outage(_)));
+        let of_step = step.and_then(|(before, action)| {
+            let process = before.server(action.server()).get();
             let step = self.local_step(process, &before.budget, *action)?;
-            let sent: Vec<(ServerId, Message<Writes>)> = step
-                .sent
-                .into_iter()
-                .map(|envelope| (envelope.dst, envelope.message))
-                .collect();
-            Some((server, process, sent))
+            let sent: Vec<_> = step.sent.iter().map(|e| (e.dst, &e.message)).collect();
+            let step = LastStep {
+                server: action.server(),
+                before: process.state.as_ref(),
+                disk: &process.disk,
+                sent: &sent,
+            };
+            self.observe(world, |ensemble| invariant.explain(ensemble, Some(&step)))
         });
-        let taken = taken.as_ref().map(|(server, process, sent)| LastStep {
-            server: *server,
-            before: process.state.as_ref(),
-            disk: &process.disk,
-            sent,
-        });
-        self.observe(world, |ensemble| {
-            (invariant.explain)(&ViolationContext {
-                ensemble,
-                step: taken,
-                name: |txn| transaction::name(*txn),
-            })
-        })
+        of_step.or_else(|| self.observe(world, |ensemble| invariant.explain(ensemble, None)))
     }
 }
 
 /// Encodes an action for a trace file.
 fn saved(action: &Action) -> Value {
+    let crash = |(server, CrashOutcome { kept, torn })| json!({ "server": server, "kept": kept, "torn": torn });
     match action {
         Action::Deliver(envelope) => {
             let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);
@@ -167,15 +150,9 @@ fn saved(action: &Action) -> Value {
             let links: Vec<_> = links.servers().iter().collect();
             json!({ "links": { "server": server, "with": links } })
         }
-        Action::Crash { server, left } => {
-            json!({ "crash": { "server": server, "kept": left.kept, "torn": left.torn } })
-        }
+        Action::Crash { server, left } => json!({ "crash": crash((*server, *left)) }),
         Action::Outage(outage) => {
-            let left = outage.of_servers();
-            let left = left.map(
-                |(server, left)| json!({ "server": server, "kept": left.kept, "torn": left.torn }),
-            );
-            json!({ "outage": { "servers": left.collect::<Vec<_>>() } })
+            json!({ "outage": { "servers": Vec::from_iter(outage.of_servers().map(crash)) } })
         }
         Action::DiskError { server, torn } => {
             json!({ "disk_error": { "server": server, "torn": torn } })

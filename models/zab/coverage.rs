@@ -7,10 +7,8 @@
 //! does.
 
 use explore::coverage::{self, Coverage, CoverageAxes};
-use stateright::actor::{Actor, Command, Id};
-use std::borrow::Cow;
-use zab::{Difference, Follower, Leader, Message, Msg, Out, Payload, Role, Stage, State, Storage};
-use zab::{Timer, Zab};
+use verification::{Writes, runtime};
+use zab::{Difference, Follower, Leader, Message, Msg, Role, Stage, State, Timer};
 
 /// The rows (inputs) and columns (phases) of the coverage table.
 pub const AXES: CoverageAxes = CoverageAxes {
@@ -23,7 +21,7 @@ macro_rules! named {
     ($(#[$meta:meta])* pub enum $name:ident as $shown:ty { $($value:ident => $words:expr,)* }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum $name { $($value,)* }
+        pub(super) enum $name { $($value,)* }
 
         impl $name {
             const SHOWN: &[$shown] = &[$($words,)*];
@@ -56,7 +54,7 @@ named! {
         Heartbeat => "heartbeat",
         Finalize => "finalize",
         Establish => "establish",
-        Silence => "peer timeout",
+        PeerTimeout => "peer timeout",
         Crash => "crash",
         DiskError => "disk error",
         Wipe => "disk wiped",
@@ -80,45 +78,56 @@ named! {
 }
 
 impl Input {
-    fn of<P: Payload>(msg: &Msg<P>) -> Self {
-        match msg {
-            Msg::Peer(message) => match message {
-                Message::Notification(_) => Self::Notification,
-                Message::FollowerInfo(_) => Self::FollowerInfo,
-                Message::NewEpoch(_) => Self::NewEpoch,
-                Message::AckEpoch(_) => Self::AckEpoch,
-                Message::Sync(zab::SyncStep { step, .. }) => match step {
-                    Difference::Diff { .. } => Self::Diff,
-                    Difference::Trunc { .. } => Self::Trunc,
-                    Difference::Snap { .. } => Self::Snap,
-                },
-                Message::NewLeader(_) => Self::NewLeader,
-                Message::Propose(_) => Self::Propose,
-                Message::Ack(_) => Self::Ack,
-                Message::Commit(_) => Self::Commit,
-                Message::Inform(_) => Self::Inform,
-                Message::Reject(_) => Self::Reject,
-            },
-            Msg::Saved(_) => Self::Saved,
-            Msg::Propose(_) => Self::Write,
-            Msg::Snapshot(_) => Self::Snapshot,
-            Msg::Elected(_) => Self::Elected,
-            Msg::Links(_) => Self::Links,
+    pub(super) fn of(input: &runtime::Input<'_>) -> Self {
+        use runtime::Input::{Deliver, Local, Timeout};
+        match input {
+            Deliver(envelope) => Self::of_message(&envelope.message),
+            Local(Msg::Peer(message)) => Self::of_message(message),
+            Local(Msg::Saved(_)) => Self::Saved,
+            Local(Msg::Propose(_)) => Self::Write,
+            Local(Msg::Snapshot(_)) => Self::Snapshot,
+            Local(Msg::Elected(_)) => Self::Elected,
+            Local(Msg::Links(_)) => Self::Links,
+            Timeout(Timer::Heartbeat) => Self::Heartbeat,
+            Timeout(Timer::Finalize) => Self::Finalize,
+            Timeout(Timer::Establish) => Self::Establish,
+            Timeout(Timer::Peer(_)) => Self::PeerTimeout,
         }
     }
 
-    fn of_timer(timer: &Timer) -> Self {
-        match timer {
-            Timer::Heartbeat => Self::Heartbeat,
-            Timer::Finalize => Self::Finalize,
-            Timer::Establish => Self::Establish,
-            Timer::Peer(_) => Self::Silence,
+    fn of_message(message: &Message<Writes>) -> Self {
+        match message {
+            Message::Notification(_) => Self::Notification,
+            Message::FollowerInfo(_) => Self::FollowerInfo,
+            Message::NewEpoch(_) => Self::NewEpoch,
+            Message::AckEpoch(_) => Self::AckEpoch,
+            Message::Sync(sync) => match sync.step {
+                Difference::Diff { .. } => Self::Diff,
+                Difference::Trunc { .. } => Self::Trunc,
+                Difference::Snap { .. } => Self::Snap,
+            },
+            Message::NewLeader(_) => Self::NewLeader,
+            Message::Propose(_) => Self::Propose,
+            Message::Ack(_) => Self::Ack,
+            Message::Commit(_) => Self::Commit,
+            Message::Inform(_) => Self::Inform,
+            Message::Reject(_) => Self::Reject,
         }
+    }
+
+    /// Counts one step of a server whose state was `before`, or that was down if `before` is `None`.
+    pub(super) fn count(
+        self,
+        coverage: &Coverage,
+        before: Option<&State<Writes>>,
+        has_effect: bool,
+    ) {
+        coverage.add(self as usize, Phase::of(before) as usize, has_effect, 1);
     }
 }
 
 impl Phase {
-    fn of<P: Payload>(state: Option<&State<P>>) -> Self {
+    fn of(state: Option<&State<Writes>>) -> Self {
         let Some(state) = state else {
             return Self::Down;
         };
@@ -135,80 +144,6 @@ impl Phase {
             },
         }
     }
-}
-
-/// Counts one step of a server whose state was `before`, or that was down if `before` is `None`.
-pub fn record<P: Payload>(
-    coverage: &Coverage,
-    input: Input,
-    before: Option<&State<P>>,
-    has_effect: bool,
-) {
-    coverage.add(input as usize, Phase::of(before) as usize, has_effect, 1);
-}
-
-/// A wrapper around the actor that counts each step.
-pub struct InstrumentedActor<'a, P: Payload> {
-    pub zab: &'a Zab<P>,
-    pub coverage: &'a Coverage,
-}
-
-impl<P: Payload> InstrumentedActor<'_, P> {
-    pub fn on_start(&self, id: Id, disk: &Storage<P>, out: &mut Out<P>) -> State<P> {
-        record::<P>(self.coverage, Input::Start, None, true);
-        self.zab.on_start(id, &Some(disk.clone()), out)
-    }
-
-    pub fn on_msg(
-        &self,
-        id: Id,
-        state: &mut Cow<'_, State<P>>,
-        src: Id,
-        msg: Msg<P>,
-        out: &mut Out<P>,
-    ) {
-        self.watch(Input::of(&msg), state, out, |state, out| {
-            self.zab.on_msg(id, state, src, msg, out);
-        });
-    }
-
-    pub fn on_timeout(
-        &self,
-        id: Id,
-        state: &mut Cow<'_, State<P>>,
-        timer: &Timer,
-        out: &mut Out<P>,
-    ) {
-        self.watch(Input::of_timer(timer), state, out, |state, out| {
-            self.zab.on_timeout(id, state, timer, out);
-        });
-    }
-
-    fn watch(
-        &self,
-        input: Input,
-        state: &mut Cow<'_, State<P>>,
-        out: &mut Out<P>,
-        handler: impl FnOnce(&mut Cow<'_, State<P>>, &mut Out<P>),
-    ) {
-        let commands_before = out.len();
-        let mut after = Cow::Borrowed(&**state);
-        handler(&mut after, out);
-        let changed = match after {
-            Cow::Owned(changed) => Some(changed),
-            Cow::Borrowed(_) => None,
-        };
-        let has_effect = changed.is_some() || out.iter().skip(commands_before).any(is_effect);
-        record(self.coverage, input, Some(state), has_effect);
-        if let Some(changed) = changed {
-            *state = Cow::Owned(changed);
-        }
-    }
-}
-
-/// Returns whether a command sends a message or requests a save. Timer commands do not count.
-pub fn is_effect<P: Payload>(command: &Command<Msg<P>, Timer, (), Storage<P>>) -> bool {
-    matches!(command, Command::Send(..) | Command::Save(_))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
 use explore::checked::Checked as _;
 use explore::trace;
 use types::ServerId;
-use zab::{Follower, Leader, Payload, Role, Stage, State};
+use zab::{Follower, Leader, Payload, Role, Stage};
 
 /// Builds the diagram of a path. Each element holds a state and the action taken from it.
 pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram {
@@ -17,35 +17,21 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
     let mut messages = Messages::default();
     for (row, (world, _)) in path.iter().enumerate() {
         let taken = row.checked_sub(1).and_then(|before| path[before].1);
-        let role = |id| world.server(id).get().state.as_ref().map(State::role);
-        let stands = world.ids().map(|id| role_label(role(id)));
+        let states = world
+            .ids()
+            .map(|id| role_label(world.server(id).get().role()));
         rows.push(Row {
             number: row as u64,
             clock: None,
-            text: taken.map_or_else(
-                || "initial state".to_owned(),
-                |action| describe_action(&action),
-            ),
-            states: stands.collect(),
+            text: taken
+                .as_ref()
+                .map_or("initial state".to_owned(), describe_action),
+            states: states.collect(),
             marks: taken.map_or_else(Vec::new, marks),
-            arrow: taken.and_then(|action| match action {
-                Action::Deliver(envelope) => messages.arrive(&envelope.address(), row),
-                Action::Flush(_)
-                | Action::Elect { .. }
-                | Action::Finalize(_)
-                | Action::Write(_)
-                | Action::Timeout(_)
-                | Action::PeerTimeout { .. }
-                | Action::Links { .. }
-                | Action::Crash { .. }
-                | Action::Outage(_)
-                | Action::DiskError { .. }
-                | Action::Wipe(_)
-                | Action::Alone(_)
-                | Action::Restart(_)
-                | Action::Snapshot(_)
-                | Action::Heartbeat(_) => None,
-            }),
+            arrow: match taken {
+                Some(Action::Deliver(envelope)) => messages.arrive(&envelope.address(), row),
+                _ => None,
+            },
         });
         for envelope in world.network() {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
@@ -54,14 +40,13 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
         }
     }
     let servers = path.first().into_iter().flat_map(|(world, _)| world.ids());
-    let broken = trace::violation(model, path);
     Diagram {
         title: model.info().heading(),
         lanes: servers.map(|id| format!("server {id}")).collect(),
         rows,
         // Omit undelivered votes: servers repeat them, and each vote replaces the previous one.
         undelivered: messages.undelivered(&["Propose", "Inform"], "Notification"),
-        violation: broken,
+        violation: trace::violation(model, path),
     }
 }
 
@@ -70,34 +55,23 @@ fn lane(id: ServerId) -> usize {
 }
 
 fn marks(action: Action) -> Vec<(usize, Mark)> {
-    match action {
-        Action::Deliver(envelope) => vec![(lane(envelope.dst), Mark::Step)],
-        Action::Flush(server)
-        | Action::Elect { server, .. }
-        | Action::Finalize(server)
-        | Action::Write(server)
-        | Action::Restart(server)
-        | Action::Snapshot(server)
-        | Action::Heartbeat(server) => vec![(lane(server), Mark::Step)],
-        Action::Timeout(server)
-        | Action::PeerTimeout { server, .. }
-        | Action::Links { server, .. } => {
-            vec![(lane(server), Mark::Timeout)]
-        }
-        Action::Crash { server, .. }
-        | Action::DiskError { server, .. }
-        | Action::Wipe(server)
-        | Action::Alone(server) => vec![(lane(server), Mark::Fault)],
+    let mark = match action {
         Action::Outage(outage) => {
             let servers = outage.of_servers();
-            servers.map(|(id, _)| (lane(id), Mark::Fault)).collect()
+            return servers.map(|(id, _)| (lane(id), Mark::Fault)).collect();
         }
-    }
+        Action::Crash { .. } | Action::DiskError { .. } | Action::Wipe(_) | Action::Alone(_) => {
+            Mark::Fault
+        }
+        Action::Timeout(_) | Action::PeerTimeout { .. } | Action::Links { .. } => Mark::Timeout,
+        _ => Mark::Step,
+    };
+    vec![(lane(action.server()), mark)]
 }
 
 /// Returns a short label for the role of a server. `None` means that the server is down.
 pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> LaneState {
-    let (kind, words) = match role {
+    let (kind, label) = match role {
         None => (LaneRole::Down, "down".to_owned()),
         Some(Role::Looking(_)) => (LaneRole::Idle, "LOOKING".to_owned()),
         Some(Role::Following(Follower { leader, epoch, .. })) => {
@@ -105,16 +79,14 @@ pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> LaneState {
             (LaneRole::Follows, format!("FOLLOWING {leader}{epoch}"))
         }
         Some(Role::Leading(Leader { stage, .. })) => {
-            let words = match stage {
+            let label = match stage {
                 Stage::Discovery { .. } => "LEADING".to_owned(),
                 Stage::NewEpoch { epoch, .. } => format!("proposes epoch {epoch}"),
-                Stage::Broadcast(ours) if ours.established => {
-                    format!("LEADS epoch {}", ours.epoch)
-                }
+                Stage::Broadcast(ours) if ours.established => format!("LEADS epoch {}", ours.epoch),
                 Stage::Broadcast(ours) => format!("starts epoch {}", ours.epoch),
             };
-            (LaneRole::Leads, words)
+            (LaneRole::Leads, label)
         }
     };
-    LaneState { kind, label: words }
+    LaneState { kind, label }
 }

@@ -7,7 +7,7 @@ use super::explain;
 use super::faults;
 use super::graph::Links;
 use super::model::Environment;
-use super::state::{Budget, CachedProcess, Envelope, HashSums, OwnSteps, Process, World, Writes};
+use super::state::{Budget, CachedProcess, Envelope, OwnSteps, Process, World, Writes, sort_inbox};
 use super::successors::SuccessorCache;
 use search::intern::Interned;
 use stateright::{Model, Property};
@@ -19,29 +19,17 @@ use zab::{Elections, Message, Notification, PeerState, Role, Storage, Vote};
 
 impl Environment {
     fn init_state(&self, disks: &[Storage<Writes>]) -> World {
-        let malformed_votes = self.malformed_votes().chain(self.forged()).collect();
-        let mut malformed_votes = self.intern_envelopes(malformed_votes);
-        malformed_votes.sort_by_key(|stray| stray.order());
-        let down = |(id, disk): (u8, &Storage<Writes>)| {
-            let process = self.intern_process(Process {
-                disk: disk.clone(),
-                unsaved: Vec::new(),
-                state: None,
-            });
-            let id = ServerId(id);
-            let malformed_votes = malformed_votes
-                .iter()
-                .copied()
-                .filter(|stray| stray.dst == id);
-            self.intern_node(id, process, malformed_votes.collect())
+        let injected = self.malformed_votes().chain(self.forged()).collect();
+        let mut injected = self.intern_envelopes(injected);
+        sort_inbox(&mut injected);
+        let down = |(id, disk): (ServerId, &Storage<Writes>)| {
+            let process = self.intern_process(Process::down(disk.clone()));
+            let inbox = injected.iter().copied().filter(|e| e.dst == id);
+            self.intern_node(id, process, inbox.collect())
         };
-        let mut world = World {
-            nodes: (1..).zip(disks).map(down).collect(),
-            record: self.intern_record(Record::default()),
-            budget: Budget::of(&self.bounds),
-            fingerprint: 0,
-        };
-        world.fingerprint = HashSums::of(&world).seal(world.budget);
+        let nodes = (1..).map(ServerId).zip(disks).map(down).collect();
+        let record = self.intern_record(Record::default());
+        let mut world = World::new(nodes, record, Budget::of(&self.bounds));
         if !self.setting.start_down {
             for id in world.ids() {
                 let started = self.next_state(&world, Action::Restart(id));
@@ -54,33 +42,27 @@ impl Environment {
     /// Returns first-round votes for a server that does not exist. The last server sends one to the
     /// first, the second last to the second, and so on.
     pub fn malformed_votes(&self) -> impl Iterator<Item = Envelope> {
-        let stray = |i| {
-            let vote = Vote {
-                leader: ServerId(u8::MAX),
-                current_epoch: Epoch(0),
-                last_zxid: Zxid::ZERO,
-                change: Zxid::ZERO,
-                has_membership: false,
-            };
-            let peer_state = PeerState::Looking(vote);
-            Envelope {
-                src: ServerId(self.bounds.servers - i),
-                dst: ServerId(1 + i),
-                message: Message::Notification(Notification {
-                    round: Round::first(Epoch(0)),
-                    peer_state,
-                }),
-            }
+        let vote = Vote {
+            leader: ServerId(u8::MAX),
+            current_epoch: Epoch(0),
+            last_zxid: Zxid::ZERO,
+            change: Zxid::ZERO,
+            has_membership: false,
         };
-        (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(stray)
+        let (round, peer_state) = (Round::first(Epoch(0)), PeerState::Looking(vote));
+        (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(move |i| Envelope {
+            src: ServerId(self.bounds.servers - i),
+            dst: ServerId(1 + i),
+            message: Message::Notification(Notification { round, peer_state }),
+        })
     }
 
     /// Returns an Ack that an unauthenticated peer forges in the name of server 2, for the first
     /// transaction of epoch 1. Only a mutant has this message, because an encrypted channel rejects
     /// it.
     fn forged(&self) -> Option<Envelope> {
-        let is_believed = self.zab.mutant() == Mutant::SpoofedSenderTrusted;
-        is_believed.then_some(Envelope {
+        let is_accepted = self.zab.mutant() == Mutant::SpoofedSenderTrusted;
+        is_accepted.then_some(Envelope {
             src: ServerId(2),
             dst: ServerId(1),
             message: Message::Ack(zab::Ack {
@@ -99,10 +81,8 @@ impl Environment {
     ) -> OwnSteps {
         let mut actions = Vec::new();
         self.local_actions(id, &process, budget, &mut actions);
-        let steps = actions.into_iter();
-        steps
-            .filter_map(|action| self.known_step(id, process, budget, action))
-            .collect()
+        let step = |action| self.known_step(id, process, budget, action);
+        actions.into_iter().filter_map(step).collect()
     }
 
     /// Appends all enabled actions except outages.
@@ -134,24 +114,18 @@ impl Environment {
             actions.push(Action::Flush(server));
         }
         match state.role() {
-            Role::Looking(election) => match self.setting.elections {
-                Elections::External => {
-                    let joining = self.bounds.reconfigure.map(Reconfiguration::voters);
-                    let voters = self.zab.config.membership.voters;
-                    for leader in voters.union(&joining.unwrap_or_default()).iter() {
-                        actions.push(Action::Elect { server, leader });
-                    }
+            Role::Looking(_) if self.setting.elections == Elections::External => {
+                let joining = self.bounds.reconfigure.map(Reconfiguration::voters);
+                let voters = self.zab.config.membership.voters;
+                for leader in voters.union(&joining.unwrap_or_default()).iter() {
+                    actions.push(Action::Elect { server, leader });
                 }
-                Elections::Held => {
-                    if election.supporters.len() > 1 {
-                        actions.push(Action::Finalize(server));
-                    }
-                }
-            },
+            }
+            Role::Looking(election) => {
+                actions.extend((election.supporters.len() > 1).then_some(Action::Finalize(server)));
+            }
             Role::Following(_) | Role::Leading(_) => {
-                if budget.timeouts > 0 {
-                    actions.push(Action::Timeout(server));
-                }
+                actions.extend((budget.timeouts > 0).then_some(Action::Timeout(server)));
             }
         }
         if budget.link_failures > 0 && self.setting.links {
@@ -161,8 +135,8 @@ impl Environment {
         } else if budget.link_failures > 0
             && let Role::Leading(leader) = state.role()
         {
-            let cut = |peer| Action::PeerTimeout { server, peer };
-            actions.extend(leader.active.iter().map(cut));
+            let timeout = |peer| Action::PeerTimeout { server, peer };
+            actions.extend(leader.active.iter().map(timeout));
         }
         if budget.writes > 0 && state.next_zxid().is_some() {
             actions.push(Action::Write(server));
@@ -203,17 +177,13 @@ impl Model for Environment {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let mut disks = vec![vec![
-            self.setting.disks.new_disk();
-            usize::from(self.size())
-        ]];
+        let new_disks = vec![self.setting.disks.new_disk(); self.size().into()];
+        let mut worlds = vec![self.init_state(&new_disks)];
         if self.setting.election_alone {
-            disks.push((1..=self.size()).map(diverse_disk).collect());
+            let disks: Vec<_> = (1..=self.size()).map(diverse_disk).collect();
+            worlds.push(self.init_state(&disks));
         }
-        disks
-            .into_iter()
-            .map(|disks| self.init_state(&disks))
-            .collect()
+        worlds
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {

@@ -29,37 +29,28 @@ pub fn describe_action(action: &Action) -> String {
             format!("server {server} loses contact with server {peer}")
         }
         Action::Links { server, links } => {
-            let ids = links.servers().iter().map(|id| id.to_string());
-            match ids.collect::<Vec<_>>() {
+            let ids: Vec<_> = links.servers().iter().map(|id| id.to_string()).collect();
+            match ids.join(", ") {
                 ids if ids.is_empty() => {
                     format!("server {server} detects that no peer is reachable")
                 }
-                ids => format!(
-                    "server {server} detects that its reachable peers are {}",
-                    ids.join(", ")
-                ),
+                ids => format!("server {server} detects that its reachable peers are {ids}"),
             }
         }
         Action::Crash { server, left } => {
             format!("server {server} crashes{}", describe_crash_outcome(*left))
         }
         Action::Outage(outage) => {
-            let left: Vec<_> = outage
+            let partial = outage
                 .of_servers()
-                .filter(|(_, left)| *left != CrashOutcome::default())
-                .map(|(server, left)| format!("; server {server}{}", describe_crash_outcome(left)))
-                .collect();
-            format!("all servers crash at once{}", left.concat())
+                .filter(|(_, left)| *left != CrashOutcome::default());
+            let describe = |(id, left)| format!("; server {id}{}", describe_crash_outcome(left));
+            let details: String = partial.map(describe).collect();
+            format!("all servers crash at once{details}")
         }
-        Action::DiskError { server, torn } => {
-            let left = CrashOutcome {
-                kept: 0,
-                torn: *torn,
-            };
-            format!(
-                "a pending save of server {server} fails on its disk{}",
-                describe_crash_outcome(left)
-            )
+        &Action::DiskError { server, torn } => {
+            let left = describe_crash_outcome(CrashOutcome { kept: 0, torn });
+            format!("a pending save of server {server} fails on its disk{left}")
         }
         Action::Wipe(server) => {
             format!("server {server} crashes, and its disk is replaced by an empty one")
@@ -94,11 +85,8 @@ pub fn server_line(id: ServerId, process: &Process) -> String {
         return format!("s{id} down; {epochs}; {history}");
     };
     let storage = state.storage();
-    let (role, epochs) = (state.role().to_string(), describe_epochs(storage));
-    let mut line = format!(
-        "s{id} {role}; {epochs}; {}",
-        describe_history(&storage.history)
-    );
+    let (epochs, history) = (describe_epochs(storage), describe_history(&storage.history));
+    let mut line = format!("s{id} {}; {epochs}; {history}", state.role());
     if state.committed() > Zxid::ZERO {
         let _ = write!(line, "; committed {}", state.committed());
     }
@@ -116,10 +104,8 @@ pub fn server_line(id: ServerId, process: &Process) -> String {
 }
 
 fn describe_epochs(storage: &Storage<Writes>) -> String {
-    format!(
-        "epochs {}/{}",
-        storage.current_epoch, storage.accepted_epoch
-    )
+    let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+    format!("epochs {current}/{accepted}")
 }
 
 fn describe_history(history: &History<Writes>) -> String {
@@ -149,24 +135,20 @@ pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
 /// once.
 pub fn sent(before: &World, after: &World) -> Vec<String> {
     let old: Vec<_> = before.network().collect();
-    let added = after.network().filter(|envelope| !old.contains(envelope));
-    let mut summary: Vec<(&ServerId, String, Vec<String>)> = Vec::new();
-    let mut added: Vec<_> = added.map(|envelope| envelope.get()).collect();
-    added.sort_by_key(|envelope| (envelope.src, envelope.dst));
-    for Envelope { src, dst, message } in added {
-        let what = message.to_string();
-        let known = summary
-            .iter_mut()
-            .find(|(from, known, _)| *from == src && *known == what);
-        match known {
-            Some((_, _, to)) => to.push(format!("s{dst}")),
-            None => summary.push((src, what, vec![format!("s{dst}")])),
+    let mut lines = Vec::new();
+    for src in after.ids() {
+        let mut recipients: Vec<(String, String)> = Vec::new();
+        for envelope in after.network().filter(|e| e.src == src && !old.contains(e)) {
+            let (dst, message) = (envelope.dst, envelope.message.to_string());
+            match recipients.iter_mut().find(|(known, _)| *known == message) {
+                Some((_, to)) => *to += &format!(" and s{dst}"),
+                None => recipients.push((message, format!("s{dst}"))),
+            }
         }
+        let line = |(message, to)| format!("s{src} to {to}: {message}");
+        lines.extend(recipients.into_iter().map(line));
     }
-    let describe = |(src, what, to): (&ServerId, String, Vec<String>)| {
-        format!("s{src} to {}: {what}", to.join(" and "))
-    };
-    summary.into_iter().map(describe).collect()
+    lines
 }
 
 /// Prints one line per server, the messages in flight, and the remaining budgets.
@@ -175,12 +157,10 @@ impl fmt::Debug for World {
         for id in self.ids() {
             writeln!(f, "{}", server_line(id, self.server(id).get()))?;
         }
-        let mut datagrams: Vec<_> = self
-            .network()
-            .map(|e| format!("  s{} to s{}: {}", e.src, e.dst, e.message))
-            .collect();
-        datagrams.sort();
-        writeln!(f, "network:\n{}", datagrams.join("\n"))?;
+        let describe = |e: &Envelope| format!("  s{} to s{}: {}", e.src, e.dst, e.message);
+        let mut messages: Vec<_> = self.network().map(|e| describe(&e)).collect();
+        messages.sort();
+        writeln!(f, "network:\n{}", messages.join("\n"))?;
         let budget = &self.budget;
         if budget.timeouts == Budget::UNCOUNTED {
             return Ok(());
@@ -196,17 +176,5 @@ impl fmt::Debug for World {
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&describe_action(self))
-    }
-}
-
-impl fmt::Debug for Process {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&server_line(ServerId(0), self))
-    }
-}
-
-impl fmt::Debug for Envelope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "s{} to s{}: {}", self.src, self.dst, self.message)
     }
 }

@@ -5,13 +5,13 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use super::action::{Action, CrashOutcome, OutageOutcome, on_disk};
+use super::action::{Action, OutageOutcome};
 use super::model::{Disks, Environment};
-use super::state::{Budget, Process, Step, World, Writes};
+use super::state::{Budget, Process, World, Writes};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
+use verification::Mutant;
 use verification::prelude::*;
-use verification::{Mutant, torn};
 use zab::{DiskState, EpochRecord, Storage};
 
 /// Appends the faults that can affect one running server. Outages and replacements of a voter's
@@ -23,19 +23,13 @@ pub fn of_server(
     server: ServerId,
     actions: &mut Vec<Action>,
 ) {
-    let variant = model.zab.mutant();
+    let outcomes = || process.crash_outcomes(model.zab.mutant());
     if budget.crashes > 0 {
-        let crash = |left| Action::Crash { server, left };
-        actions.extend(CrashOutcome::all(variant, process).map(crash));
+        actions.extend(outcomes().map(|left| Action::Crash { server, left }));
     }
-    if budget.disk_errors > 0
-        && let Some(after) = process.unsaved.first()
-    {
-        let torn = 0..=torn::between(variant, &process.disk, after).len();
-        actions.extend(torn.map(|torn| Action::DiskError {
-            server,
-            torn: torn as u8,
-        }));
+    if budget.disk_errors > 0 && !process.unsaved.is_empty() {
+        let of_oldest = outcomes().map_while(|left| (left.kept == 0).then_some(left.torn));
+        actions.extend(of_oldest.map(|torn| Action::DiskError { server, torn }));
     }
     if budget.wipes > 0 {
         let voter_disks_intact = model.setting.disks == Disks::Intact;
@@ -86,13 +80,13 @@ pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
         return disk;
     };
     disk.incarnation += 1;
-    let term = EpochRecord {
+    let record = EpochRecord {
         epoch,
         id: disk.epoch_id(server),
         after: disk.history.last_zxid(),
         voters: ServerSet::of(server),
     };
-    disk.lineage = disk.lineage.begin(term);
+    disk.lineage = disk.lineage.begin(record);
     disk.disk_state = DiskState::Intact;
     disk.accepted_epoch = epoch;
     disk.current_epoch = epoch;
@@ -134,8 +128,8 @@ pub fn random_outage(
     for server in world.ids() {
         let process = world.server(server);
         if process.state.is_some() {
-            let all = CrashOutcome::all(model.zab.mutant(), process.get());
-            let all: Vec<_> = all.filter(CrashOutcome::fits_in_a_byte).collect();
+            let all = process.crash_outcomes(model.zab.mutant());
+            let all: Vec<_> = all.filter(OutageOutcome::can_store).collect();
             outage = outage.with(server, all[pick(all.len())]);
         }
     }
@@ -144,44 +138,22 @@ pub fn random_outage(
 
 /// Returns whether an outage with this outcome is possible in `world`.
 pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutcome) -> bool {
-    let left: Vec<_> = outage.of_servers().collect();
-    let of_server = |id| left.iter().find(|(server, _)| *server == id);
-    let fits = |id| {
-        let process = world.server(id);
-        match (of_server(id), &process.state) {
-            (Some((_, left)), Some(_)) => {
-                CrashOutcome::all(model.zab.mutant(), process.get()).any(|other| other == *left)
-            }
-            (None, None) => true,
-            (Some(_), None) | (None, Some(_)) => false,
-        }
+    let is_up = |id: &ServerId| world.server(*id).state.is_some();
+    let is_possible = |(id, left)| {
+        let mut outcomes = world.server(id).get().crash_outcomes(model.zab.mutant());
+        outcomes.any(|possible| possible == left)
     };
-    world.budget.outages > 0 && !left.is_empty() && world.ids().all(fits)
-}
-
-/// Returns the disk contents of a server after a crash.
-pub fn disk_after(variant: Mutant, process: &Process, left: CrashOutcome) -> Storage<Writes> {
-    let kept = usize::from(left.kept);
-    let before = on_disk(process, kept);
-    match left.torn {
-        0 => before.clone(),
-        torn => torn::between(variant, before, &process.unsaved[kept])
-            .swap_remove(usize::from(torn) - 1),
-    }
-}
-
-/// Returns the step that stops a server and leaves it with `disk`.
-pub fn down(disk: Storage<Writes>) -> Step {
-    Step::of(Process {
-        disk,
-        unsaved: Vec::new(),
-        state: None,
-    })
+    let crashed = outage.of_servers().map(|(id, _)| id);
+    world.budget.outages > 0
+        && outage != OutageOutcome::ALL_DOWN
+        && crashed.eq(world.ids().filter(is_up))
+        && outage.of_servers().all(is_possible)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use verification::CrashOutcome;
 
     /// Returns a storage whose history has these counters in epoch 1.
     fn storage(counters: &[u8]) -> Storage<Writes> {
@@ -200,9 +172,10 @@ mod tests {
             unsaved: vec![storage(&[1, 2]), storage(&[1, 2, 3, 4])],
             state: None,
         };
-        let variant = Mutant::Unmodified;
-        let all: Vec<_> = CrashOutcome::all(variant, &process)
-            .map(|left| disk_after(variant, &process, left))
+        let mutant = Mutant::Unmodified;
+        let all: Vec<_> = process
+            .crash_outcomes(mutant)
+            .map(|left| process.disk_after(mutant, left))
             .collect();
         let expected = [
             storage(&[1]),

@@ -15,7 +15,7 @@ mod enabled;
 pub mod events;
 pub mod explain;
 pub mod faults;
-mod features;
+pub mod features;
 pub mod graph;
 pub mod model;
 pub mod node;
@@ -26,5 +26,6 @@ pub mod state;
 pub mod successors;
 pub mod symmetry;
 pub mod timers;
-pub mod transaction;
 pub mod transition;
+
+pub use verification::transaction;

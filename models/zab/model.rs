@@ -8,7 +8,7 @@
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::coverage;
 use super::properties::{Scopes, properties};
-use super::state::{CachedProcess, Effect, Envelope, Node, Process, World, Writes};
+use super::state::{CachedProcess, Effect, Envelope, Inbox, Node, Process, World, Writes};
 use super::symmetry::Renamings;
 use super::timers;
 use explore::coverage::Coverage;
@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use types::ServerId;
 use verification::Mutant;
-use verification::invariants::{self, Invariant, Record};
+use verification::invariants::{Invariant, Record};
 use zab::{Config, Elections, Storage, Zab};
 
 pub use super::action::Action;
@@ -136,7 +136,7 @@ impl Environment {
     pub fn new(
         setting: Setting,
         bounds: Bounds,
-        variant: Mutant,
+        mutant: Mutant,
         ids: &[&str],
         witnesses: bool,
     ) -> Self {
@@ -145,7 +145,7 @@ impl Environment {
         } else {
             setting
         };
-        let zab = variant.actor(Config {
+        let config = Config {
             max_counter: bounds.max_counter,
             retain: 0,
             elections: setting.elections,
@@ -154,19 +154,10 @@ impl Environment {
             peer_timeout: timers::PEER,
             establish_timeout: timers::ESTABLISH,
             ..Config::new(bounds.membership())
-        });
-        let invariants: Vec<_> = invariants::all()
-            .into_iter()
-            .filter(|i| ids.contains(&i.id))
-            .collect();
-        let scopes = Scopes::of(&invariants);
+        };
+        let invariants = Writes::invariants(ids);
+        assert_eq!(invariants.len(), ids.len(), "unknown invariant in {ids:?}");
         let (properties, witnesses) = properties(&invariants, witnesses);
-        assert_eq!(
-            invariants.len(),
-            ids.len(),
-            "an unknown invariant among {ids:?}"
-        );
-        let size = bounds.size();
         // With the election oracle, only one handler compares ids: among equally recent reports,
         // the leader picks the one from the highest id. Such reports differ at most in their
         // snapshots. With three voters, one report completes the quorum, so the leader has no
@@ -175,29 +166,29 @@ impl Environment {
             && bounds.weights == Weights::EQUAL
             && bounds.reconfigure.is_none()
             && (bounds.servers <= 3 || bounds.snapshots == 0);
-        let renamings = if interchangeable && setting.symmetry {
-            Renamings::of_voters(bounds.servers, size)
+        let permuted = if interchangeable && setting.symmetry {
+            bounds.servers
         } else {
-            Renamings::none(size)
+            0
         };
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             setting,
             bounds,
-            zab,
+            zab: Writes::actor(mutant, config),
             mutant: None,
+            scopes: Scopes::of(&invariants),
             invariants,
             properties,
             witnesses,
-            renamings,
+            renamings: Renamings::of_voters(permuted, bounds.size()),
             processes: Interner::default(),
             envelopes: Interner::default(),
             nodes: Interner::default(),
             effects: Interner::default(),
             steps: AtomicU32::new(0),
             records: Interner::default(),
-            scopes,
             coverage: Coverage::new(&coverage::AXES),
             missing_timer: OnceLock::new(),
             liveness: None,
@@ -227,24 +218,22 @@ impl Environment {
         self.zab.config.membership.voters.contains(id) && later.is_none_or(|all| all.contains(id))
     }
 
+    /// Interns a server.
     pub fn intern_process(&self, process: Process) -> Interned<CachedProcess> {
-        let known = CachedProcess::from(process);
-        self.processes
-            .intern(known, |known| self.renamings.images(&known.process))
+        let images = |cached: &CachedProcess| self.renamings.images(&cached.process);
+        self.processes.intern(process.into(), images)
     }
 
-    pub fn intern_envelopes(
-        &self,
-        sent: SmallVec<[Envelope; 8]>,
-    ) -> SmallVec<[Interned<Envelope>; 4]> {
+    /// Interns messages, and keeps their order.
+    pub fn intern_envelopes(&self, sent: SmallVec<[Envelope; 8]>) -> Inbox {
         let images = |envelope: &Envelope| self.renamings.images(envelope);
-        sent.into_iter()
-            .map(|envelope| self.envelopes.intern(envelope, images))
-            .collect()
+        let intern = |envelope| self.envelopes.intern(envelope, images);
+        sent.into_iter().map(intern).collect()
     }
 
+    /// Interns a ghost record.
     pub fn intern_record(&self, record: Record<u8>) -> Interned<Record<u8>> {
-        self.records
-            .intern(record, |record| self.renamings.images(record))
+        let images = |record: &Record<u8>| self.renamings.images(record);
+        self.records.intern(record, images)
     }
 }

@@ -28,15 +28,10 @@ pub struct RemainingFaults {
 }
 
 impl RemainingFaults {
+    /// Returns the kinds of faults that `budget` still allows.
     pub fn of(budget: Budget) -> Self {
-        let failures = [
-            budget.crashes,
-            budget.outages,
-            budget.disk_errors,
-            budget.wipes,
-        ];
         Self {
-            crashes: failures.iter().any(|left| *left > 0),
+            crashes: (budget.crashes | budget.outages | budget.disk_errors | budget.wipes) > 0,
             steps_down: budget.timeouts > 0 || budget.link_failures > 0,
             wipes: budget.wipes > 0,
         }
@@ -58,14 +53,8 @@ pub struct Edit<'a> {
     pub slot: usize,
     /// The cache key, which determines the resulting node.
     key: u64,
-    change: NodeChange<'a>,
-}
-
-enum NodeChange<'a> {
-    /// This server takes the step.
-    Own,
-    /// The node changes as a side effect of another server's step.
-    Reached(&'a RemoteEffect),
+    /// The effect of another server's step, or `None` if this server takes the step.
+    remote: Option<&'a RemoteEffect>,
 }
 
 impl NodeCache {
@@ -91,26 +80,14 @@ enum Key {
 
 impl Key {
     fn of(self, node: Interned<Node>, rules: RemainingFaults) -> u64 {
-        let RemainingFaults {
-            crashes,
-            steps_down,
-            wipes,
-        } = rules;
-        let flags = [crashes, steps_down, wipes];
-        let rules = flags
-            .iter()
-            .fold(0, |bits, flag| bits << 1 | u64::from(*flag));
-        let exact = |kind: u64, number: u32| {
-            assert!(
-                number < 1 << 27,
-                "too many interned values for a 27-bit cache key"
-            );
-            u64::from(node.number()) << 32 | kind << 31 | rules << 27 | u64::from(number)
+        let flags = [rules.crashes, rules.steps_down, rules.wipes].map(u64::from);
+        let rules = flags[0] << 2 | flags[1] << 1 | flags[2];
+        let (kind, number) = match self {
+            Self::Process(number) => (0, number),
+            Self::Effect(number) => (1, number),
         };
-        match self {
-            Self::Process(number) => exact(0, number),
-            Self::Effect(number) => exact(1, number),
-        }
+        assert!(number < 1 << 27, "too many values for a 27-bit cache key");
+        u64::from(node.number()) << 32 | kind << 31 | rules << 27 | u64::from(number)
     }
 
     /// Returns the key for a node that changes to `process` and whose inbox is filtered again. The
@@ -122,19 +99,20 @@ impl Key {
         rules: RemainingFaults,
     ) -> u64 {
         let own = Self::Process(process.number()).of(node, rules);
-        let marks = world.ids().map(|id| {
-            let sender = if id == node.id {
+        let sender = |other: &Interned<Node>| {
+            if other.id == node.id {
                 process
             } else {
-                world.server(id)
-            };
-            sender.sender_hash
-        });
-        marks.fold(own, mix)
+                other.process
+            }
+        };
+        let hashes = world.nodes.iter().map(|other| sender(other).sender_hash);
+        hashes.fold(own, mix)
     }
 }
 
 impl Environment {
+    /// Interns a node. `inbox` must be sorted with [`sort_inbox`](super::state::sort_inbox).
     pub fn intern_node(
         &self,
         id: ServerId,
@@ -150,8 +128,8 @@ impl Environment {
         self.nodes.intern(node, |node| {
             let image = |(index, image): (usize, &u64)| {
                 let slot = u64::from(self.renamings.name(index, id).0);
-                let datagrams = node.inbox.iter().map(|envelope| envelope.images()[index]);
-                datagrams.fold(mix(*image, slot), u64::wrapping_add)
+                let messages = node.inbox.iter().map(|envelope| envelope.images()[index]);
+                messages.fold(mix(*image, slot), u64::wrapping_add)
             };
             process.images().iter().enumerate().map(image).collect()
         })
@@ -178,9 +156,8 @@ impl Environment {
         let slot = u64::from(process.number()) << 8 | u64::from(id.0);
         let key = mix(budget.code(), slot);
         let find = || &*Box::leak(Box::new(self.own_steps(id, process, &budget)));
-        nodes
-            .own_steps
-            .get(key, || process.own_steps.get(key, || find()))
+        let of_process = || process.own_steps.get(key, find);
+        nodes.own_steps.get(key, of_process)
     }
 
     /// Appends the changes that a step makes to the nodes of `world`.
@@ -198,20 +175,14 @@ impl Environment {
             (node.process.number() != step.after_number)
                 .then(|| Key::Process(step.after_number).of(node, rules))
         };
-        all.extend(own.map(|key| Edit {
-            slot,
-            key,
-            change: NodeChange::Own,
-        }));
+        let remote = None;
+        all.extend(own.map(|key| Edit { slot, key, remote }));
         for remote in &step.remote_effects {
             let slot = usize::from(remote.to.0) - 1;
             let node = world.nodes[slot];
             if !remote.is_repetition(&node) {
-                all.push(Edit {
-                    slot,
-                    key: Key::Effect(remote.number).of(node, rules),
-                    change: NodeChange::Reached(remote),
-                });
+                let (key, remote) = (Key::Effect(remote.number).of(node, rules), Some(remote));
+                all.push(Edit { slot, key, remote });
             }
         }
     }
@@ -226,13 +197,11 @@ impl Environment {
         rules: RemainingFaults,
     ) -> Interned<Node> {
         let node = world.nodes[edit.slot];
-        nodes.next.get(edit.key, || match edit.change {
-            NodeChange::Reached(remote) => self.after_effect(node, remote.effect.get(), rules),
-            NodeChange::Own if step.view_changes => self.filtered(node, step.after, world, rules),
+        nodes.next.get(edit.key, || match edit.remote {
+            Some(remote) => self.after_effect(node, remote.effect.get(), rules),
+            None if step.view_changes => self.filtered(node, step.after, world, rules),
             // The step makes no message obsolete, so the inbox is unchanged.
-            NodeChange::Own => {
-                self.intern_node(node.id, step.after, Inbox::from_slice(&node.inbox))
-            }
+            None => self.intern_node(node.id, step.after, Inbox::from_slice(&node.inbox)),
         })
     }
 
@@ -258,8 +227,8 @@ impl Environment {
         rules: RemainingFaults,
     ) -> Interned<Node> {
         let Effect { from, sent } = effect;
-        let is_obsolete =
-            |envelope: &Envelope| self.is_obsolete(rules, *from, envelope, node.id, &node.process);
+        let to = peer(node.id, &node.process);
+        let is_obsolete = |envelope: &Envelope| self.is_obsolete(rules, *from, &to, envelope);
         let mut inbox = Inbox::from_slice(&node.inbox);
         inbox.retain(|envelope| envelope.src != from.id || !is_obsolete(envelope));
         for envelope in sent {
@@ -270,7 +239,7 @@ impl Environment {
                 inbox.insert(slot, *envelope);
             }
         }
-        self.drop_superseded(rules, node.id, &node.process, &mut inbox);
+        self.drop_superseded(rules, &to, &mut inbox);
         self.intern_node(node.id, node.process, inbox)
     }
 
@@ -282,12 +251,12 @@ impl Environment {
         world: &World,
         rules: RemainingFaults,
     ) -> Interned<Node> {
-        let mut inbox = Inbox::from_slice(&node.inbox);
+        let (to, mut inbox) = (peer(node.id, &process), Inbox::from_slice(&node.inbox));
         inbox.retain(|envelope| {
             let from = sender(envelope.src, world.server(envelope.src).get());
-            !self.is_obsolete(rules, from, envelope, node.id, &process)
+            !self.is_obsolete(rules, from, &to, envelope)
         });
-        self.drop_superseded(rules, node.id, &process, &mut inbox);
+        self.drop_superseded(rules, &to, &mut inbox);
         self.intern_node(node.id, process, inbox)
     }
 
@@ -295,19 +264,16 @@ impl Environment {
         &self,
         rules: RemainingFaults,
         from: Sender,
+        to: &Peer<'_, Writes>,
         envelope: &Envelope,
-        id: ServerId,
-        to: &CachedProcess,
     ) -> bool {
-        if self.setting.keeps_obsolete {
+        // The rule assumes that durable data survives, and a wipe breaks that assumption.
+        let may_lose_disk = |id| rules.wipes && faults::may_lose_disk(self, id);
+        if self.setting.keeps_obsolete || may_lose_disk(from.id) || may_lose_disk(to.id) {
             return false;
         }
-        let may_lose_disk = |id| faults::may_lose_disk(self, id);
-        if rules.wipes && (may_lose_disk(from.id) || may_lose_disk(id)) {
-            return false; // The rule assumes that durable data survives, and a wipe breaks that assumption.
-        }
-        self.zab
-            .is_obsolete(from, &peer(id, to), &envelope.message, self.faults(rules))
+        let faults = self.faults(rules);
+        self.zab.is_obsolete(from, to, &envelope.message, faults)
     }
 
     /// Returns the faults that can still occur, or whose earlier effects can still matter.
@@ -324,29 +290,16 @@ impl Environment {
 
     /// Drops messages whose effect is always covered by another message from the same sender. Only
     /// election messages can be superseded.
-    fn drop_superseded(
-        &self,
-        rules: RemainingFaults,
-        id: ServerId,
-        to: &CachedProcess,
-        inbox: &mut Inbox,
-    ) {
+    fn drop_superseded(&self, rules: RemainingFaults, to: &Peer<'_, Writes>, inbox: &mut Inbox) {
         if self.setting.keeps_obsolete {
             return;
         }
-        let is_notification =
-            |e: &Interned<Envelope>| matches!(e.message, Message::Notification(_));
-        let others: Inbox = inbox.iter().copied().filter(is_notification).collect();
-        let to = peer(id, to);
+        let is_vote = |e: &Interned<Envelope>| matches!(e.message, Message::Notification(_));
+        let votes: Inbox = inbox.iter().copied().filter(is_vote).collect();
+        let (zab, faults) = (&self.zab, self.faults(rules));
         inbox.retain(|envelope| {
-            let is_superseded = |other: &Interned<Envelope>| {
-                let (message, other_message) = (&envelope.message, &other.message);
-                other.src == envelope.src
-                    && self
-                        .zab
-                        .is_superseded(&to, message, other_message, self.faults(rules))
-            };
-            !(is_notification(envelope) && others.iter().any(is_superseded))
+            let mut others = votes.iter().filter(|other| other.src == envelope.src);
+            !others.any(|other| zab.is_superseded(to, &envelope.message, &other.message, faults))
         });
     }
 }
@@ -361,7 +314,7 @@ pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
 }
 
 /// Returns the view of a recipient that the obsolete-message rule needs.
-fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
+pub(super) fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
     Peer {
         id,
         durable: known.mark,

@@ -5,7 +5,7 @@
 //! servers takes 20 bytes.
 
 use super::model::Environment;
-use super::state::{Budget, Envelope, HashSums, Inbox, Process, World};
+use super::state::{Budget, Envelope, Inbox, Process, World};
 use search::engine::touch;
 use search::intern::Interned;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,10 @@ impl<T> Parts<T> {
             self.all.len() as u32 - 1
         })
     }
+
+    fn values(&self) -> Vec<&'static T> {
+        self.all.iter().map(|value| value.get()).collect()
+    }
 }
 
 /// Returns the value at index `number`, or `None` if the index is out of range.
@@ -58,69 +62,42 @@ pub fn pack(worlds: &[World]) -> Option<Vec<u8>> {
     let (mut processes, mut envelopes) = (Parts::new(), Parts::new());
     let (mut records, mut nodes) = (Parts::new(), Parts::new());
     let worlds = worlds.iter().map(|world| {
-        let nodes = world.nodes.iter().map(|node| nodes.number(*node));
-        (
-            nodes.collect(),
-            records.number(world.record),
-            world.budget.code(),
-        )
+        let nodes = world.nodes.iter().map(|node| nodes.number(*node)).collect();
+        (nodes, records.number(world.record), world.budget.code())
     });
     let worlds = worlds.collect();
     let nodes = nodes.all.iter().map(|node| {
-        let inbox = node.get().inbox.iter();
-        (
-            node.id,
-            processes.number(node.process),
-            inbox.map(|envelope| envelopes.number(*envelope)).collect(),
-        )
+        let inbox = node.inbox.iter().map(|e| envelopes.number(*e)).collect();
+        (node.id, processes.number(node.process), inbox)
     });
-    let nodes = nodes.collect();
     let packed = Packed {
-        processes: processes
-            .all
-            .iter()
-            .map(|known| &known.get().process)
-            .collect(),
-        envelopes: envelopes
-            .all
-            .iter()
-            .map(|envelope| envelope.get())
-            .collect(),
-        records: records.all.iter().map(|record| record.get()).collect(),
-        nodes,
+        nodes: nodes.collect(),
+        processes: processes.all.iter().map(|p| &p.get().process).collect(),
+        envelopes: envelopes.values(),
+        records: records.values(),
         worlds,
     };
     postcard::to_stdvec(&packed).ok()
 }
 
 /// Deserializes the output of [`pack`]. Returns `None` if the bytes are invalid.
-pub fn unpack(environment: &Environment, bytes: &[u8]) -> Option<Vec<World>> {
+pub fn unpack(model: &Environment, bytes: &[u8]) -> Option<Vec<World>> {
     let packed: Packed<Process, Envelope, Record<u8>> = postcard::from_bytes(bytes).ok()?;
     let processes = packed.processes.into_iter();
-    let processes: Vec<_> = processes
-        .map(|process| environment.intern_process(process))
-        .collect();
-    let envelopes = environment.intern_envelopes(packed.envelopes.into());
+    let processes: Vec<_> = processes.map(|p| model.intern_process(p)).collect();
+    let envelopes = model.intern_envelopes(packed.envelopes.into());
     let records = packed.records.into_iter();
-    let records: Vec<_> = records
-        .map(|record| environment.intern_record(record))
-        .collect();
+    let records: Vec<_> = records.map(|record| model.intern_record(record)).collect();
     let nodes = packed.nodes.into_iter().map(|(id, process, inbox)| {
         let inbox = inbox.into_iter().map(|number| at(&envelopes, number));
         let inbox = inbox.collect::<Option<Inbox>>()?;
-        Some(environment.intern_node(id, at(&processes, process)?, inbox))
+        Some(model.intern_node(id, at(&processes, process)?, inbox))
     });
     let nodes: Vec<_> = nodes.collect::<Option<_>>()?;
     let worlds = packed.worlds.into_iter().map(|(of_world, record, budget)| {
         let nodes = of_world.into_iter().map(|number| at(&nodes, number));
-        let mut world = World {
-            nodes: nodes.collect::<Option<_>>()?,
-            record: at(&records, record)?,
-            budget: Budget::from_code(budget),
-            fingerprint: 0,
-        };
-        world.fingerprint = HashSums::of(&world).seal(world.budget);
-        Some(world)
+        let (nodes, record) = (nodes.collect::<Option<_>>()?, at(&records, record)?);
+        Some(World::new(nodes, record, Budget::from_code(budget)))
     });
     worlds.collect()
 }
@@ -136,16 +113,14 @@ pub fn numbers(worlds: &[World]) -> Option<Vec<u32>> {
     Some(all)
 }
 
-/// Decodes the output of [`numbers`]. The numbers are valid only for the same `environment`.
-pub fn numbered(environment: &Environment, numbers: &[u32]) -> Vec<World> {
-    let servers = usize::from(environment.size());
+/// Decodes the output of [`numbers`]. The numbers are valid only for the same `model`.
+pub fn numbered(model: &Environment, numbers: &[u32]) -> Vec<World> {
+    let servers = usize::from(model.size());
     let worlds = numbers.chunks_exact(servers + 2).map(|numbers| {
         let nodes = numbers[..servers].iter();
         World {
-            nodes: nodes
-                .map(|node| environment.nodes.numbered(*node))
-                .collect(),
-            record: environment.records.numbered(numbers[servers]),
+            nodes: nodes.map(|node| model.nodes.numbered(*node)).collect(),
+            record: model.records.numbered(numbers[servers]),
             budget: Budget::from_short_code(numbers[servers + 1]),
             fingerprint: 0,
         }
@@ -153,9 +128,7 @@ pub fn numbered(environment: &Environment, numbers: &[u32]) -> Vec<World> {
     let mut worlds: Vec<World> = worlds.collect();
     let nodes = worlds.iter().flat_map(|world| &world.nodes);
     touch(nodes.map(|node| node.images()[0]));
-    for world in &mut worlds {
-        world.fingerprint = HashSums::of(world).seal(world.budget);
-    }
+    worlds.iter_mut().for_each(World::seal);
     worlds
 }
 

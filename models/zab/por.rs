@@ -10,7 +10,7 @@
 use super::action::Action;
 use super::faults;
 use super::model::Environment;
-use super::state::{Budget, HashSums, LocalStep, Process, Timing, World, Writes};
+use super::state::{Budget, HashSums, LocalStep, Process, Timing, World};
 use super::successors::SuccessorCache;
 use smallvec::SmallVec;
 use types::ServerId;
@@ -21,20 +21,15 @@ impl Timing {
     /// Classifies an action that changes a server from `before` to `after`.
     pub fn of(action: Action, before: &Process, after: &Process) -> Self {
         let is_early = match action {
-            Action::Deliver(envelope) => {
-                let state = before.state.as_ref();
-                match envelope.message {
-                    _ if before == after => true,
-                    Message::Commit(_) => before.follows(),
-                    Message::FollowerInfo(_) => {
-                        has_started(state) && has_started(after.state.as_ref())
-                    }
-                    _ => false,
-                }
-            }
+            Action::Deliver(_) if before == after => true,
+            Action::Deliver(envelope) => match envelope.message {
+                Message::Commit(_) => before.follows(),
+                Message::FollowerInfo(_) => has_started(before) && has_started(after),
+                _ => false,
+            },
             _ => false,
         };
-        let has_role = !matches!(role(after), None | Some(Role::Looking(_)));
+        let has_role = !matches!(after.role(), None | Some(Role::Looking(_)));
         if is_early {
             Self::Early
         } else if action.spends() != 0 && !has_role {
@@ -45,13 +40,9 @@ impl Timing {
     }
 }
 
-fn role(process: &Process) -> Option<&Role<Writes>> {
-    process.state.as_ref().map(State::role)
-}
-
 /// Returns whether a server leads an epoch that a quorum has promised.
-fn has_started(state: Option<&State<Writes>>) -> bool {
-    matches!(state.map(State::role), Some(Role::Leading(leader)) if matches!(leader.stage, zab::Stage::Broadcast(_)))
+fn has_started(process: &Process) -> bool {
+    process.state.as_ref().and_then(State::broadcast).is_some()
 }
 
 /// Returns whether the budgets of all faults that can lose a pending save are used up.
@@ -94,10 +85,8 @@ impl Environment {
         let mut outages = Vec::new();
         faults::outage_actions(self, world, &mut outages);
         for outage in outages {
-            macro_step.pass(
-                self.successor(memory, world, outage),
-                MacroStep::take_early_steps,
-            );
+            let next = self.successor(memory, world, outage);
+            macro_step.pass(next, MacroStep::take_early_steps);
         }
     }
 }
@@ -110,12 +99,10 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     /// Returns the state after a step, or `None` if the step changes nothing.
     fn after(&self, step: &LocalStep) -> Option<World> {
         let world = self.world();
+        let mut effects = step.remote_effects.iter();
         let is_void = step.after == world.server(step.server)
             && step.spends == 0
-            && step
-                .remote_effects
-                .iter()
-                .all(|remote| remote.is_repetition(&world.node(remote.to)));
+            && effects.all(|remote| remote.is_repetition(&world.node(remote.to)));
         let budget = world.budget.without(step.spends);
         (!is_void || step.updates_record)
             .then(|| self.model.after_one(self.memory, world, step, budget))?
@@ -146,22 +133,20 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     }
 
     fn take(&mut self, step: &LocalStep) {
-        match step.timing {
-            _ if self.is_premature(step) => {}
-            // With a single server, postponing would hide every state in which it is not the
-            // leader.
-            Timing::Late if self.world().nodes.len() > 1 => {
-                self.pass(self.after(step), |on| on.take_role(step.server))
-            }
-            Timing::Early | Timing::Late | Timing::Any => {
-                self.pass(self.after(step), Self::take_early_steps)
-            }
+        if self.is_premature(step) {
+            return;
+        }
+        // With a single server, postponing would hide every state in which it is not the leader.
+        if step.timing == Timing::Late && self.world().nodes.len() > 1 {
+            self.pass(self.after(step), |on| on.take_role(step.server));
+        } else {
+            self.pass(self.after(step), Self::take_early_steps);
         }
     }
 
     /// Branches over every role that a server can take after it lost its role.
     fn take_role(&mut self, server: ServerId) {
-        if role(self.world().server(server).get()).is_none() {
+        if self.world().server(server).state.is_none() {
             return match self.after_action(Action::Restart(server)) {
                 None => self.take_early_steps(), // The server cannot start from this disk.
                 up => self.continue_if_safe(|on| on.pass(up, |on| on.take_role(server))),
@@ -169,20 +154,17 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         }
         self.continue_if_safe(|on| {
             for leader in on.world().ids() {
-                let step = on
-                    .model
-                    .step_of(on.world(), Action::Elect { server, leader });
-                step.into_iter().for_each(|step| on.take(step));
+                let elect = Action::Elect { server, leader };
+                if let Some(step) = on.model.step_of(on.world(), elect) {
+                    on.take(step);
+                }
             }
         });
     }
 
     /// Takes early steps until none is left.
     fn take_early_steps(&mut self) {
-        let all = self
-            .world()
-            .ids()
-            .flat_map(|server| self.early_steps(server));
+        let all = self.world().ids().flat_map(|id| self.early_steps(id));
         // Any order is correct. Choosing by hash makes the final state independent of server ids.
         let hash = |world: &World| HashSums::of(world).seal(world.budget);
         let all = all.filter_map(|step| self.after(step));
@@ -206,12 +188,11 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         } else {
             self.model.deliveries(node)
         };
-        let deliveries = deliveries
+        let early = deliveries
             .iter()
-            .copied()
             .filter(|step| step.timing == Timing::Early);
         let own = own.and_then(|action| self.model.step_of(world, action));
-        own.into_iter().chain(deliveries)
+        own.into_iter().chain(early.copied())
     }
 
     /// Returns whether flushing early could hide a timeout. A server that is a quorum by itself can
@@ -224,8 +205,8 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     /// Returns whether the step makes a LOOKING server follow a server that is not leading. The
     /// follower would receive nothing new, so the step can wait until that server leads.
     fn is_premature(&self, step: &LocalStep) -> bool {
-        let of = |server| role(self.world().server(server).get());
-        match (of(step.server), role(step.after.get())) {
+        let of = |server| self.world().server(server).get().role();
+        match (of(step.server), step.after.role()) {
             (Some(Role::Looking(_)), Some(Role::Following(follower))) => {
                 !matches!(of(follower.leader), Some(Role::Leading(_)))
             }

@@ -1,16 +1,16 @@
 //! Evaluates the invariants and witnesses in a state, with caching.
 
 use super::model::Environment;
-use super::state::{World, Writes};
+use super::state::{Node, World, Writes};
 use explore::properties::{self, IndexedProperties, MAX_INVARIANTS};
-use search::intern::{fingerprint, mix};
+use search::intern::{Interned, fingerprint, mix};
 use search::lossy_cache::{Cache, Word};
 use smallvec::SmallVec;
 use stateright::Property;
 use std::cell::Cell;
 use std::num::NonZeroU32;
 use types::ServerId;
-use verification::invariants::{self, Ensemble, Invariant, Record, Scope};
+use verification::invariants::{Ensemble, Invariant, Record, Scope, Server};
 
 /// Cached evaluations for one search.
 #[derive(Default)]
@@ -118,6 +118,7 @@ impl Predicates {
 }
 
 impl Scopes {
+    /// Groups `invariants` and their witnesses by scope.
     pub fn of(invariants: &[Invariant<Writes>]) -> Self {
         let mut scopes = Self::default();
         for (i, invariant) in invariants.iter().enumerate() {
@@ -126,52 +127,50 @@ impl Scopes {
         }
         scopes
     }
-
-    fn get(&self, scope: Scope) -> Predicates {
-        self.0[scope as usize]
-    }
 }
 
 impl Environment {
-    /// Returns the view of a server that the invariants read.
-    fn observed(world: &World, id: ServerId) -> invariants::Server<'static, Writes> {
-        let process = world.server(id).get();
-        invariants::Server {
-            id,
-            disk: &process.disk,
-            state: process.state.as_ref(),
-        }
-    }
-
     /// Calls `f` with the view of the ensemble that the invariants read.
     pub fn observe<R>(&self, world: &World, f: impl FnOnce(&Ensemble<'_, Writes>) -> R) -> R {
-        let servers: SmallVec<[_; 3]> = world.ids().map(|id| Self::observed(world, id)).collect();
+        self.observe_part(&world.nodes, &world.record, f)
+    }
+
+    /// Calls `f` with a view that has only these nodes and this record.
+    fn observe_part<R>(
+        &self,
+        nodes: &[Interned<Node>],
+        record: &Record<u8>,
+        f: impl FnOnce(&Ensemble<'_, Writes>) -> R,
+    ) -> R {
+        let servers = nodes.iter().map(|node| Server {
+            id: node.id,
+            disk: &node.process.disk,
+            state: node.process.state.as_ref(),
+        });
         f(&Ensemble {
             zab: &self.zab,
-            servers: &servers,
-            record: world.record.get(),
+            servers: &servers.collect::<SmallVec<[_; 3]>>(),
+            record,
         })
     }
 
     /// Evaluates every predicate on the whole ensemble. Caches the last result, because callers
     /// query the same state once per property.
     fn evaluation(&self, world: &World) -> Evaluation {
-        LAST_EVALUATION.with(|last| match last.get() {
-            Some((id, hash, evaluation)) if (id, hash) == (self.id, world.fingerprint) => {
-                evaluation
-            }
-            _ => {
-                let evaluation = self.observe(world, |all| self.evaluate(Predicates::ALL, all));
-                last.set(Some((self.id, world.fingerprint, evaluation)));
-                evaluation
-            }
-        })
+        if let Some((id, hash, evaluation)) = LAST_EVALUATION.get()
+            && (id, hash) == (self.id, world.fingerprint)
+        {
+            return evaluation;
+        }
+        let evaluation = self.observe(world, |all| self.evaluate(Predicates::ALL, all));
+        LAST_EVALUATION.set(Some((self.id, world.fingerprint, evaluation)));
+        evaluation
     }
 
     fn evaluate(&self, asked: Predicates, ensemble: &Ensemble<'_, Writes>) -> Evaluation {
         let mut evaluation = Evaluation::ALL_HOLD;
         for (i, invariant) in self.invariants.iter().enumerate() {
-            if asked.invariants >> i & 1 == 1 && !(invariant.holds)(ensemble) {
+            if asked.invariants >> i & 1 == 1 && !invariant.holds(ensemble) {
                 evaluation = evaluation.without(i);
             }
             if asked.witnesses >> i & 1 == 1 && (invariant.witness)(ensemble) {
@@ -193,37 +192,20 @@ impl Environment {
         if world.nodes.len() == 1 {
             return self.observe(world, |all| self.evaluate(asked, all)); // A single server has no pairs.
         }
-        let empty = Record::default();
-        let ask = |scope, servers: &[ServerId], record: &Record<u8>| {
-            let servers: SmallVec<[_; 3]> = servers
-                .iter()
-                .map(|id| Self::observed(world, *id))
-                .collect();
-            let part = Ensemble {
-                zab: &self.zab,
-                servers: &servers,
-                record,
-            };
-            self.evaluate(self.scopes.get(scope).and(asked), &part)
+        let ask = |scope: Scope, nodes: &[Interned<Node>], record: &Record<u8>| {
+            let asked = self.scopes.0[scope as usize].and(asked);
+            self.observe_part(nodes, record, |part| self.evaluate(asked, part))
         };
-        let number = |id| world.server(id).number();
-        let (record, all) = (
-            world.record.get(),
-            world.ids().collect::<SmallVec<[_; 3]>>(),
-        );
-        let mut evaluation =
-            ask(Scope::Record, &[], record).and(ask(Scope::Ensemble, &all, record));
-        for (index, a) in all.iter().enumerate() {
-            let key = fingerprint(&ScopeKey::Server(*a, number(*a), world.record.number()));
-            evaluation =
-                evaluation.and(memory.parts.get(key, || ask(Scope::Server, &[*a], record)));
-            for b in &all[index + 1..] {
-                let key = fingerprint(&ScopeKey::Pair([(*a, number(*a)), (*b, number(*b))]));
-                evaluation = evaluation.and(
-                    memory
-                        .parts
-                        .get(key, || ask(Scope::Pair, &[*a, *b], &empty)),
-                );
+        let (all, record, empty) = (&world.nodes, world.record.get(), Record::default());
+        let mut evaluation = ask(Scope::Record, &[], record).and(ask(Scope::Ensemble, all, record));
+        for (index, &a) in all.iter().enumerate() {
+            let key = ScopeKey::Server(a.id, a.process.number(), world.record.number());
+            let single = || ask(Scope::Server, &[a], record);
+            evaluation = evaluation.and(memory.parts.get(fingerprint(&key), single));
+            for &b in &all[index + 1..] {
+                let key = ScopeKey::Pair([a, b].map(|node| (node.id, node.process.number())));
+                let pair = || ask(Scope::Pair, &[a, b], &empty);
+                evaluation = evaluation.and(memory.parts.get(fingerprint(&key), pair));
             }
         }
         evaluation
@@ -250,14 +232,11 @@ impl Environment {
         key: u64,
         asked: Predicates,
     ) -> u64 {
-        let evaluation = match memory.whole.find(key) {
-            Some(evaluation) => evaluation,
-            None => {
-                let evaluation = self.evaluation_by_parts(memory, world, asked);
-                memory.whole.insert(key, evaluation);
-                evaluation
-            }
-        };
+        let evaluation = memory.whole.find(key).unwrap_or_else(|| {
+            let evaluation = self.evaluation_by_parts(memory, world, asked);
+            memory.whole.insert(key, evaluation);
+            evaluation
+        });
         let all = (1 << self.invariants.len()) - 1;
         let mut discoveries = u64::from(!evaluation.holds.get() & all);
         for (index, invariant) in self.witnesses.iter().enumerate() {
@@ -279,13 +258,9 @@ impl Environment {
 
     /// Returns the ids of the invariants that `world` violates.
     pub fn broken(&self, world: &World) -> impl Iterator<Item = &'static str> + use<'_> {
-        let evaluation = self.evaluation(world);
-        let broken = move |i: usize| evaluation.holds.get() & (1 << i) == 0;
-        self.invariants
-            .iter()
-            .enumerate()
-            .filter(move |(i, _)| broken(*i))
-            .map(|(_, inv)| inv.id)
+        let holds = self.evaluation(world).holds.get();
+        let all = self.invariants.iter().enumerate();
+        all.filter_map(move |(i, invariant)| (holds >> i & 1 == 0).then_some(invariant.id))
     }
 }
 

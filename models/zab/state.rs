@@ -4,74 +4,19 @@
 //! An interned server caches its own steps, so the types of those steps are also defined here.
 
 use super::bounds::Bounds;
-use super::transaction;
 use search::intern::{Interned, fingerprint};
 use search::row::Row;
-use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::OnceLock;
-use std::time::Duration;
 use types::ServerId;
-use types::persistent::Vector;
-use types::quorum::Membership;
 use verification::invariants::Record;
 use verification::obsolete::Sender;
-use zab::{Change, DurableMark, Entry, Message, Payload, State, Storage, Timer};
+use zab::{DurableMark, Entry, Role, State};
 
-/// The payload that the models replicate: client writes, numbered from 1, and membership changes.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Writes;
-
-impl Payload for Writes {
-    type Txn = u8;
-    type Snapshot = Vector<Entry<u8>>;
-
-    fn describe(txn: &u8) -> String {
-        transaction::name(*txn)
-    }
-
-    fn change(txn: &u8) -> Option<Change> {
-        transaction::change(*txn)
-    }
-
-    fn activation() -> Option<u8> {
-        Some(transaction::ACTIVATE)
-    }
-
-    fn membership(snapshot: &Self::Snapshot) -> Option<Membership> {
-        let proposed = |entry: &Entry<u8>| match Self::change(&entry.txn)? {
-            Change::Propose(membership) => Some(membership),
-            Change::Activate => None,
-        };
-        snapshot.iter().rev().find_map(proposed)
-    }
-}
-
-/// One server and its disk.
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Process {
-    /// The durable state.
-    pub disk: Storage<Writes>,
-    /// Saves that are not durable yet, oldest first. The newest is the actor's own storage.
-    pub unsaved: Vec<Storage<Writes>>,
-    /// The state of the actor, or `None` while the server is down.
-    pub state: Option<State<Writes>>,
-}
-
-impl Process {
-    /// Returns a summary of the durable state.
-    pub fn mark(&self) -> DurableMark {
-        DurableMark::from(&self.disk)
-    }
-
-    /// Returns whether the server follows another server.
-    pub fn follows(&self) -> bool {
-        let leader = self.state.as_ref().and_then(State::following);
-        leader.is_some()
-    }
-}
+pub use verification::runtime::Step;
+pub use verification::{Envelope, Process, Writes};
 
 /// The steps other than message deliveries that a server can take.
 pub type OwnSteps = SmallVec<[&'static LocalStep; 6]>;
@@ -127,14 +72,6 @@ impl Hash for CachedProcess {
     }
 }
 
-/// A message in flight.
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Envelope {
-    pub src: ServerId,
-    pub dst: ServerId,
-    pub message: Message<Writes>,
-}
-
 /// The remaining budget for each kind of event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
@@ -152,39 +89,17 @@ impl Budget {
     /// The value of an unlimited budget. The unbounded model restores it after every step.
     pub const UNCOUNTED: u8 = u8::MAX;
 
+    /// Returns the budget at the start of a run.
     pub fn of(bounds: &Bounds) -> Self {
-        Self::from_parts([
-            bounds.writes,
-            bounds.timeouts,
-            bounds.crashes,
-            bounds.outages,
-            bounds.disk_errors,
-            bounds.wipes,
-            bounds.link_failures,
-            bounds.snapshots,
-        ])
-    }
-
-    fn from_parts(parts: [u8; 8]) -> Self {
-        let [
-            writes,
-            timeouts,
-            crashes,
-            outages,
-            disk_errors,
-            wipes,
-            link_failures,
-            snapshots,
-        ] = parts;
         Self {
-            writes,
-            timeouts,
-            crashes,
-            outages,
-            disk_errors,
-            wipes,
-            link_failures,
-            snapshots,
+            writes: bounds.writes,
+            timeouts: bounds.timeouts,
+            crashes: bounds.crashes,
+            outages: bounds.outages,
+            disk_errors: bounds.disk_errors,
+            wipes: bounds.wipes,
+            link_failures: bounds.link_failures,
+            snapshots: bounds.snapshots,
         }
     }
 
@@ -204,7 +119,17 @@ impl Budget {
 
     /// Decodes the output of [`Self::code`].
     pub fn from_code(code: u64) -> Self {
-        Self::from_parts(code.to_le_bytes())
+        let bytes = code.to_le_bytes();
+        Self {
+            writes: bytes[0],
+            timeouts: bytes[1],
+            crashes: bytes[2],
+            outages: bytes[3],
+            disk_errors: bytes[4],
+            wipes: bytes[5],
+            link_failures: bytes[6],
+            snapshots: bytes[7],
+        }
     }
 
     /// Encodes the budget with four bits per field. Returns `None` if a limited field exceeds 14.
@@ -219,12 +144,11 @@ impl Budget {
 
     /// Decodes the output of [`Self::short_code`].
     pub fn from_short_code(code: u32) -> Self {
-        Self::from_parts(std::array::from_fn(|part| {
-            match (code >> (4 * part) & 15) as u8 {
-                15 => Self::UNCOUNTED,
-                left => left,
-            }
-        }))
+        let bytes = std::array::from_fn(|part| match (code >> (4 * part) & 15) as u8 {
+            15 => Self::UNCOUNTED,
+            left => left,
+        });
+        Self::from_code(u64::from_le_bytes(bytes))
     }
 
     /// Subtracts `spends`, which is encoded as a [`Self::code`]. No field of `spends` may exceed
@@ -251,6 +175,26 @@ pub struct World {
 }
 
 impl World {
+    /// Creates a state and computes its fingerprint.
+    pub fn new(
+        nodes: SmallVec<[Interned<Node>; 4]>,
+        record: Interned<Record<u8>>,
+        budget: Budget,
+    ) -> Self {
+        let mut world = Self {
+            nodes,
+            record,
+            budget,
+            fingerprint: 0,
+        };
+        world.seal();
+        world
+    }
+
+    /// Computes the fingerprint again after a change.
+    pub fn seal(&mut self) {
+        self.fingerprint = HashSums::of(self).seal(self.budget);
+    }
     pub fn node(&self, id: ServerId) -> Interned<Node> {
         self.nodes[usize::from(id.0) - 1]
     }
@@ -270,7 +214,7 @@ impl World {
     }
 
     /// Returns the role of a server, or `None` if it is down.
-    pub fn role(&self, id: ServerId) -> Option<&'static zab::Role<Writes>> {
+    pub fn role(&self, id: ServerId) -> Option<&'static Role<Writes>> {
         self.state(id).map(State::role)
     }
 
@@ -337,6 +281,12 @@ impl Hash for World {
 /// The messages in flight to one server.
 pub type Inbox = SmallVec<[Interned<Envelope>; 4]>;
 
+/// Puts messages into their canonical order and removes duplicates.
+pub fn sort_inbox(inbox: &mut Inbox) {
+    inbox.sort_unstable_by_key(|envelope| envelope.order());
+    inbox.dedup();
+}
+
 /// A server, its disk, and the messages in flight to it.
 pub struct Node {
     pub id: ServerId,
@@ -387,36 +337,6 @@ impl RemoteEffect {
     pub fn is_repetition(&self, node: &Node) -> bool {
         let mut sent = self.effect.get().sent.iter();
         !self.changes_sender && sent.all(|envelope| node.inbox.contains(envelope))
-    }
-}
-
-/// The result of running the handlers for one action on one server.
-pub struct Step {
-    pub process: Process,
-    pub sent: SmallVec<[Envelope; 8]>,
-    /// The timer commands in order: a duration for a timer that is set, `None` for one that is
-    /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
-    /// scheduler follows them.
-    pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
-    /// Whether the server sent a message that depends on data that is not durable yet.
-    pub sent_before_durable: bool,
-    /// Whether a leader failed to send a learner all the proposals that it needs.
-    pub left_behind: bool,
-    /// The transaction that the server committed while it ran standalone.
-    pub alone: Option<Entry<u8>>,
-}
-
-impl Step {
-    /// Returns a step that results in `process` and has no other effects.
-    pub fn of(process: Process) -> Self {
-        Self {
-            process,
-            sent: SmallVec::new(),
-            timers: SmallVec::new(),
-            sent_before_durable: false,
-            left_behind: false,
-            alone: None,
-        }
     }
 }
 

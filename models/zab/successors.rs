@@ -42,10 +42,9 @@ impl Environment {
         let mut next = match action {
             Action::Outage(outage) => {
                 let mut next = world.clone();
-                for crash in outage.crashes() {
-                    let step = self
-                        .step_of(&next, crash)
-                        .expect("a running server can crash");
+                for (server, left) in outage.of_servers() {
+                    let step = self.step_of(&next, Action::Crash { server, left });
+                    let step = step.expect("a running server can crash");
                     let left = next.budget; // The crashes of an outage do not use the crash budget.
                     next = self.after_one(memory, &next, step, left).unwrap_or(next);
                 }
@@ -60,9 +59,9 @@ impl Environment {
         if let Action::Wipe(server) = action
             && self.setting.disks == Disks::Replaced
         {
-            self.forget_datagrams(&mut next, server);
+            self.drop_messages(&mut next, server);
         }
-        next.fingerprint = HashSums::of(&next).seal(next.budget);
+        next.seal();
         Some(next)
     }
 
@@ -79,7 +78,7 @@ impl Environment {
 
     /// Drops all messages from and to a server. The model assumes that no message outlives the
     /// replacement of a disk.
-    fn forget_datagrams(&self, world: &mut World, server: ServerId) {
+    fn drop_messages(&self, world: &mut World, server: ServerId) {
         for node in &mut world.nodes {
             let mut inbox = node.inbox.clone();
             inbox.retain(|envelope| envelope.src != server && envelope.dst != server);
@@ -162,13 +161,7 @@ impl Environment {
             };
             record.sent_before_durable |= step.sent_before_durable;
             record.left_behind |= step.left_behind;
-            let others = |id| {
-                if id == step.server {
-                    Some(state)
-                } else {
-                    world.server(id).get().state.as_ref()
-                }
-            };
+            let others = |id| world.server(id).get().state.as_ref();
             let before = world.server(step.server).get().state.as_ref();
             record.observe(step.server, before, state, others);
             if record == *world.record {
@@ -187,10 +180,9 @@ impl Environment {
 
 /// Returns a copy of the state with its fingerprint computed.
 fn with_fingerprint(world: &World) -> World {
-    World {
-        fingerprint: HashSums::of(world).seal(world.budget),
-        ..world.clone()
-    }
+    let mut world = world.clone();
+    world.seal();
+    world
 }
 
 impl Expand for Environment {
@@ -246,12 +238,8 @@ impl Expand for Environment {
         for (parent, step) in all_steps {
             let first = edits.len();
             let budget = worlds[parent].budget.without(step.spends);
-            Self::edits(
-                &worlds[parent],
-                step,
-                RemainingFaults::of(budget),
-                &mut edits,
-            );
+            let rules = RemainingFaults::of(budget);
+            Self::edits(&worlds[parent], step, rules, &mut edits);
             // Skip steps that only repeat messages in flight. Most steps do.
             if edits.len() > first || step.updates_record || step.spends != 0 {
                 steps.push((parent, step, budget, first..edits.len()));
@@ -259,14 +247,18 @@ impl Expand for Environment {
         }
         touch(edits.iter().map(|edit| memory.nodes.touch(edit)));
         let first = found.len();
+        let hash = 0; // The last stage computes it.
+        let mut add = |parent, state| {
+            found.push(Successor {
+                hash,
+                parent,
+                state,
+            })
+        };
         for (parent, step, budget, its_edits) in steps {
             let edits = &edits[its_edits];
             if let Some(state) = self.after(memory, &worlds[parent], step, budget, edits) {
-                found.push(Successor {
-                    hash: 0,
-                    parent,
-                    state,
-                });
+                add(parent, state);
             }
         }
         for (parent, world) in worlds.iter().enumerate() {
@@ -274,26 +266,18 @@ impl Expand for Environment {
             let mut rare = Vec::new();
             faults::outage_actions(self, world, &mut rare);
             faults::replacements(self, world, &mut rare);
-            let states = rare
-                .into_iter()
-                .filter_map(|action| self.successor(memory, world, action));
-            found.extend(states.map(|state| Successor {
-                hash: 0,
-                parent,
-                state,
-            }));
+            let next = |action| self.successor(memory, world, action);
+            rare.into_iter()
+                .filter_map(next)
+                .for_each(|state| add(parent, state));
         }
         let new_nodes = found[first..].iter().flat_map(|next| &next.state.nodes);
         touch(new_nodes.map(|node| node.images()[0]));
         let sums: SmallVec<[HashSums; 16]> = worlds.iter().map(HashSums::of).collect();
-        for Successor {
-            hash,
-            parent,
-            state,
-        } in &mut found[first..]
-        {
-            state.fingerprint = Self::fingerprint_after(&worlds[*parent], &sums[*parent], state);
-            *hash = engine::fingerprint(&state.fingerprint);
+        for next in &mut found[first..] {
+            let (parent, state) = (next.parent, &mut next.state);
+            state.fingerprint = Self::fingerprint_after(&worlds[parent], &sums[parent], state);
+            next.hash = engine::fingerprint(&state.fingerprint);
         }
     }
 
@@ -337,11 +321,8 @@ impl Expand for Environment {
         // separately.
         let predicate_count = self.invariants.len() + self.witnesses.len();
         let evaluations = &memory.evaluations;
-        touch(
-            worlds
-                .iter()
-                .flat_map(|w| w.ids().map(|id| w.server(id).number().into())),
-        );
+        let nodes = worlds.iter().flat_map(|world| &world.nodes);
+        touch(nodes.map(|node| node.process.number().into()));
         let keys: SmallVec<[u64; 16]> = worlds.iter().map(EvaluationCache::key).collect();
         touch(keys.iter().map(|key| evaluations.touch(*key)));
         let asked = self.open_predicates(open);

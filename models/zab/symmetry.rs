@@ -6,64 +6,45 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use super::state::{Envelope, Process, World};
+use super::state::{Envelope, World};
 use search::intern::{Images, fingerprint};
 use types::ServerId;
-use verification::invariants::Record;
-use verification::prelude::*;
+use verification::symmetry::Rename;
 
 /// The permutations of server ids under which a model is symmetric. The first is the identity.
 #[derive(Clone, Debug)]
 pub struct Renamings(Vec<Vec<u8>>);
 
-/// A value that contains server ids.
-pub trait Renamed {
-    /// Returns a copy with every server id mapped through `names`.
-    fn renamed(&self, names: &impl Fn(ServerId) -> ServerId) -> Self;
-}
-
 impl Renamings {
-    /// Returns only the identity permutation, which disables the reduction.
-    pub fn none(size: u8) -> Self {
-        Self(vec![(1..=size).collect()])
-    }
-
-    /// Returns all permutations of the first `voters` of `size` servers.
+    /// Returns all permutations of the first `voters` of `size` servers, in lexicographic order. With 0
+    /// voters, the only permutation is the identity, which disables the reduction.
     pub fn of_voters(voters: u8, size: u8) -> Self {
         let mut all: Vec<Vec<u8>> = vec![vec![]];
-        for id in 1..=voters {
-            all = all
-                .iter()
-                .flat_map(|names| {
-                    (0..=names.len()).map(move |slot| {
-                        let mut names = names.clone();
-                        names.insert(slot, id);
-                        names
-                    })
-                })
-                .collect();
+        for _ in 0..voters {
+            for prefix in std::mem::take(&mut all) {
+                let unused = (1..=voters).filter(|id| !prefix.contains(id));
+                all.extend(unused.map(|id| [&prefix[..], &[id]].concat()));
+            }
         }
         for names in &mut all {
             names.extend(voters + 1..=size);
         }
-        all.sort();
         Self(all)
     }
 
-    pub fn len(&self) -> usize {
+    /// Returns the number of permutations.
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Maps `id` through permutation number `index`. An id outside the ensemble is unchanged.
     pub fn name(&self, index: usize, id: ServerId) -> ServerId {
-        let names = &self.0[index];
-        names
-            .get(usize::from(id.0).wrapping_sub(1))
-            .map_or(id, |name| ServerId(*name))
+        let name = self.0[index].get(usize::from(id.0).wrapping_sub(1));
+        name.map_or(id, |name| ServerId(*name))
     }
 
     /// Returns the hash of a value under each permutation.
-    pub fn images<T: Renamed + std::hash::Hash>(&self, value: &T) -> Images {
+    pub fn images<T: Rename + std::hash::Hash>(&self, value: &T) -> Images {
         (0..self.len())
             .map(|index| fingerprint(&value.renamed(&|id| self.name(index, id))))
             .collect()
@@ -75,11 +56,8 @@ impl Renamings {
         let names = |id| self.name(index, id);
         let is_there = |envelope: &Envelope| {
             let renamed = envelope.renamed(&names);
-            other
-                .node(renamed.dst)
-                .inbox
-                .iter()
-                .any(|known| **known == renamed)
+            let inbox = &other.node(renamed.dst).get().inbox;
+            inbox.iter().any(|known| **known == renamed)
         };
         one.budget == other.budget
             && one.ids().all(|id| {
@@ -89,47 +67,6 @@ impl Renamings {
                     && node.inbox.iter().all(|envelope| is_there(envelope))
             })
             && one.record.renamed(&names) == *other.record
-    }
-}
-
-impl Renamed for Process {
-    fn renamed(&self, names: &impl Fn(ServerId) -> ServerId) -> Self {
-        Self {
-            disk: self.disk.renamed(names),
-            unsaved: self
-                .unsaved
-                .iter()
-                .map(|save| save.renamed(names))
-                .collect(),
-            state: self.state.as_ref().map(|state| state.renamed(names)),
-        }
-    }
-}
-
-impl Renamed for Envelope {
-    fn renamed(&self, names: &impl Fn(ServerId) -> ServerId) -> Self {
-        Self {
-            src: names(self.src),
-            dst: names(self.dst),
-            message: self.message.renamed(names),
-        }
-    }
-}
-
-impl Renamed for Record<u8> {
-    fn renamed(&self, names: &impl Fn(ServerId) -> ServerId) -> Self {
-        let leaders = self
-            .leaders
-            .iter()
-            .map(|(epoch, set)| (*epoch, set.renamed(names)))
-            .collect();
-        let alone = self.alone.iter();
-        let alone = alone.map(|(sid, entry)| (names(*sid), entry.clone()));
-        Self {
-            leaders,
-            alone: alone.collect(),
-            ..self.clone()
-        }
     }
 }
 

@@ -10,6 +10,7 @@ use super::state::{Step, Writes};
 use smallvec::SmallVec;
 use std::time::Duration;
 use types::ServerId;
+use verification::runtime::Input;
 use zab::{Elections, Role, State, Timer};
 
 /// The heartbeat interval. It defines one round of the fair scheduler.
@@ -55,12 +56,11 @@ impl Timers {
 
     /// Starts a timer, or cancels it if `duration` is `None`.
     pub fn set(&mut self, timer: Timer, duration: Option<Duration>) {
-        let rounds = |duration: Duration| {
-            let rounds =
-                u8::try_from(duration.as_secs()).expect("a timer runs for at most 255 rounds");
-            rounds.saturating_add(1)
-        };
-        self.put(timer, duration.map_or(0, rounds));
+        let rounds = duration.map(|duration| u8::try_from(duration.as_secs()));
+        let rounds = rounds
+            .transpose()
+            .expect("a timer runs for at most 255 rounds");
+        self.put(timer, rounds.map_or(0, |rounds| rounds.saturating_add(1)));
     }
 
     /// Applies the timer commands of a step.
@@ -127,19 +127,20 @@ impl Environment {
         needed
     }
 
-    /// Checks that the needed timers are running after a step, assuming that they were running
-    /// before it. By induction, they are then running in every state. Stores the first failure in
-    /// `missing_timer`.
+    /// Checks that the needed timers are running after a step with these inputs, assuming that they
+    /// were running before it. By induction, they are then running in every state. Stores the first
+    /// failure in `missing_timer`.
     pub fn check_timers(
         &self,
         id: ServerId,
         before: Option<&State<Writes>>,
-        fired: &[Timer],
+        inputs: &[Input<'_>],
         step: &Step,
     ) {
         let mut timers = Timers::default();
         for timer in self.needed_timers(id, before) {
-            timers.set(timer, (!fired.contains(&timer)).then_some(HEARTBEAT));
+            let fires = |input: &Input<'_>| matches!(input, Input::Timeout(t) if *t == timer);
+            timers.set(timer, (!inputs.iter().any(fires)).then_some(HEARTBEAT));
         }
         timers.follow(step);
         let needed = self.needed_timers(id, step.process.state.as_ref());

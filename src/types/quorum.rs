@@ -183,17 +183,6 @@ impl ServerSet {
     }
 }
 
-/// A permutation of server ids. The checker applies permutations for symmetry reduction.
-pub trait Names: Fn(ServerId) -> ServerId {}
-impl<F: Fn(ServerId) -> ServerId> Names for F {}
-
-impl ServerSet {
-    /// Returns the set with each id replaced by its image under `names`.
-    pub fn renamed(&self, names: &impl Names) -> Self {
-        self.iter().map(names).collect()
-    }
-}
-
 impl FromIterator<ServerId> for ServerSet {
     fn from_iter<I: IntoIterator<Item = ServerId>>(servers: I) -> Self {
         let mut set = Self::EMPTY;

@@ -110,7 +110,7 @@ pub struct NewEpoch {
 
 impl NewEpoch {
     /// Returns the summary of the leader's history.
-    pub(crate) fn summary(&self) -> StateSummary {
+    pub fn summary(&self) -> StateSummary {
         StateSummary {
             current_epoch: self.current_epoch,
             last_zxid: self.last_zxid,

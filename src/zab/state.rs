@@ -326,10 +326,7 @@ impl<P: Payload> State<P> {
 
     /// Returns the current epoch and last zxid, which decide whose history is the most recent.
     pub fn summary(&self) -> StateSummary {
-        StateSummary {
-            current_epoch: self.storage.current_epoch,
-            last_zxid: self.storage.history.last_zxid(),
-        }
+        self.storage.summary()
     }
 }
 
@@ -369,7 +366,8 @@ impl Broadcast {
 }
 
 impl<P: Payload> Report<P> {
-    pub(crate) fn summary(&self) -> StateSummary {
+    /// Returns the summary of the learner's history.
+    pub fn summary(&self) -> StateSummary {
         StateSummary {
             current_epoch: self.current_epoch,
             last_zxid: self.last_zxid,

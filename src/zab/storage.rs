@@ -45,6 +45,14 @@ impl<P: Payload> Storage<P> {
         }
     }
 
+    /// Returns the current epoch and last zxid, which decide whose history is the most recent.
+    pub fn summary(&self) -> StateSummary {
+        StateSummary {
+            current_epoch: self.current_epoch,
+            last_zxid: self.history.last_zxid(),
+        }
+    }
+
     /// Returns the lineage that this server reports to peers: only the epochs that have
     /// transactions in its history.
     pub fn known_lineage(&self) -> Lineage {

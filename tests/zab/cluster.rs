@@ -345,7 +345,7 @@ impl Cluster {
     /// Returns the ids of the invariants that are violated in the current state.
     pub fn violations(&self) -> Vec<&'static str> {
         self.observe(|ensemble| {
-            let violations = self.invariants.iter().filter(|i| !(i.holds)(ensemble));
+            let violations = self.invariants.iter().filter(|i| !i.holds(ensemble));
             violations.map(|i| i.id).collect()
         })
     }

@@ -9,11 +9,14 @@ use types::{Epoch, ServerId};
 use verification::invariants::{self, Ensemble, Record};
 use zab::{History, Storage, Zab};
 
-/// Evaluates a predicate for stopped servers with these disks.
-fn holds_for_disks(
-    predicate: fn(&Ensemble<'_, Numbers>) -> bool,
-    disks: &[Storage<Numbers>],
-) -> bool {
+/// Evaluates the invariant with this id.
+fn holds(id: &str, ensemble: &Ensemble<'_, Numbers>) -> bool {
+    let invariant = invariants::all().into_iter().find(|known| known.id == id);
+    invariant.expect("the id is known").holds(ensemble)
+}
+
+/// Evaluates an invariant for stopped servers with these disks.
+fn holds_for_disks(id: &str, disks: &[Storage<Numbers>]) -> bool {
     let zab = Zab::new(config(3, 0));
     let servers = (1..).map(ServerId).zip(disks);
     let servers: Vec<_> = servers
@@ -23,11 +26,14 @@ fn holds_for_disks(
             state: None,
         })
         .collect();
-    predicate(&Ensemble {
-        zab: &zab,
-        servers: &servers,
-        record: &Record::default(),
-    })
+    holds(
+        id,
+        &Ensemble {
+            zab: &zab,
+            servers: &servers,
+            record: &Record::default(),
+        },
+    )
 }
 
 /// Returns the disk of a server that has adopted `epoch`. Each transaction is given as epoch,
@@ -66,11 +72,14 @@ fn acknowledged_transaction_must_be_on_disk_until_a_later_promise() {
             disk,
             state: nodes[id].state.as_ref(),
         });
-        invariants::acknowledged_is_held(&Ensemble {
-            zab: &sim.cluster.zab,
-            servers: &servers.collect::<Vec<_>>(),
-            record: &Record::default(),
-        })
+        holds(
+            "acknowledged_is_held",
+            &Ensemble {
+                zab: &sim.cluster.zab,
+                servers: &servers.collect::<Vec<_>>(),
+                record: &Record::default(),
+            },
+        )
     };
     assert!(held(|_| ()));
     assert!(!held(|disk| disk.history = History::default()));
@@ -83,7 +92,7 @@ fn acknowledged_transaction_must_be_on_disk_until_a_later_promise() {
 
 #[test]
 fn forked_histories_of_one_epoch_are_inconsistent_without_a_leader() {
-    let consistent = |one, other| holds_for_disks(invariants::history_consistency, &[one, other]);
+    let consistent = |one, other| holds_for_disks("history_consistency", &[one, other]);
     let short = || adopted(2, &[(1, 1, 7)]);
     let long = || adopted(2, &[(1, 1, 7), (2, 1, 8)]);
     assert!(consistent(short(), long()));

@@ -136,7 +136,7 @@ fn zab_explanations_agree_with_the_predicates() {
         let model = Environment::new(setting, case.bounds, case.variant, &ids, false);
         let look = |world: &World, _| {
             for invariant in &model.invariants {
-                let holds = model.observe(world, |ensemble| (invariant.holds)(ensemble));
+                let holds = model.observe(world, |ensemble| invariant.holds(ensemble));
                 let why = model.explain_invariant(invariant, None, world);
                 assert_eq!(why.is_none(), holds, "{}: {why:?} {world:?}", invariant.id);
                 if !holds {

@@ -15,7 +15,6 @@ use search::fair::Step;
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;
 use types::{Epoch, Round, ServerId};
-use verification::prelude::*;
 use zab::Storage;
 
 impl Live<'_> {
@@ -127,9 +126,7 @@ impl Live<'_> {
         let plain = |node: &Interned<Node>| {
             let count = round(node).map_or(0, count);
             self.changed(*node, ("counted", count), |process| {
-                let process = process.without_dead_fields();
-                let state = process.state.map(|state| state.with_round_count(count));
-                Process { state, ..process }
+                process.without_dead_fields().with_round_count(|_| count)
             })
         };
         self.canonical(&nodes.iter().map(plain).collect())
@@ -139,11 +136,7 @@ impl Live<'_> {
     fn spread(&self, nodes: &Nodes) -> Nodes {
         let spread = |process: &Process| {
             let process = quotient::with_epochs(process, |epoch| Epoch(2 * epoch.0));
-            let state = process.state.map(|state| {
-                let count = 2 * state.role().round().count - 1;
-                state.with_round_count(count)
-            });
-            Process { state, ..process }
+            process.with_round_count(|count| 2 * count - 1)
         };
         nodes
             .iter()

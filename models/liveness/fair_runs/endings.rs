@@ -11,13 +11,12 @@ use super::graph::{Event, Live, Nodes, Stage, Target, Transition};
 use crate::unbounded::action::RoleLoss;
 use crate::unbounded::quotient;
 use crate::zab::state::Node;
-use crate::zab::symmetry::Renamed;
 use search::intern::{Interned, mix};
 use smallvec::SmallVec;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
 use verification::prelude::*;
-use zab::{Role, State};
+use zab::Role;
 
 /// The id of the leader after renaming.
 const FIRST: ServerId = ServerId(1);
@@ -72,7 +71,7 @@ impl Live<'_> {
             return nodes;
         }
         let mut process = nodes[usize::from(leader.0) - 1].process.process.clone();
-        if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
+        if let Some(Role::Leading(leader)) = process.role_mut() {
             leader.active = followers;
         }
         let process = self.model.environment.intern_process(process);

@@ -13,7 +13,8 @@ use search::intern::Interned;
 use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::{Message, Msg, Role, State, Timer};
+use verification::runtime::Input;
+use zab::{Message, Role, State, Timer};
 
 /// The enabled actions of a state, each with its fairness class if it has one.
 pub type Enabled = SmallVec<[(Action, Option<Class>); 16]>;
@@ -229,10 +230,8 @@ impl<'a> Network<'a> {
         let resets_timer = |envelope: &&Interned<Envelope>| {
             let key = u64::from(process.number()) << 32 | u64::from(envelope.number());
             *self.live.contacts.get(key, || {
-                let Envelope { src, message, .. } = envelope.get();
-                let handled = environment.handle(id, &process, |zab, me, state, out| {
-                    zab.on_msg(me, state, (*src).into(), Msg::Peer(message.clone()), out);
-                });
+                let Envelope { src, .. } = envelope.get();
+                let handled = environment.handle(id, &process, &[Input::Deliver(envelope)]);
                 let mut commands = handled.iter().flat_map(|(step, _)| &step.timers);
                 let resets =
                     commands.any(|(timer, set)| *timer == Timer::Peer(*src) && set.is_some());

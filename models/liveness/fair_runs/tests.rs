@@ -14,8 +14,6 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 use types::ServerId;
 use verification::Mutant;
-use verification::prelude::*;
-use zab::Storage;
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
@@ -170,11 +168,10 @@ fn suffix_starts_from_every_reachable_disk_state() {
         if late.any(|disk| disk.accepted_epoch > disk.current_epoch) {
             continue;
         }
-        let started = |(id, disk)| {
-            let step = model
-                .environment
-                .start(id, &Storage::clone(disk).without_dead_fields())
-                .expect("the disk has a complete history");
+        let started = |(id, disk): (_, &zab::Storage<_>)| {
+            let down = verification::Process::down(disk.clone()).without_dead_fields();
+            let step = model.environment.start(id, &down.disk);
+            let step = step.expect("the disk has a complete history");
             live.node(id, model.environment.intern_process(step.process))
         };
         let nodes: Nodes = world.ids().zip(disks()).map(started).collect();

@@ -15,8 +15,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use types::{Round, Zxid};
 use verification::invariants::Record;
-use verification::prelude::*;
-use zab::{Entry, History, Lineage, Message, Role, Snapshot, State, Storage};
+use zab::{Entry, History, Lineage, Message, Role, Snapshot, Storage};
 
 /// Explores a model and returns one state for each value of `key`.
 fn one_of_each<M>(model: &M, key: impl Fn(&World) -> u64 + Sync) -> Vec<World>
@@ -166,7 +165,7 @@ fn contains_outcomes_with_observers_and_reconfiguration() {
 /// Clears the fields of a server that only the election reads.
 fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
     let mut process = process.clone();
-    match process.state.as_mut().map(State::role_mut) {
+    match process.role_mut() {
         Some(Role::Following(follower)) => follower.round = Round::default(),
         Some(Role::Leading(leader)) => leader.round = Round::default(),
         Some(role) => role.clone_from(looking),

@@ -2,25 +2,29 @@
 //!
 //! Spec: `spec/1-election.md`.
 
-use super::{Ensemble, Recorded};
+use super::{Ensemble, Recorded, Verdict, servers, unless_flagged};
 use types::quorum::{Membership, ServerSet};
 use types::{Round, ServerId};
 use zab::{History, Payload, Role, State, VoterConfig};
 
 /// Invariant: in each round, a quorum supports at most one leader at a time. Only leaders that
 /// share a membership are compared. The check uses the actor's own definition of a quorum.
-pub fn one_leader_per_round<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running().all(|(i, a)| {
-        leading_round(a).is_none_or(|round| {
+pub fn one_leader_per_round<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for ((i, a), (j, b)) in e.pairs_of_running() {
+        let Some(round) = leading_round(a).filter(|round| leading_round(b) == Some(*round)) else {
+            continue;
+        };
+        ensure!(
             !is_supported(e, i, a, round)
-                || e.running().all(|(j, b)| {
-                    i >= j
-                        || leading_round(b) != Some(round)
-                        || !is_supported(e, j, b, round)
-                        || !share_membership(e.zab.voter_config(a), e.zab.voter_config(b))
-                })
-        })
-    })
+                || !is_supported(e, j, b, round)
+                || !share_membership(e.zab.voter_config(a), e.zab.voter_config(b)),
+            "in round {round} server {i} leads with the support of {}, and server {j} with the \
+             support of {}",
+            servers(supporters(e, i, round)),
+            servers(supporters(e, j, round))
+        );
+    }
+    Ok(())
 }
 
 /// Witness: a quorum supports a leader in that leader's round.
@@ -30,15 +34,12 @@ pub fn leader_supported<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     })
 }
 
-pub(super) fn leading_round<P: Payload>(state: &State<P>) -> Option<Round> {
-    match state.role() {
-        Role::Leading(leader) => Some(leader.round),
-        Role::Following(_) | Role::Looking(_) => None,
-    }
+fn leading_round<P: Payload>(state: &State<P>) -> Option<Round> {
+    state.leading().map(|leader| leader.round)
 }
 
 /// Returns whether a quorum supports the leader `id` in `round`.
-pub(super) fn is_supported<P: Recorded>(
+fn is_supported<P: Recorded>(
     e: &Ensemble<'_, P>,
     id: ServerId,
     leader: &State<P>,
@@ -49,11 +50,7 @@ pub(super) fn is_supported<P: Recorded>(
 }
 
 /// Returns the servers that vote for, follow or are the leader `id` in `round`.
-pub(super) fn supporters<P: Recorded>(
-    e: &Ensemble<'_, P>,
-    id: ServerId,
-    round: Round,
-) -> ServerSet {
+fn supporters<P: Recorded>(e: &Ensemble<'_, P>, id: ServerId, round: Round) -> ServerSet {
     let supports = |(sid, state): &(ServerId, &State<P>)| match state.role() {
         Role::Looking(election) => election.round == round && election.vote.leader == id,
         Role::Following(follower) => follower.round == round && follower.leader == id,
@@ -63,8 +60,8 @@ pub(super) fn supporters<P: Recorded>(
 }
 
 /// Invariant: the winner of an election has the highest vote among its supporters.
-pub fn highest_vote_wins<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    !e.record.lower_vote_won
+pub fn highest_vote_wins<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.lower_vote_won)
 }
 
 /// Witness: a server has won an election.
@@ -73,7 +70,7 @@ pub fn leader_elected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// Returns whether two voter configurations have a membership in common.
-pub(super) fn share_membership(one: VoterConfig<'_>, other: VoterConfig<'_>) -> bool {
+fn share_membership(one: VoterConfig<'_>, other: VoterConfig<'_>) -> bool {
     let mut memberships = one.memberships();
     memberships.any(|membership| other.memberships().any(|theirs| theirs == membership))
 }

@@ -2,70 +2,53 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`, `spec/invariants.toml`.
 
-use super::{Ensemble, Recorded, whole};
-use types::Zxid;
+use super::{Ensemble, Recorded, Verdict, entry, servers, whole};
 use types::quorum::{Membership, ServerSet};
-use zab::{Change, Entry, State};
+use types::{ServerId, Zxid};
+use zab::{Change, Entry};
 
-/// A delivered membership change, with the membership before it and the one that it proposes, if
-/// any.
-pub(super) struct Delivered<'a, T> {
-    pub entry: &'a Entry<T>,
-    pub before: Membership,
-    pub next: Option<Membership>,
+/// A delivered proposal of the membership `next`, while the membership `before` was active.
+struct Delivered<'a, T> {
+    entry: &'a Entry<T>,
+    before: Membership,
+    next: Membership,
 }
 
-/// Returns the membership changes that any server has delivered, in order.
-pub(super) fn changes<'a, P: Recorded>(e: &Ensemble<'a, P>) -> Vec<Delivered<'a, P::Txn>> {
-    let delivered = e.record.delivered.iter();
-    let changes = delivered.filter_map(|entry| Some((entry, P::change(&entry.txn)?)));
-    let mut all = Vec::new();
-    let mut now = None::<Membership>;
-    let mut proposed = None;
-    for (entry, change) in changes {
-        let before = now.as_ref().unwrap_or(&e.zab.config.membership).clone();
-        let next = match change {
-            Change::Propose(membership) => {
-                proposed = Some(membership.clone());
-                Some(membership)
-            }
-            Change::Activate => {
-                now = proposed.take().or(now);
-                None
-            }
-        };
-        all.push(Delivered {
-            entry,
-            before,
-            next,
-        });
+/// Returns the proposals of memberships that any server has delivered, in order.
+fn proposals<'a, P: Recorded>(e: &Ensemble<'a, P>) -> Vec<Delivered<'a, P::Txn>> {
+    let mut all: Vec<Delivered<'a, P::Txn>> = Vec::new();
+    let mut active = None;
+    for entry in &e.record.delivered {
+        match P::change(&entry.txn) {
+            Some(Change::Propose(next)) => all.push(Delivered {
+                entry,
+                before: active.as_ref().unwrap_or(&e.zab.config.membership).clone(),
+                next,
+            }),
+            Some(Change::Activate) => active = all.last().map(|last| last.next.clone()),
+            None => {}
+        }
     }
     all
 }
 
-/// Returns a membership in which `holders` are not a quorum, although the last delivered
-/// transaction needs one. `holders` are the servers that have that transaction on disk.
+/// Returns the memberships of which the last delivered transaction needs a quorum.
 ///
 /// The transaction that proposes a membership needs a quorum of the old and of the new membership.
 /// Later transactions need a quorum of the new one.
-pub(super) fn lacking<P: Recorded>(e: &Ensemble<'_, P>, holders: &ServerSet) -> Option<Membership> {
-    let changes = changes(e);
-    let lacks = |membership: &&Membership| !membership.is_quorum(holders);
-    let proposed = changes.iter().rev().find(|change| change.next.is_some());
-    let Some(Delivered {
-        entry,
-        before,
-        next,
-    }) = proposed
-    else {
-        return Some(&e.zab.config.membership).filter(lacks).cloned();
+pub fn deciding_memberships<P: Recorded>(e: &Ensemble<'_, P>) -> impl Iterator<Item = Membership> {
+    let (old, new) = match proposals(e).pop() {
+        None => (None, e.zab.config.membership.clone()),
+        Some(last) if Some(last.entry) == e.record.delivered.last() => {
+            (Some(last.before), last.next)
+        }
+        Some(last) => (None, last.next),
     };
-    let of_both = (Some(*entry) == e.record.delivered.last()).then_some(before);
-    of_both.into_iter().chain(next).find(lacks).cloned()
+    old.into_iter().chain([new])
 }
 
 /// Returns the servers that have `entry` on their disks.
-pub(super) fn holders<P: Recorded>(e: &Ensemble<'_, P>, entry: &Entry<P::Txn>) -> ServerSet {
+pub fn holders<P: Recorded>(e: &Ensemble<'_, P>, entry: &Entry<P::Txn>) -> ServerSet {
     let servers = e.servers.iter();
     let holders = servers.filter(|s| whole(s.disk).any(|held| held == entry));
     holders.map(|s| s.id).collect()
@@ -73,26 +56,39 @@ pub(super) fn holders<P: Recorded>(e: &Ensemble<'_, P>, entry: &Entry<P::Txn>) -
 
 /// Invariant: a delivered proposal of a membership is on the disks of a quorum of the new
 /// membership and a quorum of the old one.
-pub fn reconfigured_by_both<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    changes(e).iter().all(|change| {
-        let is_held = |next: &Membership| {
-            let holders = holders(e, change.entry);
-            change.before.is_quorum(&holders) && next.is_quorum(&holders)
-        };
-        change.next.as_ref().is_none_or(is_held)
-    })
+pub fn reconfigured_by_both<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for proposal in proposals(e) {
+        let holders = holders(e, proposal.entry);
+        for (which, membership) in [("old", &proposal.before), ("new", &proposal.next)] {
+            ensure!(
+                membership.is_quorum(&holders),
+                "{} has been delivered, but is on the disk of {}, which is not a quorum of the \
+                 {which} voters, {}",
+                entry::<P>(proposal.entry),
+                servers(holders),
+                servers(membership.voters)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: the proposal of a new membership has been delivered.
 pub fn reconfiguration_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    let mut delivered = e.record.delivered.iter();
-    delivered.any(|entry| matches!(P::change(&entry.txn), Some(Change::Propose(_))))
+    !proposals(e).is_empty()
 }
 
 /// Invariant: a history activates a membership only after some server has delivered its proposal.
-pub fn activated_after_commit<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn activated_after_commit<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     let delivered = e.record.delivered.last().map_or(Zxid::ZERO, |t| t.zxid);
-    activations(e).all(|(_, proposed)| proposed <= delivered)
+    for (id, proposed) in activations(e) {
+        ensure!(
+            proposed <= delivered,
+            "server {id} has activated the membership proposed at {proposed}, but the last \
+             delivered zxid is {delivered}"
+        );
+    }
+    Ok(())
 }
 
 /// Witness: a server has a transaction that activates a membership.
@@ -101,24 +97,15 @@ pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// Returns each server that has activated a membership, with the zxid of the proposal.
-pub(super) fn activations<'a, P: Recorded>(
-    e: &Ensemble<'a, P>,
-) -> impl Iterator<Item = (types::ServerId, Zxid)> + use<'a, P> {
-    e.servers.iter().flat_map(|s| {
-        let stored = s.state.map(State::storage).into_iter().chain([s.disk]);
-        stored.flat_map(move |storage| {
-            let mut proposed = Zxid::ZERO;
-            storage
-                .history
-                .changes()
-                .iter()
-                .filter_map(move |(zxid, change)| match change {
-                    Change::Propose(_) => {
-                        proposed = *zxid;
-                        None
-                    }
-                    Change::Activate => Some((s.id, proposed)),
-                })
+fn activations<P: Recorded>(e: &Ensemble<'_, P>) -> impl Iterator<Item = (ServerId, Zxid)> {
+    e.stored().flat_map(|(id, storage, _)| {
+        let (changes, mut proposed) = (storage.history.changes().iter(), Zxid::ZERO);
+        changes.filter_map(move |(zxid, change)| match change {
+            Change::Propose(_) => {
+                proposed = *zxid;
+                None
+            }
+            Change::Activate => Some((id, proposed)),
         })
     })
 }

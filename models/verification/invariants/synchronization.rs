@@ -4,44 +4,25 @@
 //!
 //! Spec: `spec/invariants.toml`, `spec/bugs.md`.
 
-use super::{Ensemble, Recorded, whole};
+use super::diagnosis::{entry, epochs, history};
+use super::{Ensemble, Recorded, Server, Stored, Verdict, unless_flagged, whole};
 use types::{Epoch, ServerId, Zxid};
 use zab::{Broadcast, Difference, Message, Payload, State, Storage, Zab};
 
 impl<'a, P: Recorded> Ensemble<'a, P> {
-    /// Returns the leaders that have completed discovery, each with the state of its epoch.
-    pub(super) fn epochs(
-        &self,
-    ) -> impl Iterator<Item = (ServerId, &'a State<P>, &'a Broadcast)> + use<'_, 'a, P> {
-        self.running()
-            .filter_map(|(id, state)| Some((id, state, state.broadcast()?)))
-    }
-
     /// Returns the storage, in memory and on disk, of each server that has adopted an epoch and has
     /// promised no later one.
-    fn adopted(&self) -> impl Iterator<Item = (ServerId, &'a Storage<P>)> + use<'_, 'a, P> {
-        self.servers
-            .iter()
-            .flat_map(|s| {
-                let in_memory = s.state.map(State::storage);
-                in_memory
-                    .into_iter()
-                    .chain([s.disk])
-                    .map(|storage| (s.id, storage))
-            })
-            .filter(|(_, storage)| {
-                storage.current_epoch == storage.accepted_epoch && storage.current_epoch > Epoch(0)
-            })
+    fn adopted(&self) -> impl Iterator<Item = Stored<'a, P>> {
+        self.stored().filter(|(_, storage, _)| {
+            storage.current_epoch == storage.accepted_epoch && storage.current_epoch > Epoch(0)
+        })
     }
 
     /// Returns the last zxid of the initial history of each epoch that had an established leader.
-    pub(super) fn initial_histories(&self) -> impl Iterator<Item = (Epoch, Zxid)> + use<'_, 'a, P> {
+    fn initial_histories(&self) -> impl Iterator<Item = (Epoch, Zxid)> {
         let led = |epoch| self.record.leaders.iter().any(|(led, _)| *led == epoch);
-        self.record
-            .initial
-            .iter()
-            .copied()
-            .filter(move |(epoch, _)| led(*epoch))
+        let initial = self.record.initial.iter().copied();
+        initial.filter(move |(epoch, _)| led(*epoch))
     }
 }
 
@@ -49,18 +30,24 @@ pub(super) fn holds<P: Recorded>(storage: &Storage<P>, zxid: Zxid) -> bool {
     zxid == Zxid::ZERO || whole(storage).any(|entry| entry.zxid == zxid)
 }
 
-pub(super) fn is_prefix<P: Recorded>(a: &Storage<P>, b: &Storage<P>) -> bool {
+fn is_prefix<P: Recorded>(a: &Storage<P>, b: &Storage<P>) -> bool {
     let mut b = whole(b);
     whole(a).all(|entry| b.next() == Some(entry))
 }
 
 /// Invariant: an established leader has the initial histories of all earlier established epochs.
-pub fn initial_history_integrity<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.established().all(|(_, later, state)| {
-        e.initial_histories()
-            .filter(|(epoch, _)| *epoch < later)
-            .all(|(_, zxid)| holds(state.storage(), zxid))
-    })
+pub fn initial_history_integrity<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, later, state) in e.established() {
+        for (epoch, zxid) in e.initial_histories().filter(|(epoch, _)| *epoch < later) {
+            ensure!(
+                holds(state.storage(), zxid),
+                "the initial history of epoch {epoch} ends at {zxid}; server {id}, the leader of \
+                 epoch {later}, has {}",
+                history(state.storage())
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a leader is established after an epoch whose initial history was not empty.
@@ -73,25 +60,42 @@ pub fn nonempty_epoch_replaced<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 
 /// Invariant: of two servers in the same epoch, the history of one is a prefix of the other's. Both
 /// histories are prefixes of the leader's.
-pub fn history_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    let alike = e.adopted().all(|(i, a)| {
+pub fn history_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    let in_epoch = |epoch| {
         e.adopted()
-            .filter(|(j, b)| i < *j && a.current_epoch == b.current_epoch)
-            .all(|(_, b)| a.history == b.history || is_prefix(a, b) || is_prefix(b, a))
-    });
-    alike
-        && e.epochs().all(|(_, leader, broadcast)| {
-            e.adopted()
-                .filter(|(_, storage)| storage.current_epoch == broadcast.epoch)
-                .all(|(_, storage)| is_prefix(storage, leader.storage()))
-        })
+            .filter(move |(_, s, _)| s.current_epoch == epoch)
+    };
+    for (i, a, here) in e.adopted() {
+        let epoch = a.current_epoch;
+        for (j, b, there) in in_epoch(epoch).filter(|(j, ..)| i < *j) {
+            ensure!(
+                a.history == b.history || is_prefix(a, b) || is_prefix(b, a),
+                "in epoch {epoch} server {i} has {} {here}, server {j} has {} {there}; \
+                 neither is a prefix of the other",
+                history(a),
+                history(b)
+            );
+        }
+    }
+    for (id, leader, &Broadcast { epoch, .. }) in e.epochs() {
+        for (i, storage, location) in in_epoch(epoch) {
+            ensure!(
+                is_prefix(storage, leader.storage()),
+                "in epoch {epoch} server {i} has {} {location}, which is not a prefix of {}, \
+                 the history of its leader, server {id}",
+                history(storage),
+                history(leader.storage())
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a server has adopted an epoch, and its leader has a longer history.
 pub fn leader_is_ahead<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.epochs().any(|(_, leader, broadcast)| {
         let last = leader.storage().history.last_zxid();
-        e.adopted().any(|(_, storage)| {
+        e.adopted().any(|(_, storage, _)| {
             storage.current_epoch == broadcast.epoch && storage.history.last_zxid() < last
         })
     })
@@ -99,31 +103,41 @@ pub fn leader_is_ahead<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 
 /// Invariant: an established leader has every transaction of an earlier epoch that any server has
 /// ever delivered.
-pub fn leader_completeness<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.established().all(|(_, epoch, state)| {
-        e.record
-            .delivered
-            .iter()
-            .filter(|t| t.zxid.epoch() < epoch)
-            .all(|t| whole(state.storage()).any(|entry| entry == t))
-    })
+pub fn leader_completeness<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, epoch, state) in e.established() {
+        for t in e.delivered_before(epoch) {
+            ensure!(
+                whole(state.storage()).any(|held| held == t),
+                "{} has been delivered; server {id}, the leader of epoch {epoch}, has {}",
+                entry::<P>(t),
+                history(state.storage())
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Invariant: if a leader counts a voter's acknowledgement, the epoch and the acknowledged
 /// transactions are on that voter's disk until it promises a later epoch. Observers are exempt,
 /// because their disks may be replaced.
-pub fn acknowledged_is_held<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.epochs().all(|(_, state, broadcast)| {
-        let votes = |peer| e.zab.voter_config(state).votes(peer);
-        let acked = broadcast.acked.iter().filter(|(peer, _)| votes(**peer));
-        acked.into_iter().all(|(peer, zxid)| {
-            e.servers.iter().filter(|s| s.id == *peer).all(|s| {
-                let moved_on = s.disk.accepted_epoch > broadcast.epoch;
-                let holds = s.disk.history.covers(*zxid) || moved_on;
-                s.disk.current_epoch >= broadcast.epoch && holds
-            })
-        })
-    })
+pub fn acknowledged_is_held<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state, Broadcast { epoch, acked, .. }) in e.epochs() {
+        let voters = e.zab.voter_config(state);
+        for (peer, zxid) in acked.iter().filter(|(peer, _)| voters.votes(**peer)) {
+            let Some(Server { disk, .. }) = e.server(*peer) else {
+                continue;
+            };
+            let moved_on = disk.accepted_epoch > *epoch;
+            ensure!(
+                disk.current_epoch >= *epoch && (disk.history.covers(*zxid) || moved_on),
+                "server {id}, the leader of epoch {epoch}, counts everything up to {zxid} as \
+                 acknowledged by server {peer}, whose disk has {} and {}",
+                epochs(disk),
+                history(disk)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Witness: a leader has received an acknowledgement of a transaction.
@@ -133,26 +147,30 @@ pub fn transaction_acknowledged<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// Invariant: a server's history contains its commit point.
-pub fn commit_held<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running()
-        .all(|(_, state)| state.storage().history.covers(state.committed()))
+pub fn commit_held<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        ensure!(
+            state.storage().history.covers(state.committed()),
+            "server {id} considers everything up to {} committed, but has {}",
+            state.committed(),
+            history(state.storage())
+        );
+    }
+    Ok(())
 }
 
 /// Invariant: a server delivers the initial history of its epoch before it serves clients.
-pub fn up_to_date<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    !e.record.served_too_early
+pub fn up_to_date<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.served_too_early)
 }
 
 /// Witness: a follower serves clients in an epoch whose initial history is not empty.
 pub fn serving_adopted_history<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    e.running()
-        .filter(|(_, state)| !state.is_leading() && state.serving())
-        .any(|(_, state)| {
-            e.record
-                .initial
-                .iter()
-                .any(|(epoch, zxid)| Some(*epoch) == state.epoch() && *zxid > Zxid::ZERO)
-        })
+    let followers = e.running().filter_map(|(_, state)| state.follower());
+    let epochs = followers.filter_map(|follower| follower.epoch.filter(|_| follower.serving));
+    epochs
+        .flat_map(|epoch| e.initial_ends(epoch))
+        .any(|zxid| zxid > Zxid::ZERO)
 }
 
 /// Returns whether a step made a server start serving before it delivered the initial history.
@@ -170,20 +188,18 @@ pub(super) fn serves_too_early<P: Recorded>(
 
 /// Invariant: a leader sends each synchronized follower the commit point and every proposal after
 /// the follower's acknowledgement.
-pub fn late_joiner_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    !e.record.left_behind
+pub fn late_joiner_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.left_behind)
 }
 
 /// Witness: an established leader has made a proposal, and a synchronized learner has acknowledged
 /// only the initial history.
 pub fn late_joiner_behind<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.epochs().any(|(_, state, broadcast)| {
+        let mut acked = broadcast.acked.values();
         broadcast.established
             && state.storage().history.last_zxid() > broadcast.initial
-            && broadcast
-                .acked
-                .values()
-                .any(|zxid| *zxid == broadcast.initial)
+            && acked.any(|zxid| *zxid == broadcast.initial)
     })
 }
 
@@ -228,24 +244,18 @@ pub(super) fn left_behind<P: Payload>(
         } else {
             *zxid
         };
-        let to_peer = || {
-            sent.iter()
-                .filter(|(to, _)| to == peer)
-                .map(|(_, message)| message)
-        };
+        let to_peer = || sent.iter().filter(|(to, _)| to == peer);
         let unsent = after.storage().history.after(from).find(|t| {
-            !to_peer().any(|message| match message {
-                Message::Propose(zab::Proposal { entry, .. }) => entry.zxid == t.zxid,
-                Message::Sync(zab::SyncStep {
-                    step: Difference::Snap { .. },
-                    ..
-                }) => true, // The rest follows when the snapshot is acknowledged.
+            !to_peer().any(|(_, message)| match message {
+                Message::Propose(proposal) => proposal.entry.zxid == t.zxid,
+                // The rest follows when the snapshot is acknowledged.
+                Message::Sync(sync) => matches!(sync.step, Difference::Snap { .. }),
                 _ => false,
             })
         });
         let committed = before.committed();
         let has_commit = to_peer()
-            .any(|message| matches!(message, Message::Commit(sent) if sent.zxid >= committed));
+            .any(|(_, message)| matches!(message, Message::Commit(sent) if sent.zxid >= committed));
         let omission = match unsent {
             Some(t) => Omission::Proposal(t.zxid),
             None if old.established && !known && !has_commit => Omission::Commit(committed),

@@ -134,7 +134,8 @@ impl<'ast> Visit<'ast> for Source {
     }
 
     fn visit_macro(&mut self, call: &'ast Macro) {
-        if call.path.is_ident("mutant") {
+        // No default model has a mutant or violates an invariant.
+        if call.path.is_ident("mutant") || call.path.is_ident("ensure") {
             self.branch(call.span(), true);
         }
         // The message of an assertion is evaluated only if the assertion fails.

@@ -1,11 +1,57 @@
-//! Encodes the transactions of the models in one byte.
+//! The payload of the Zab models, whose transactions are encoded in one byte.
 //!
 //! A client write is its number. A membership change has the high bit set and the low bit clear,
 //! which no write number does.
 
+use crate::Mutant;
+use crate::invariants::{self, Invariant};
 use types::ServerId;
+use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
-use zab::Change;
+use zab::{Change, Config, Entry, Payload, Zab};
+
+/// The payload that the models replicate: client writes, numbered from 1, and membership changes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Writes;
+
+impl Payload for Writes {
+    type Txn = u8;
+    type Snapshot = Vector<Entry<u8>>;
+
+    fn describe(txn: &u8) -> String {
+        name(*txn)
+    }
+
+    fn change(txn: &u8) -> Option<Change> {
+        change(*txn)
+    }
+
+    fn activation() -> Option<u8> {
+        Some(ACTIVATE)
+    }
+
+    fn membership(snapshot: &Self::Snapshot) -> Option<Membership> {
+        let is_proposal = |entry: &&Entry<u8>| is_change(entry.txn) && entry.txn != ACTIVATE;
+        let last = snapshot.iter().rev().find(is_proposal)?;
+        Some(Membership::majority(voters(last.txn)))
+    }
+}
+
+/// These functions are not generic, so the mutants and the invariants are compiled for this payload
+/// once, and not again in each crate that uses them.
+impl Writes {
+    /// Calls [`Mutant::actor`].
+    pub fn actor(mutant: Mutant, config: Config) -> Zab<Self> {
+        mutant.actor(config)
+    }
+
+    /// Returns those of [`invariants::all`] whose ids are in `ids`.
+    pub fn invariants(ids: &[&str]) -> Vec<Invariant<Self>> {
+        let mut all = invariants::all();
+        all.retain(|invariant| ids.contains(&invariant.id));
+        all
+    }
+}
 
 /// The transaction that activates the proposed membership.
 pub const ACTIVATE: u8 = 0x80;
@@ -29,7 +75,8 @@ pub fn change(txn: u8) -> Option<Change> {
     })
 }
 
-fn voters(txn: u8) -> ServerSet {
+/// Returns the servers 1 to 6 whose bits are set in `txn`.
+pub fn voters(txn: u8) -> ServerSet {
     let ids = (1..7u8).filter(|id| txn >> id & 1 == 1);
     ids.map(ServerId).collect()
 }
