@@ -1,6 +1,6 @@
 # An image that contains only the static keepright binary, which runs as an unprivileged user.
-#   docker build -f deploy/Dockerfile -t keepright .
-#   docker run --rm keepright --help
+#   docker build -f deploy/Dockerfile -t keepright:0.1.0 .
+#   docker run --rm keepright:0.1.0 --help
 # Rust on Alpine builds for musl.
 FROM rust:1-alpine AS build
 RUN apk add --no-cache build-base

@@ -31,7 +31,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 10001}
       containers:
         - name: check
-          image: keepright-check
+          image: keepright-check:0.1.0
           command:
             - sh
             - -c

@@ -1,5 +1,5 @@
 # Random walks of the checker on several machines, as an indexed job. Build the image first:
-#   docker build -f deploy/Dockerfile --target check -t keepright-check .
+#   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
 #   kubectl apply -f simulate.yaml
 #   kubectl wait --for=condition=complete --timeout=24h job/keepright-simulate
 #   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | check merge -
@@ -22,7 +22,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 10001}
       containers:
         - name: check
-          image: keepright-check
+          image: keepright-check:0.1.0
           env:
             - {name: OF, value: "16"}
           command:

@@ -104,8 +104,8 @@ Exit code: 1 if an invariant is violated or an expected kind of event never occu
 
 pub const MERGE: &str = "\
 Examples:
-  check simulate zab --runs 1000000 --shard 1/2 --results one.json
-  check simulate zab --runs 1000000 --shard 2/2 --results two.json
+  check simulate zab --runs 200 --shard 1/2 --results one.json
+  check simulate zab --runs 200 --shard 2/2 --results two.json
   check merge one.json two.json            report both shards as one simulation
 
 Exit code: the same as for check simulate.";

@@ -1,209 +1,203 @@
 #!/usr/bin/env python3
-"""Runs the `check` and `keepright` commands of the README and the book.
+"""Runs the shell commands of the README, the book and the specification.
 
-    tests/book/commands.py DIRECTORY [--timeout SECONDS]
+    tests/book/commands.py DIRECTORY [--seconds N] [--page TEXT] [--verbose]
 
-DIRECTORY contains both programs. Each page gets an empty working directory, and its commands run in
-order. A command must succeed. A search or a server that is still running after the given
-time is interrupted and reported as "started". Use a large --timeout to let the searches finish.
+DIRECTORY contains the programs `check` and `keepright`. The commands of a page run in order, in one
+shell and an empty directory, and each must succeed. They include the examples of the help texts in
+the command reference. A search is interrupted after a few seconds, and a server when it is ready.
 
-The operator pages name machines and directories that do not exist here. They run against a local
-ensemble, with the replacements in `Ensemble.replacements`. tests/deploy/tour.sh runs the tutorial,
-and the other scripts in tests/deploy test the packages, systemd, containers and Kubernetes.
+The pages use fixed ports. If possible, each page therefore runs in its own network namespace, which
+needs Linux and iproute2. Otherwise the pages run one after another, and the ports must be free.
 """
 
 import argparse
-import base64
-import hashlib
 import os
 import re
+import shlex
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import textwrap
-import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+TUTORIAL = ROOT / "docs/src/operators/tour.md"
 
-# Commands that cannot run here, with the reason.
+# The commands that this test does not run, with the reason.
 SKIPPED = {
-    "--hosts hosts.txt": "needs several machines; tests/distributed.rs tests this option",
-    "--runs 1000000": "takes hours; tests/simulate.rs tests shards",
-    "check merge": "needs the shards; tests/simulate.rs tests it",
+    r"^(cargo|deploy/|models/|tests/)": "needs a build",
+    r"^(apt|install)\b|systemctl": "changes the system; see tests/deploy/systemd.sh",
+    r"^docker\b": "needs Docker; see tests/deploy/image.sh",
+    r"^kubectl\b": "needs a cluster; see tests/deploy/kubernetes.sh",
+}
+# A command that needs one of these programs is skipped if the program is missing.
+OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
+
+# The commands that run until they are stopped.
+SERVER = r"keepright (server|cluster)|check (explore|replay .*--explore)"
+# The commands that may take minutes. A search is excluded if another command depends on it.
+SLOW = r"^keepright bench|^check\b(?!.*(--(save|results|checkpoint|resume|hosts)|merge|replay|explain))"
+
+# The pages name machines and files that do not exist here. These replacements lead to the ones that
+# `start_examples` in setup.sh creates.
+REPLACEMENTS = {
+    r"(?<= )/(backup|etc|tmp|usr|var)/": r"\1/",
+    r"^(keepright (status|shell))$": r"\1 one",
+    r"nc localhost": "nc one",
+    r"(?<=[ /])(one|collector)(\.example\.org)?\b(?!\.)": "127.0.0.11",
+    r",two\b": ",127.0.0.12",
+    r",three\b": ",127.0.0.13",
+    r"0x500000012": "0x100000002",
+    # The new server never starts, so it joins as an observer.
+    r"10\.0\.0\.4:2888:3888": "127.0.0.14:2888:3888:observer",
+    # The book tells the reader to move the old data aside first.
+    r"^keepright restore \S+ (\S+)": r"rm -r \1/version-2 && \g<0>",
 }
 
 
+def is_complete(command):
+    """Returns whether `command` has no open loop, here-document or continuation line."""
+    parsed = subprocess.run(["bash", "-n"], input=command, capture_output=True, text=True)
+    return not parsed.stderr and not command.endswith("\\\n")
+
+
 def commands(page):
-    """Yields the commands in the page's shell blocks that run one of the two programs."""
-    for block in re.findall(r"^ *```sh\n(.*?)^ *```", page.read_text(), re.M | re.S):
-        pattern = r"^(?:\w+=\S+ )?(?:check|keepright)\b(?:.*<<'END'\n(?s:.*?)^END$|.*)"
-        for command in re.findall(pattern, textwrap.dedent(block), re.M):
-            yield re.sub(r" +# .*", "", command)
+    """Yields the commands in the page's shell blocks and in the examples of its help texts."""
+    text = page.read_text()
+    for block in re.findall(r"^ *```sh\n(.*?)^ *```", text, re.M | re.S):
+        command = ""
+        for line in textwrap.dedent(block).splitlines():
+            command += re.sub(r" +# .*", "", line) + "\n"
+            if is_complete(command):
+                yield command.strip()
+                command = ""
+        assert not command, f"{page} has an incomplete command: {command}"
+    for examples in re.findall(r"^Examples?:\n((?:  .*\n)+)", text, re.M):
+        # Two spaces separate an example from its description.
+        yield from (line.strip().split("  ")[0] for line in examples.splitlines())
 
 
-def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [listener.getsockname()[1] for listener in sockets]
-    for listener in sockets:
-        listener.close()
-    return ports
+def reason_to_skip(command):
+    for pattern, reason in SKIPPED.items():
+        if re.search(pattern, command):
+            return reason
+    for program in OPTIONAL_PROGRAMS:
+        if program in command.split() and not shutil.which(program):
+            return f"needs {program}"
+    return None
 
 
-def stop(process):
-    """Interrupts a process group as Ctrl-C does, and kills whatever remains."""
-    for number in (signal.SIGINT, signal.SIGKILL):
-        try:
-            os.killpg(process.pid, number)
-            process.wait(20)
-        except (ProcessLookupError, subprocess.TimeoutExpired):
-            pass
+def adapt(command):
+    """Returns `command` with local names, and with the function of setup.sh that must run it."""
+    for pattern, replacement in REPLACEMENTS.items():
+        command = re.sub(pattern, replacement, command)
+    if re.search(SERVER, command):
+        return re.sub(SERVER, r"until_ready \g<0>", command)
+    if re.search(SLOW, command):
+        return f"briefly {command}"
+    if command.startswith("check replay"):
+        return f"expect_or_pass 'as recorded' {command}"
+    if "--max-states" in command:
+        return f"expect_or_pass INCOMPLETE {command}"
+    return command
 
 
-def run(command, directory, timeout):
-    """Returns the command's exit code, or None if it was interrupted, and its output."""
-    with tempfile.TemporaryFile("w+") as output:
-        process = subprocess.Popen(
-            ["bash", "-o", "pipefail", "-c", command],
-            cwd=directory,
+def script(page, page_commands):
+    """Returns a shell script that prints and runs the commands of one page."""
+    # The tutorial creates everything that it needs, and runs unchanged.
+    needs_examples = page != TUTORIAL and page.parent.name in ("operators", "reference")
+    lines = [f". {shlex.quote(str(HERE / 'setup.sh'))}", "start_examples" if needs_examples else ""]
+    for command in page_commands:
+        lines.append(f"echo {shlex.quote('$ ' + command)}")
+        if reason := reason_to_skip(command):
+            lines.append(f"echo {shlex.quote(f'skipped: {reason}')}")
+            continue
+        if needs_examples and not command.startswith("check"):
+            lines.append("wait_until_healthy")
+        # `set -e` ignores a failure on the left of `&&`, so test the exit code explicitly.
+        lines += [command if page == TUTORIAL else adapt(command), "test $? = 0"]
+    if page == TUTORIAL:
+        # Only the value that was restored from the backup appears on a line of its own.
+        lines += ['test "$(grep -cx again output)" = 1', "test ! -e tour"]
+    return "\n".join(lines)
+
+
+def run_page(page, prefix, options):
+    """Runs the commands of one page, prints the result, and returns whether all succeeded."""
+    page_commands = list(commands(page))
+    if not page_commands:
+        return True
+    with tempfile.TemporaryDirectory() as work, open(f"{work}/output", "a+") as output:
+        shell = subprocess.Popen(
+            [*prefix, "bash", "-euo", "pipefail", "-c", script(page, page_commands)],
+            cwd=work,
+            env={**os.environ, "TMPDIR": work, "SEARCH_SECONDS": str(options.seconds)},
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
             start_new_session=True,
         )
         try:
-            code = process.wait(timeout)
+            passed = shell.wait(300 + options.seconds * len(page_commands)) == 0
         except subprocess.TimeoutExpired:
-            code = None
-        stop(process)
+            passed = False
+        finally:
+            stop_group(shell)
         output.seek(0)
-        return code, output.read()
+        text = output.read()
+    skipped = sum(reason_to_skip(command) is not None for command in page_commands)
+    report = f"{'passed' if passed else 'FAILED'} {page.relative_to(ROOT)}"
+    report += f" ({len(page_commands)} commands, {skipped} skipped)\n"
+    if options.verbose:
+        report += text
+    elif not passed:
+        last_command = text[text.rfind("\n$ ") + 1 :]
+        report += textwrap.indent(last_command, "    ")
+    print(report, end="", flush=True)
+    return passed
 
 
-class Ensemble:
-    """Three servers with journals, a superuser and one znode."""
-
-    def __init__(self, directory):
-        self.directory = directory
-        ports = free_ports(9)
-        self.address = f"127.0.0.1:{ports[0]}"
-        digest = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
-        settings = "admin.enableServer=false\nreconfigEnabled=true\n"
-        settings += f"DigestAuthenticationProvider.superDigest=super:{digest}\n"
-        for n in range(3):
-            settings += f"server.{n + 1}=127.0.0.1:{ports[3 + n]}:{ports[6 + n]};{ports[n]}\n"
-        self.servers = []
-        for n in (1, 2, 3):
-            home = directory / f"server-{n}"
-            home.mkdir(parents=True)
-            (home / "myid").write_text(f"{n}\n")
-            (home / "zoo.cfg").write_text(f"dataDir={home}\n{settings}")
-            command = ["keepright", "server", "--config", "zoo.cfg", "--journal", "journal"]
-            self.servers.append(
-                subprocess.Popen(command, cwd=home, stderr=subprocess.DEVNULL, start_new_session=True)
-            )
-
-    def wait_until_healthy(self):
-        for _ in range(120):
-            if run(f"keepright status {self.address}", self.directory, 30)[0] == 0:
-                return
-            time.sleep(0.5)
-        sys.exit("the ensemble did not become healthy")
-
-    def prepare(self, work):
-        """Creates the files that the operator pages assume, in the directory `work`."""
-        self.wait_until_healthy()
-        setup = f"""set -e
-            keepright shell {self.address} set / example
-            mkdir backup empty data
-            keepright backup {self.directory}/server-1 backup/monday.tar.gz
-            keepright restore backup/monday.tar.gz data
-            echo 'digest super:secret' > super.txt && chmod 600 super.txt
-            printf 'dataDir=standalone\\nclientPort={free_ports(1)[0]}\\n' > zoo.cfg
-            echo admin.enableServer=false >> zoo.cfg"""
-        code, output = run(setup, work, 120)
-        if code != 0:
-            sys.exit(f"cannot prepare the examples:\n{output}")
-
-    def replacements(self):
-        client, peer, election = free_ports(3)
-        return [
-            ("--dir /tmp/incident", "--dir incident"),
-            ("/tmp/incident", str(self.directory)),
-            ("/var/lib/keepright --to 0x500000012", "empty --to 0x100000002"),
-            ("/var/lib/keepright-journal", "journal"),
-            ("/var/lib/keepright", "data"),
-            ("/tmp/trial", "data"),
-            ("/backup/", "backup/"),
-            ("one.example.org", self.address),
-            ("status one", f"status {self.address}"),
-            ("collector.example.org", "127.0.0.1"),
-            # An observer, because this server never starts.
-            ("10.0.0.4:2888:3888;2181", f"127.0.0.1:{peer}:{election}:observer;{client}"),
-        ]
-
-    def stop(self):
-        for server in self.servers:
-            stop(server)
-
-
-def run_page(page, scratch, timeout):
-    """Runs the commands of one page and returns the number of failures."""
-    lines = list(commands(page))
-    work = Path(tempfile.mkdtemp(dir=scratch))
-    os.environ["TMPDIR"] = str(work)
-    ensemble = Ensemble(work / "ensemble") if lines and page.parent.name == "operators" else None
-    failures, code = 0, 0
+def stop_group(shell):
+    """Kills a shell and the servers that it has started."""
     try:
-        if ensemble:
-            ensemble.prepare(work)
-        for line in lines:
-            label = f"{page.relative_to(ROOT)}: {line.splitlines()[0]}"
-            reason = next((reason for part, reason in SKIPPED.items() if part in line), None)
-            if "| jq" in line and not shutil.which("jq"):
-                reason = "needs jq"
-            if "--resume" in line and code is None:
-                reason = "the previous search was interrupted before its first checkpoint"
-            if reason:
-                print(f"skipped  {label} ({reason})", flush=True)
-                continue
-            if ensemble:
-                ensemble.wait_until_healthy()
-                for old, new in ensemble.replacements():
-                    line = line.replace(old, new)
-            code, output = run(line, work, timeout)
-            # A search with a time limit may end as INCOMPLETE.
-            limited = code == 1 and "--max-time" in line and "INCOMPLETE" in output
-            # Replaying a counterexample reports its violation.
-            replayed = code == 1 and line.startswith("check replay") and "as recorded" in output
-            if code in (0, None) or limited or replayed:
-                print(f"{'started' if code is None else 'passed':8} {label}", flush=True)
-            else:
-                print(f"FAILED   {label}\nexit code {code}\n{output[-2000:]}", flush=True)
-                failures += 1
-    finally:
-        if ensemble:
-            ensemble.stop()
-    return failures
+        os.killpg(shell.pid, signal.SIGKILL)
+    except ProcessLookupError:
+        pass
+    shell.wait()
+
+
+def namespace_prefix():
+    """Returns the arguments that run a command in a new network namespace, or none if that fails."""
+    prefix = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
+    works = shutil.which("unshare") and subprocess.run([*prefix, "true"]).returncode == 0
+    return prefix if works else []
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("programs", type=Path, help="the directory with check and keepright")
-    parser.add_argument("--timeout", type=float, default=3, help="seconds per command")
+    parser.add_argument("--seconds", type=float, default=2, help="the time limit of each search")
     parser.add_argument("--page", default="", help="run only pages whose path contains this text")
+    parser.add_argument("--verbose", action="store_true", help="print all commands and their output")
     options = parser.parse_args()
     os.environ["PATH"] = f"{options.programs.resolve()}{os.pathsep}{os.environ['PATH']}"
-    book = [page for part in ("protocol", "operators") for page in ROOT.glob(f"docs/src/{part}/*.md")]
-    pages = [page for page in [ROOT / "README.md", *sorted(book)] if page.name != "tour.md"]
+
+    pages = [ROOT / "README.md", *ROOT.glob("docs/src/**/*.md"), *ROOT.glob("spec/*.md")]
     pages = [page for page in pages if options.page in str(page.relative_to(ROOT))]
-    with tempfile.TemporaryDirectory() as scratch:
-        failures = sum(run_page(page, scratch, options.timeout) for page in pages)
-    print(f"{failures} commands failed")
-    sys.exit(1 if failures else 0)
+    if not pages:
+        sys.exit(f"no page matches {options.page}")
+    # The command reference takes longest, so it starts first.
+    pages.sort(key=lambda page: (page.parent.name != "reference", page))
+    prefix = namespace_prefix()
+    with ThreadPoolExecutor(3 if prefix else 1) as pool:
+        results = list(pool.map(lambda page: run_page(page, prefix, options), pages))
+    print("PASSED" if all(results) else "FAILED")
+    sys.exit(0 if all(results) else 1)
 
 
 if __name__ == "__main__":

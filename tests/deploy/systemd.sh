@@ -16,6 +16,7 @@ if [ -z "${INSIDE:-}" ]; then
     expect() {
         grep -qF -- "$1" "$work/received" || { echo "MISSING: $1"; exit 1; }
     }
+    expect 'after the installation: enabled'
     expect 'Status: "standalone"'
     expect 'Created /a'
     expect 'after a restart: text'
@@ -48,23 +49,23 @@ else
 fi
 ip link set lo up
 
-# These are the installation steps from the book.
-install -D "$BINARY" "$top/usr/local/bin/keepright"
-install -D -m 644 "$root/deploy/systemd/keepright.service" "$top/etc/systemd/system/keepright.service"
-install -D -m 644 "$root/deploy/systemd/keepright.sysusers" "$top/usr/lib/sysusers.d/keepright.conf"
-# Shorten the timeouts for the test.
-mkdir -p "$top/etc/keepright" "$top/etc/systemd/system/keepright.service.d"
+# Run the installation steps of the book as they are written, on the files that they assume.
+mkdir "$work/install"
+cp "$BINARY" "$work/install/keepright"
+cp "$root"/deploy/systemd/* "$work/install"
+"$BINARY" keygen "$work/install/ensemble.key"
+printf 'dataDir=/var/lib/keepright\nclientPort=2181\nensembleKeyFile=/etc/keepright/ensemble.key\n' >"$work/install/zoo.cfg"
+awk '/^## / { section = $2 } /^```/ { inside = $0 == "```sh"; next } inside && section == "systemd"' \
+    "$root/docs/src/operators/deployment.md" >"$work/install/steps.sh"
+# Shorten the timeout for the test.
+mkdir -p "$top/etc/systemd/system/keepright.service.d"
 printf '[Service]\nWatchdogSec=5\n' >"$top/etc/systemd/system/keepright.service.d/override.conf"
-printf 'dataDir=/var/lib/keepright\nclientPort=2181\nensembleKeyFile=/etc/keepright/ensemble.key\n' >"$top/etc/keepright/zoo.cfg"
-chroot "$top" systemd-sysusers
-"$BINARY" keygen "$work/ensemble.key"
-cp "$work/ensemble.key" "$top/tmp"
-chroot "$top" install -m 640 -g keepright /tmp/ensemble.key /etc/keepright/
 
 mkdir "$top/received"
 mount --bind "$work" "$top/received"
 cat >"$top/received/try.sh" <<'TRY'
-systemctl start keepright
+(cd /received/install && sh -e steps.sh) || exit
+echo "after the installation: $(systemctl is-enabled keepright)"
 systemctl status --no-pager keepright
 systemd-analyze security --no-pager keepright | tail -n 1
 keepright shell create /a text
