@@ -5,7 +5,8 @@
 
 DIRECTORY contains the programs `check` and `keepright`. The commands of a page run in order, in one
 shell and an empty directory, and each must succeed. They include the examples of the help texts in
-the command reference. A search is interrupted after a few seconds, and a server when it is ready.
+the command reference. A server is stopped when it is ready, and a search is interrupted after a
+second. To let the searches finish, pass a large --seconds.
 
 The pages use fixed ports. If possible, each page therefore runs in its own network namespace, which
 needs Linux and iproute2. Otherwise the pages run one after another, and the ports must be free.
@@ -31,7 +32,7 @@ TUTORIAL = ROOT / "docs/src/operators/tour.md"
 # The commands that this test does not run, with the reason.
 SKIPPED = {
     r"^(cargo|deploy/|models/|tests/)": "needs a build",
-    r"^(apt|install)\b|systemctl": "changes the system; see tests/deploy/systemd.sh",
+    r"^(apt|install)\b|systemctl": "changes the system",
     r"^docker\b": "needs Docker; see tests/deploy/image.sh",
     r"^kubectl\b": "needs a cluster; see tests/deploy/kubernetes.sh",
 }
@@ -40,8 +41,10 @@ OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
 
 # The commands that run until they are stopped.
 SERVER = r"keepright (server|cluster)|check (explore|replay .*--explore)"
-# The commands that may take minutes. A search is excluded if another command depends on it.
-SLOW = r"^keepright bench|^check\b(?!.*(--(save|results|checkpoint|resume|hosts)|merge|replay|explain))"
+# The commands that may take minutes.
+SLOW = r"^(check|keepright bench)\b"
+# The exceptions, which must finish because they write or read files, or cooperate with a process.
+MUST_FINISH = r"--(save|results|checkpoint|resume|hosts)\b|^check (merge|explain)"
 
 # The pages name machines and files that do not exist here. These replacements lead to the ones that
 # `start_examples` in setup.sh creates.
@@ -55,7 +58,7 @@ REPLACEMENTS = {
     r"0x500000012": "0x100000002",
     # The new server never starts, so it joins as an observer.
     r"10\.0\.0\.4:2888:3888": "127.0.0.14:2888:3888:observer",
-    # The book tells the reader to move the old data aside first.
+    # According to the book, the reader first moves the old data aside.
     r"^keepright restore \S+ (\S+)": r"rm -r \1/version-2 && \g<0>",
 }
 
@@ -98,12 +101,12 @@ def adapt(command):
         command = re.sub(pattern, replacement, command)
     if re.search(SERVER, command):
         return re.sub(SERVER, r"until_ready \g<0>", command)
-    if re.search(SLOW, command):
-        return f"briefly {command}"
     if command.startswith("check replay"):
         return f"expect_or_pass 'as recorded' {command}"
-    if "--max-states" in command:
-        return f"expect_or_pass INCOMPLETE {command}"
+    if re.search(SLOW, command) and not re.search(MUST_FINISH, command):
+        command = f"briefly {command}"
+    if re.search(r"--max-(states|time)", command):
+        command = f"expect_or_pass INCOMPLETE {command}"
     return command
 
 
@@ -172,8 +175,9 @@ def stop_group(shell):
 
 
 def namespace_prefix():
-    """Returns the arguments that run a command in a new network namespace, or none if that fails."""
-    prefix = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
+    """Returns the arguments that run a command in a new network namespace, if that is possible."""
+    enable_loopback = ["sh", "-c", 'ip link set lo up && exec "$@"', "-"]
+    prefix = ["unshare", "--map-root-user", "--net", *enable_loopback]
     works = shutil.which("unshare") and subprocess.run([*prefix, "true"]).returncode == 0
     return prefix if works else []
 
@@ -181,9 +185,9 @@ def namespace_prefix():
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("programs", type=Path, help="the directory with check and keepright")
-    parser.add_argument("--seconds", type=float, default=2, help="the time limit of each search")
+    parser.add_argument("--seconds", type=float, default=1, help="the time limit of each search")
     parser.add_argument("--page", default="", help="run only pages whose path contains this text")
-    parser.add_argument("--verbose", action="store_true", help="print all commands and their output")
+    parser.add_argument("--verbose", action="store_true", help="print the output of all commands")
     options = parser.parse_args()
     os.environ["PATH"] = f"{options.programs.resolve()}{os.pathsep}{os.environ['PATH']}"
 

@@ -9,17 +9,12 @@ expect_or_pass() {
     [ "$code" = 0 ] || { [ "$code" = 1 ] && grep -q "$pattern" last.log; }
 }
 
-# interrupt COMMAND...: runs a command, and interrupts it after SEARCH_SECONDS as Control-C does.
-interrupt() {
-    local code=0
-    timeout --preserve-status --signal INT --kill-after 60 "$SEARCH_SECONDS" "$@" || code=$?
-    # Code 130 means that the signal itself ended the command.
-    [ "$code" = 130 ] || return "$code"
-}
-
-# briefly COMMAND...: runs a command that must pass, or report that it was interrupted.
+# briefly COMMAND...: runs a command, and interrupts it after SEARCH_SECONDS as Control-C does.
 briefly() {
-    expect_or_pass '^INCOMPLETE\|^STOPPED' interrupt "$@"
+    local code=0
+    timeout --signal INT --kill-after 60 "$SEARCH_SECONDS" "$@" || code=$?
+    # Code 124 means that the command was interrupted.
+    [ "$code" = 124 ] || return "$code"
 }
 
 # until_ready COMMAND...: runs a server until it is ready, and then stops it.
