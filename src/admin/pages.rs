@@ -12,6 +12,9 @@ use std::rc::Rc;
 /// The content type of Prometheus's text format.
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
+/// The response of the readiness probe when it fails.
+const NOT_READY: &str = "this server does not serve clients\n";
+
 /// The set of pages that a port serves.
 pub(super) enum Pages {
     Admin(AdminServer, Rc<StatusPage>),
@@ -21,30 +24,27 @@ pub(super) enum Pages {
 impl Pages {
     /// Returns the response for `path`, or `None` if the server is shutting down.
     pub(super) async fn get(&self, port: &ClientPort, path: &str) -> Option<Response> {
-        Some(match (self, path) {
-            (Self::Metrics(site), "/metrics") => page(
-                StatusCode::OK,
-                EXPOSITION,
-                port.metrics(site.process).await?,
-            ),
-            (Self::Metrics(_), _) => not_found(),
-            (Self::Admin(_, status), "/") => status_page::html(&status.values(port).await?),
-            (Self::Admin(_, status), "/status.json") => {
-                json(format!("{:#}", status.values(port).await?))
+        let (admin, status) = match self {
+            Self::Admin(admin, status) => (admin, status),
+            Self::Metrics(site) if path == "/metrics" => {
+                let metrics = port.metrics(site.process).await?;
+                return Some(page(StatusCode::OK, EXPOSITION, metrics));
             }
+            Self::Metrics(_) => return Some(not_found()),
+        };
+        Some(match path {
+            "/" => status_page::html(&status.values(port).await?),
+            "/status.json" => json(format!("{:#}", status.values(port).await?)),
             // The liveness probe passes if the event loop responds at all.
-            (Self::Admin(..), "/live") => port
-                .readiness()
-                .await
-                .map(|_| text(StatusCode::OK, "alive\n"))?,
-            (Self::Admin(..), "/ready") => match port.readiness().await {
+            "/live" => {
+                port.readiness().await?;
+                text(StatusCode::OK, "alive\n")
+            }
+            "/ready" => match port.readiness().await {
                 Some((true, _)) => text(StatusCode::OK, "ready\n"),
-                _ => text(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "this server does not serve clients\n",
-                ),
+                _ => text(StatusCode::SERVICE_UNAVAILABLE, NOT_READY),
             },
-            (Self::Admin(admin, _), _) => match path.strip_prefix(&admin.commands) {
+            _ => match path.strip_prefix(&admin.commands) {
                 Some("" | "/") => list_of_commands(&admin.commands),
                 Some(name) if name.starts_with('/') => json(port.command(&name[1..]).await),
                 _ => not_found(),

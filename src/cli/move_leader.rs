@@ -2,7 +2,7 @@
 
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
-use client::status::{self, QueryOptions, Role};
+use client::status::{self, QueryOptions};
 use client::{ConnectString, RequestError, Session};
 use console::outln;
 use jute::Request;
@@ -70,10 +70,8 @@ pub fn run(options: &Options) -> Result<()> {
         outln!("{old_name} is already the leader");
         return Ok(());
     }
-    let serving: Vec<_> = before
-        .servers
-        .iter()
-        .filter(|server| matches!(server.role, Role::Leader | Role::Follower | Role::Observer))
+    let serving = before.servers.iter().filter(|server| server.role.serves());
+    let serving: Vec<_> = serving
         .filter_map(|server| server.address.clone())
         .collect();
     let seconds = options.timeout;

@@ -33,8 +33,6 @@ pub struct ProtocolMetrics {
     pub observer_syncs: Distribution,
     /// The time at which the server started to serve in its current role.
     pub serving_since: Option<Instant>,
-    /// Whether the server is serving as the leader.
-    pub leads: bool,
     /// The number of times that the server stepped down as the leader because a voter had accepted
     /// a later epoch.
     pub disloyal_voters: u64,
@@ -260,7 +258,6 @@ impl ProtocolTracker {
             }
         }
         metrics.serving_since = phase.serves().then_some(now);
-        metrics.leads = phase == Phase::Leading;
         self.since = now;
     }
 

@@ -7,10 +7,11 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::offload::{Receiver, receive, receiver, wait};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use tokio::sync::Notify;
 
@@ -34,13 +35,9 @@ struct Shared {
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, (VecDeque<ReceivedBatch>, usize)> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues datagrams, or drops them if the queue would exceed `capacity` bytes.
     fn push(&self, capacity: usize, from: SocketAddr, bytes: &[u8], segment_size: usize) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if waiting.1 + bytes.len() > capacity {
             return;
         }
@@ -83,7 +80,7 @@ impl Backlog {
 
     /// Waits until a datagram is queued.
     pub async fn readable(&self) {
-        while self.0.waiting().0.is_empty() {
+        while self.0.waiting.lock().0.is_empty() {
             self.0.has_data.notified().await;
         }
     }
@@ -92,7 +89,7 @@ impl Backlog {
     pub fn receive(&self, limit: usize, mut take: impl FnMut(SocketAddr, &[u8])) {
         let mut taken = 0;
         while taken < limit {
-            let mut waiting = self.0.waiting();
+            let mut waiting = self.0.waiting.lock();
             let Some(arrived) = waiting.0.pop_front() else {
                 return;
             };
@@ -119,14 +116,8 @@ async fn take(sockets: &[Receiver], capacity: usize, shared: &Shared) {
             () = wait(sockets) => {}
             () = shared.stop.notified() => return,
         }
-        receive(
-            sockets,
-            READ_BATCH_DATAGRAMS,
-            &mut buffer,
-            |from, bytes, segment_size| {
-                shared.push(capacity, from, bytes, segment_size);
-            },
-        );
+        let push = |from, bytes: &[u8], size| shared.push(capacity, from, bytes, size);
+        receive(sockets, READ_BATCH_DATAGRAMS, &mut buffer, push);
     }
 }
 
@@ -153,7 +144,7 @@ mod tests {
                 .send_to(&[number; LENGTH], to)
                 .expect("sending succeeds");
             // Send no faster than the thread reads.
-            while backlog.0.waiting().0.len() <= usize::from(number) {
+            while backlog.0.waiting.lock().0.len() <= usize::from(number) {
                 thread::yield_now();
             }
         }

@@ -10,7 +10,8 @@
 use crate::sockets::Senders;
 use crate::transport::HeartbeatDatagram;
 use crate::transport::links::HEARTBEAT_INTERVAL;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -43,13 +44,13 @@ impl Keepalive {
     /// Records a heartbeat that the event loop has just sent.
     pub fn on_heartbeat(&self, heartbeat: HeartbeatDatagram) {
         let at = Instant::now();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = LastHeartbeat { at, heartbeat };
+        *self.0.lock() = LastHeartbeat { at, heartbeat };
     }
 }
 
 fn repeat(last: &Weak<Mutex<LastHeartbeat>>, senders: &Senders, max_busy_time: Duration) {
     while let Some(last) = last.upgrade() {
-        let last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = last.lock();
         let late = last.at.elapsed();
         if late > 2 * HEARTBEAT_INTERVAL && late < max_busy_time {
             last.heartbeat

@@ -175,13 +175,8 @@ mod system {
         let segment_size = u16::try_from(segment_size).map_err(io::Error::other)?;
         let how = [ControlMessage::UdpGsoSegments(&segment_size)];
         let (bytes, to) = ([IoSlice::new(datagrams)], SockaddrStorage::from(to));
-        sendmsg(
-            socket.as_raw_fd(),
-            &bytes,
-            &how,
-            MsgFlags::empty(),
-            Some(&to),
-        )?;
+        let (fd, flags) = (socket.as_raw_fd(), MsgFlags::empty());
+        sendmsg(fd, &bytes, &how, flags, Some(&to))?;
         Ok(())
     }
 
@@ -195,12 +190,8 @@ mod system {
         let mut parts = [IoSliceMut::new(buffer)];
         let received = socket.try_io(Interest::READABLE, |socket| {
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::empty());
-            Ok(recvmsg::<SockaddrStorage>(
-                fd,
-                &mut parts,
-                Some(&mut control_buffer),
-                flags,
-            )?)
+            let control = Some(&mut control_buffer[..]);
+            recvmsg::<SockaddrStorage>(fd, &mut parts, control, flags).map_err(io::Error::from)
         })?;
         let segment_size = received.cmsgs()?.find_map(|how| match how {
             ControlMessageOwned::UdpGroSegments(segment_size) => usize::try_from(segment_size).ok(),

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{UdpSocket, lookup_host};
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking, spawn_local};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use types::ServerId;
 use types::quorum::ServerSet;
 
@@ -139,17 +140,9 @@ impl PeerSockets {
             && line.addresses != own.addresses
         {
             own.addresses.clone_from(&line.addresses);
-            let former = Arc::clone(&own.sockets.senders);
-            let rebind_task = rebind(
-                line.clone(),
-                self.listen_on_all_ips,
-                former,
-                self.events.clone(),
-            );
-            let former = own
-                .rebind_task
-                .replace(tokio::task::spawn_local(rebind_task));
-            former.inspect(JoinHandle::abort);
+            let (former, events) = (Arc::clone(&own.sockets.senders), self.events.clone());
+            let task = spawn_local(rebind(line.clone(), self.listen_on_all_ips, former, events));
+            own.rebind_task.replace(task).inspect(JoinHandle::abort);
         }
         self.watches.retain(|peer, (addresses, task)| {
             let stays = servers
@@ -170,7 +163,7 @@ impl PeerSockets {
                     events: self.events.clone(),
                     reachable: Rc::clone(&self.reachable),
                 };
-                (addresses, tokio::task::spawn_local(watch.run()))
+                (addresses, spawn_local(watch.run()))
             });
         }
     }
@@ -214,7 +207,7 @@ impl PeerSockets {
     /// Starts a task that reloads the credentials when their files change, so that keys can be
     /// rotated without a restart. Must be called on a `LocalSet`.
     pub fn watch_credentials(&self, credentials: Credentials) {
-        tokio::task::spawn_local(watch_credentials(credentials, self.events.clone()));
+        spawn_local(watch_credentials(credentials, self.events.clone()));
     }
 
     /// Waits until a datagram can be received.
@@ -270,7 +263,7 @@ async fn rebind(
             }
             Err(_) => {}
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -278,15 +271,13 @@ async fn rebind(
 async fn watch_credentials(credentials: Credentials, events: UnboundedSender<PeerEvent>) {
     let mut known = credentials.modified();
     while !events.is_closed() {
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
         let changed = credentials.modified();
         if std::mem::replace(&mut known, changed.clone()) == changed {
             continue;
         }
         let credentials = credentials.clone();
-        match tokio::task::spawn_blocking(move || Identity::load(&credentials, system_random()))
-            .await
-        {
+        match spawn_blocking(move || Identity::load(&credentials, system_random())).await {
             Ok(Ok(identity)) => drop(events.send(PeerEvent::Credentials(Box::new(identity)))),
             Ok(Err(error)) => {
                 tracing::error!(%error, "failed to reload peer credentials; keeping the old ones")
@@ -335,11 +326,11 @@ impl PeerWatch {
                 Some(address) => {
                     tokio::select! {
                         () = probe(peer, *address, &self.events) => {}
-                        () = tokio::time::sleep(REFRESH_INTERVAL) => {}
+                        () = sleep(REFRESH_INTERVAL) => {}
                         () = until_unreachable(peer, &self.reachable) => self.addresses.rotate_left(1),
                     }
                 }
-                None => tokio::time::sleep(RETRY_INTERVAL).await,
+                None => sleep(RETRY_INTERVAL).await,
             }
         }
     }
@@ -354,9 +345,9 @@ impl PeerWatch {
 /// Completes when a check, made once per second, finds the peer unreachable. Its address may have
 /// changed.
 async fn until_unreachable(peer: ServerId, reachable: &Cell<ServerSet>) {
-    tokio::time::sleep(RETRY_INTERVAL).await;
+    sleep(RETRY_INTERVAL).await;
     while reachable.get().contains(peer) {
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -370,36 +361,29 @@ async fn probe(peer: ServerId, address: SocketAddr, events: &UnboundedSender<Pee
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = UdpSocket::bind((any, 0)).await;
-    let Ok(socket) = socket else {
+    let Ok(socket) = UdpSocket::bind((any, 0)).await else {
         return std::future::pending().await;
     };
     if socket.connect(address).await.is_err() {
         return std::future::pending().await;
     }
     loop {
-        let next = tokio::time::Instant::now() + PROBE_INTERVAL;
+        let next = Instant::now() + PROBE_INTERVAL;
         let port_closed = async {
             // Discard errors from earlier probes, because the peer may have restarted since.
-            while socket
-                .try_recv(&mut [0])
-                .is_err_and(|error| is_port_closed(&error))
-            {}
+            while is_port_closed(socket.try_recv(&mut [0])) {}
             match socket.send(&[]).await {
-                Ok(_) => socket
-                    .recv(&mut [0])
-                    .await
-                    .is_err_and(|error| is_port_closed(&error)),
-                Err(error) => is_port_closed(&error),
+                Ok(_) => is_port_closed(socket.recv(&mut [0]).await),
+                failed => is_port_closed(failed),
             }
         };
-        if tokio::time::timeout(PROBE_INTERVAL, port_closed).await == Ok(true) {
+        if timeout(PROBE_INTERVAL, port_closed).await == Ok(true) {
             let _ = events.send(PeerEvent::PortClosed(peer));
         }
-        tokio::time::sleep_until(next).await;
+        sleep_until(next).await;
     }
 }
 
-fn is_port_closed(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::ConnectionRefused
+fn is_port_closed(result: io::Result<usize>) -> bool {
+    result.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }

@@ -48,10 +48,8 @@ impl SilenceMonitor {
 
 /// Logs the warning about a silent member.
 pub fn warn(peer: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
-    let addresses = servers
-        .get(&peer)
-        .into_iter()
-        .flat_map(|server| &server.addresses);
+    let server = servers.get(&peer).into_iter();
+    let addresses = server.flat_map(|server| &server.addresses);
     let addresses: Vec<String> = addresses.map(|address| address.peer.to_string()).collect();
     tracing::warn!(
     %peer,

@@ -53,6 +53,7 @@ pub(super) enum Admission {
 impl<'a> Authenticator<'a> {
     /// Creates the authenticator of a connection whose TLS certificate established `ids`.
     pub(super) fn new(security: &'a Security, from: SocketAddr, ids: &[AuthId]) -> Self {
+        // Every client has an identity of the scheme `ip`.
         let schemes = ids.iter().map(|id| id.scheme.clone());
         Self {
             security,

@@ -13,7 +13,7 @@ use super::quorum::quor;
 use super::status::Status;
 use super::{ClientPort, ConnectionId, NOT_SERVING, VERSION, environment};
 use config::{LISTING_COMMANDS, all_commands};
-use members::Members;
+
 use service::stats::Mode;
 use znode::CONFIG;
 
@@ -187,8 +187,8 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
         config.my_id,
     );
     // A server that was removed from the ensemble uses its line in the configuration file.
-    let configured = config.members.as_ref().map(Members::servers);
-    let configured = configured.and_then(|servers| servers.get(&config.my_id));
+    let members = config.members.as_ref();
+    let configured = members.and_then(|members| members.servers().get(&config.my_id));
     if let Some(own) = servers.get(&config.my_id).or(configured) {
         text += &format!(
             "initLimit={}\nsyncLimit={}\nelectionAlg=3\nelectionPort={}\nquorumPort={}\n\

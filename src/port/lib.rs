@@ -64,7 +64,7 @@ use parking_lot::Mutex;
 use scheduler::Scheduler;
 use service::stats::Mode;
 use stateright::actor::Id;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -371,14 +371,12 @@ impl ClientPort {
     }
 
     fn forget(&self, id: ConnectionId, source: (Port, IpAddr)) {
-        let mut sockets = self.sockets.lock();
-        if let Some(count) = sockets.get_mut(&source) {
-            *count -= 1;
-            if *count == 0 {
-                sockets.remove(&source);
+        if let Entry::Occupied(mut count) = self.sockets.lock().entry(source) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
             }
         }
-        drop(sockets);
         self.socket_count.fetch_sub(1, Relaxed);
         self.sessionless.lock().remove(&id);
         let handle = self.connections.lock().remove(&id);

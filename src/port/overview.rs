@@ -146,8 +146,7 @@ impl ClientPort {
     fn page_metrics(&self, status: &Status) -> Value {
         const MEBIBYTE: f64 = 1_048_576.0;
         let (stats, clients) = (&status.stats, self.stats.lock());
-        let worst =
-            |distribution: &Distribution| distribution.quantiles([990]).map(|[worst]| worst);
+        let p99 = |samples: &Distribution| samples.quantiles([990]).map(|[p99]| p99);
         json!({
             "sessions": stats.sessions,
             "local_sessions": stats.local_sessions,
@@ -156,9 +155,9 @@ impl ClientPort {
             "outstanding": clients.outstanding,
             "znodes": stats.znodes,
             "data_mebibytes": client::status::round_to_tenths(stats.data_size as f64 / MEBIBYTE),
-            "read_p99": worst(&clients.reads),
-            "write_p99": worst(&clients.updates),
-            "flush_p99": worst(&status.flushes),
+            "read_p99": p99(&clients.reads),
+            "write_p99": p99(&clients.updates),
+            "flush_p99": p99(&status.flushes),
             "uptime": status.uptime().map(|millis| duration(millis / 1000)),
         })
     }

@@ -10,8 +10,7 @@
 //! Spec: `spec/6-server.md`.
 
 use journal::{ChainDigests, Header, OpenRecord, begin_record, end_record, push_start};
-use service::Input;
-use service::Replica;
+use service::{Input, Replica};
 use stateright::actor::Out;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

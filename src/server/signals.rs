@@ -22,23 +22,20 @@ pub struct Signals {
     interrupt: Signal,
     quit: Signal,
     hangup: Signal,
-    /// Operators send these signals to Java servers without intending to stop them. Installing a
-    /// handler disables their default action.
-    _ignored: [Signal; 3],
 }
 
 impl Signals {
     pub fn listen() -> io::Result<Self> {
+        // Operators send these signals to Java servers without intending to stop them. A handler
+        // disables their default action, and Tokio never removes a handler.
+        signal(SignalKind::user_defined1()).map(drop)?;
+        signal(SignalKind::user_defined2()).map(drop)?;
+        signal(SignalKind::alarm()).map(drop)?;
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             quit: signal(SignalKind::quit())?,
             hangup: signal(SignalKind::hangup())?,
-            _ignored: [
-                signal(SignalKind::user_defined1())?,
-                signal(SignalKind::user_defined2())?,
-                signal(SignalKind::alarm())?,
-            ],
         })
     }
 

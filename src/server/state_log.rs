@@ -11,6 +11,7 @@ use types::{Epoch, ServerId};
 use zab::{Divergence, ElectionReason, Role, StepOutcome};
 
 /// Remembers what has been logged, so that only changes produce new lines.
+#[derive(Default)]
 pub struct StateLogger {
     me: ServerId,
     role: Option<RoleSummary>,
@@ -67,11 +68,7 @@ impl StateLogger {
     pub fn new(me: ServerId) -> Self {
         Self {
             me,
-            role: None,
-            election_reason: None,
-            diverged: BTreeMap::new(),
-            mismatch: None,
-            read_only: false,
+            ..Self::default()
         }
     }
 

@@ -246,10 +246,8 @@ impl Delquota {
     /// Returns the names of the selected limits.
     pub fn selected(&self) -> Vec<&'static str> {
         let flags = [self.count, self.bytes, self.count_hard, self.bytes_hard];
-        let names = flags.into_iter().zip(LIMIT_NAMES);
-        names
-            .filter_map(|(is_selected, name)| is_selected.then_some(name))
-            .collect()
+        let selected = LIMIT_NAMES.into_iter().zip(flags).filter(|(_, flag)| *flag);
+        selected.map(|(name, _)| name).collect()
     }
 }
 
@@ -351,15 +349,15 @@ pub fn tokens(line: &str) -> Vec<Token<'_>> {
 
 /// Returns the text of each token, or an error if a quote is not closed.
 pub fn split(line: &str) -> Result<Vec<String>, UsageError> {
-    let texts = tokens(line)
-        .into_iter()
-        .map(|token| match (token.quote, token.text) {
-            (Some(quote), text) if !token.is_closed => Err(UsageError(format!(
-                "missing closing {quote} after {quote}{text}"
-            ))),
-            (_, text) => Ok(text.to_owned()),
-        });
-    texts.collect()
+    let tokens = tokens(line);
+    // An unclosed quote extends to the end of the line.
+    if let Some(last) = tokens.last()
+        && let (Some(quote), false) = (last.quote, last.is_closed)
+    {
+        let problem = format!("missing closing {quote} after {quote}{}", last.text);
+        return Err(UsageError(problem));
+    }
+    Ok(tokens.iter().map(|token| token.text.to_owned()).collect())
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use super::{NO_NODE, Shell, UsageError};
 use anyhow::{Result, anyhow, bail};
 use client::requests;
 use jute::{CreateMode, Reconfiguration, Request, Response};
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use storage::dump::{acl_names, insert_data};
-use znode::Data;
+use znode::{Data, Stat};
 
 /// The number of requests that recursive commands pipeline before they wait for the replies.
 const BATCH_SIZE: usize = 256;
@@ -106,10 +106,10 @@ impl Shell {
         match response {
             Response::Stat(stat) => {
                 let text = show_stat.then(|| output::stat(&stat));
-                Output::new(text.unwrap_or_default(), output::stat_fields(path, &stat))
+                Output::new(text.unwrap_or_default(), znode_fields(path, &stat))
             }
             Response::Data(data, stat) => {
-                let mut json = output::stat_fields(path, &stat);
+                let mut json = znode_fields(path, &stat);
                 insert_data(&mut json, &data);
                 let text: &[u8] = if data.is_null() { b"null" } else { &data };
                 Output::new(text, json).with_stat(show_stat, &stat)
@@ -118,9 +118,7 @@ impl Shell {
                 children.sort();
                 let mut json = json!({"path": path, "children": children});
                 if show_stat {
-                    let mut fields = output::stat_fields(path, &stat);
-                    fields.remove("path");
-                    json["stat"] = fields.into();
+                    json["stat"] = output::stat_fields(&stat).into();
                 }
                 Output::new(format!("[{}]", children.join(", ")), json).with_stat(show_stat, &stat)
             }
@@ -159,9 +157,8 @@ impl Shell {
     /// Checks that a path from the user is absolute, and prepends the chroot.
     pub(super) fn path(&self, path: &str) -> Result<String> {
         if !path.starts_with('/') {
-            bail!(UsageError(format!(
-                "Path must start with / character: {path}"
-            )));
+            let problem = format!("Path must start with / character: {path}");
+            bail!(UsageError(problem));
         }
         Ok(match (self.chroot.as_str(), path) {
             (chroot, "/") if !chroot.is_empty() => chroot.to_owned(),
@@ -215,11 +212,10 @@ impl Shell {
         use CreateMode::{Container, SequentialTtl, Ttl};
         let mode = create.mode();
         let acl = create.acl.as_deref().map(output::parse_acl).transpose()?;
+        let data = create.data.map(String::into_bytes);
         self.send(&create.path, false, |path| Request::Create {
             path,
-            data: create
-                .data
-                .map_or(Data::NULL, |data| data.into_bytes().into()),
+            data: data.map_or(Data::NULL, Data::from),
             acl: acl.unwrap_or_else(|| znode::acl::open_unsafe().to_vec()),
             mode,
             with_stat: matches!(mode, Container | Ttl(_) | SequentialTtl(_)),
@@ -311,6 +307,13 @@ impl Shell {
         let config = String::from_utf8_lossy(&config);
         Ok(Output::new(text(&config), json!({"config": config})).with_stat(show_stat, &stat))
     }
+}
+
+/// Returns the JSON fields that describe a znode.
+fn znode_fields(path: &str, stat: &Stat) -> Map<String, Value> {
+    let mut fields = output::stat_fields(stat);
+    fields.insert("path".to_owned(), path.into());
+    fields
 }
 
 /// Adds the prefix `server.` to each entry of a comma-separated list of members that lacks it.

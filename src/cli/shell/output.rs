@@ -47,9 +47,9 @@ pub fn stat(stat: &Stat) -> String {
     )
 }
 
-/// Returns a path and a stat as JSON fields, with the names that `keepright dump` uses.
-pub fn stat_fields(path: &str, stat: &Stat) -> Map<String, Value> {
-    let mut fields = Map::from_iter([("path".to_owned(), path.into())]);
+/// Returns a stat as JSON fields, with the names that `keepright dump` uses.
+pub fn stat_fields(stat: &Stat) -> Map<String, Value> {
+    let mut fields = Map::new();
     insert_stat(&mut fields, stat);
     fields
 }

@@ -9,6 +9,7 @@ mod worker;
 pub use results::Results;
 
 use crate::{ConnectString, Connector};
+use futures_util::future::join_all;
 use results::Recorder;
 use std::cell::RefCell;
 use std::io;
@@ -68,11 +69,8 @@ impl LoadTest {
         connector: &Connector,
     ) -> io::Result<Self> {
         // The random part keeps the znodes of concurrent tests apart.
-        let prefix = format!(
-            "{}/keepright-bench-{:08x}",
-            target.chroot,
-            getrandom::u32()?
-        );
+        let random = getrandom::u32()?;
+        let prefix = format!("{}/keepright-bench-{random:08x}", target.chroot);
         // The clients send no pings. Each needs one request per second to keep its session.
         let max_clients = workload.rate.unwrap_or(u32::MAX);
         let clients = max_clients.min(workload.clients.into()).max(1);
@@ -90,9 +88,8 @@ impl LoadTest {
             let workers = (first..clients).step_by(thread_count).map(worker).collect();
             let (phase, ready) = (phase.subscribe(), ready.clone());
             let completed = Arc::clone(&completed);
-            threads.push(thread::spawn(move || {
-                run(workers, &phase, &ready, completed)
-            }));
+            let thread = thread::spawn(move || run(workers, &phase, &ready, completed));
+            threads.push(thread);
         }
         drop(ready);
         // Each thread reports once, unless it fails before it connects.
@@ -140,13 +137,9 @@ fn run(
     let results = Results::new();
     let recorder = Rc::new(RefCell::new(Recorder { results, completed }));
     LocalSet::new().block_on(&crate::runtime()?, async {
-        let mut connecting = JoinSet::new();
-        for worker in workers {
-            connecting.spawn_local(worker.start());
-        }
-        let connected: io::Result<Vec<Worker>> = connecting.join_all().await.into_iter().collect();
+        let connected = join_all(workers.into_iter().map(Worker::start)).await;
         // The receiver is gone if another thread has already reported an error.
-        let workers = match connected {
+        let workers: Vec<Worker> = match connected.into_iter().collect() {
             Ok(workers) => workers,
             Err(error) => return drop(ready.send(Err(error))),
         };

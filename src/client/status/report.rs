@@ -99,7 +99,7 @@ impl Role {
     }
 
     /// Returns whether clients of a server in this role can write.
-    fn serves(self) -> bool {
+    pub fn serves(self) -> bool {
         [
             Self::Leader,
             Self::Follower,

@@ -88,6 +88,14 @@ struct PeerChannels {
     last_logged: Option<Instant>,
 }
 
+impl PeerChannels {
+    /// Returns whether the peer has sent nothing for [`SILENCE_TIMEOUT`].
+    fn is_silent(&self, now: Instant) -> bool {
+        let last = self.last_received;
+        last.is_none_or(|last| last + SILENCE_TIMEOUT < now)
+    }
+}
+
 /// A handshake that this server has initiated.
 struct Attempt {
     tls: ClientConnection,
@@ -167,11 +175,8 @@ impl Channels {
     /// # Errors
     /// Fails if there is no channel to the peer and plaintext is not allowed.
     pub fn sealer(&self, peer: ServerId) -> Result<Option<&Arc<Sealer>>, NoChannel> {
-        let sealer = self
-            .peers
-            .get(&peer)
-            .and_then(|state| state.sealer.as_ref());
-        match sealer {
+        let state = self.peers.get(&peer);
+        match state.and_then(|state| state.sealer.as_ref()) {
             Some((_, sealer)) => Ok(Some(sealer)),
             None if self.allow_plaintext => Ok(None),
             None => Err(NoChannel),
@@ -235,9 +240,7 @@ impl Channels {
         self.sweep(now);
         for (peer, address) in peers {
             let state = self.peers.entry(peer).or_default();
-            let is_silent = state
-                .last_received
-                .is_none_or(|last_received| last_received + SILENCE_TIMEOUT < now);
+            let is_silent = state.is_silent(now);
             let is_due = state.renewal.is_some_and(|renewal| renewal <= now);
             if is_silent && self.allow_plaintext {
                 state.sealer = None; // The peer may have switched back to plaintext.
@@ -246,9 +249,7 @@ impl Channels {
                 Some(attempt) if now < attempt.begun + HANDSHAKE_TIMEOUT => {
                     if attempt.sent_at + RETRANSMIT_INTERVAL <= now {
                         attempt.sent_at = now;
-                        let again = attempt.flight.iter().cloned();
-                        self.outbox
-                            .extend(again.map(|datagram| (address, datagram)));
+                        self.outbox.extend(addressed(address, &attempt.flight));
                     }
                 }
                 Some(attempt) if !attempt.tls.is_handshaking() && is_silent => {
@@ -296,9 +297,7 @@ impl Channels {
             responder_index: 0,
         };
         let flight = flight::write(head, &write_handshake(&mut tls));
-        let datagrams = flight.iter().cloned();
-        self.outbox
-            .extend(datagrams.map(|datagram| (address, datagram)));
+        self.outbox.extend(addressed(address, &flight));
         self.peers.entry(peer).or_default().attempt = Some(Attempt {
             tls,
             index,
@@ -312,14 +311,10 @@ impl Channels {
     fn new_index(&self) -> u32 {
         loop {
             let index = self.identity.random_u32();
-            let attempts = self
-                .peers
-                .values()
-                .filter_map(|state| state.attempt.as_ref());
-            let mut attempts = attempts.map(|attempt| attempt.index);
+            let mut attempts = self.peers.values().flat_map(|state| &state.attempt);
             let is_taken = self.channels.contains_key(&index)
                 || self.responses.contains_key(&index)
-                || attempts.any(|taken| taken == index);
+                || attempts.any(|attempt| attempt.index == index);
             if !is_taken {
                 return index;
             }
@@ -394,8 +389,7 @@ impl Channels {
                 flight
             }
         };
-        self.outbox
-            .extend(flight.into_iter().map(|part| (from, part)));
+        self.outbox.extend(addressed(from, &flight));
         Ok(())
     }
 
@@ -429,17 +423,12 @@ impl Channels {
         };
         attempt.flight = flight::write(head, &write_handshake(&mut attempt.tls));
         attempt.sent_at = now;
-        let datagrams = attempt.flight.iter().cloned();
-        self.outbox
-            .extend(datagrams.map(|datagram| (from, datagram)));
+        self.outbox.extend(addressed(from, &attempt.flight));
         let [ours, theirs] = keys(&attempt.tls, head)?;
         let sealer = Arc::new(Sealer::new(&ours, head.responder_index));
         // The peer may not have the new keys yet. While it still sends with the old keys, it also
         // accepts them.
-        let is_silent = state
-            .last_received
-            .is_none_or(|last_received| last_received + SILENCE_TIMEOUT < now);
-        if state.sealer.is_none() || is_silent {
+        if state.sealer.is_none() || state.is_silent(now) {
             state.sealer = Some((now, Arc::clone(&sealer)));
         }
         let channel = Channel::new(now, peer, Opener::new(&theirs), sealer);
@@ -526,6 +515,11 @@ impl Channel {
             ends: None,
         }
     }
+}
+
+/// Pairs each datagram of a flight with its destination.
+fn addressed(to: SocketAddr, flight: &[Vec<u8>]) -> impl Iterator<Item = (SocketAddr, Vec<u8>)> {
+    flight.iter().map(move |datagram| (to, datagram.clone()))
 }
 
 /// Passes received handshake bytes to TLS.

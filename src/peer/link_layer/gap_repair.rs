@@ -180,10 +180,8 @@ impl GapRepair {
             self.bytes -= length;
             if after == position.last {
                 // A message that arrived early also counts toward the response.
-                if let Some(pending) = self
-                    .pending
-                    .as_mut()
-                    .filter(|pending| after < pending.through)
+                if let Some(pending) = &mut self.pending
+                    && after < pending.through
                 {
                     pending.missing = pending.missing.saturating_sub(length as u32);
                 }

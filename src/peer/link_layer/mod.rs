@@ -133,10 +133,9 @@ impl LinkLayer {
             )
         );
         if !may_be_long {
+            let tag = send_filter::tag(message);
             return match self.encoder.encode(message) {
-                Ok(bytes) => self
-                    .transport
-                    .send(now, to, send_filter::tag(message), bytes),
+                Ok(bytes) => self.transport.send(now, to, tag, bytes),
                 Err(error) => cannot_encode(to, &error),
             };
         }
@@ -144,7 +143,7 @@ impl LinkLayer {
             return;
         }
         match encoding::encode_if_small(message).transpose() {
-            Some(bytes) => self.send_encoded(now, to, None, bytes),
+            Some(bytes) => self.send_encoded(now, to, bytes),
             None => {
                 self.waiting.insert(to);
                 self.to_encode.push(Encoding::new(to, message));
@@ -163,19 +162,13 @@ impl LinkLayer {
         let Encoded { to, bytes } = encoded;
         self.waiting.remove(to);
         if !self.send_filter.is_unrelated(state, to) {
-            self.send_encoded(now, to, None, bytes);
+            self.send_encoded(now, to, bytes);
         }
     }
 
-    fn send_encoded(
-        &mut self,
-        now: Instant,
-        to: ServerId,
-        tag: Option<u64>,
-        bytes: postcard::Result<Vec<u8>>,
-    ) {
+    fn send_encoded(&mut self, now: Instant, to: ServerId, bytes: postcard::Result<Vec<u8>>) {
         match bytes {
-            Ok(bytes) => self.transport.send(now, to, tag, bytes),
+            Ok(bytes) => self.transport.send(now, to, None, bytes),
             Err(error) => cannot_encode(to, &error),
         }
     }
@@ -187,16 +180,11 @@ impl LinkLayer {
 
     /// Processes a received datagram.
     pub fn on_datagram(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
-        let (arrived, undecodable) = (&mut self.arrived, &mut self.undecodable);
-        self.transport.on_datagram(
-            now,
-            from,
-            datagram,
-            |peer, bytes| match postcard::from_bytes::<PeerMsg>(bytes) {
-                Ok(message) => arrived.push_back((peer, message, bytes.len())),
-                Err(_) => *undecodable += 1,
-            },
-        );
+        let deliver = |peer, bytes: &[u8]| match postcard::from_bytes::<PeerMsg>(bytes) {
+            Ok(message) => self.arrived.push_back((peer, message, bytes.len())),
+            Err(_) => self.undecodable += 1,
+        };
+        self.transport.on_datagram(now, from, datagram, deliver);
     }
 
     /// Returns the number of undecodable messages since the previous call.
@@ -233,7 +221,7 @@ impl LinkLayer {
                 self.transport.send_epoch_ended(peer, epoch);
             }
             if let Some(notification) = leader_loss::redirect(state, &message) {
-                self.send_encoded(now, peer, None, encoding::encode(&notification));
+                self.send_encoded(now, peer, encoding::encode(&notification));
             }
             let me = self.transport.own();
             let lost = if leader_loss::signals_leader_loss(state, peer, &message) {
@@ -295,7 +283,7 @@ impl LinkLayer {
     ) {
         self.credit = MAX_BUFFERED_PER_ITERATION;
         for (peer, message) in std::mem::take(&mut self.accepted) {
-            self.send_encoded(now, peer, None, encoding::encode(&message));
+            self.send_encoded(now, peer, encoding::encode(&message));
         }
         for (peer, request) in self.transport.take_requests() {
             send_filter::retransmit(zab, state, &mut self.transport, now, peer, request);

@@ -110,12 +110,7 @@ impl SendFilter {
     /// Records the learners' acknowledgements at the time of a retransmission.
     pub fn on_repeated(&mut self, state: &State<ZooKeeper>) {
         self.acked.clear();
-        self.acked.extend(
-            acked(state)
-                .into_iter()
-                .flatten()
-                .map(|(peer, zxid)| (*peer, *zxid)),
-        );
+        self.acked.extend(acked(state).into_iter().flatten());
     }
 
     /// Returns whether a learner has acknowledged more since the previous retransmission. If so,
@@ -176,12 +171,7 @@ fn was_sent(state: &State<ZooKeeper>, to: ServerId, request: &Request) -> bool {
 pub fn tag(message: &PeerMsg) -> Option<u64> {
     match message {
         PeerMsg::Zab(message) => zxid(message).map(|zxid| zxid.0),
-        PeerMsg::Forward(_)
-        | PeerMsg::Accepted { .. }
-        | PeerMsg::StreamRejected { .. }
-        | PeerMsg::Touch { .. }
-        | PeerMsg::DeclineLeadership { .. }
-        | PeerMsg::DigestMismatch { .. } => None,
+        _ => None,
     }
 }
 
@@ -190,24 +180,13 @@ fn zxid(message: &Message<ZooKeeper>) -> Option<Zxid> {
     match message {
         Message::Propose(zab::Proposal { entry, .. })
         | Message::Inform(zab::Inform { entry, .. }) => Some(entry.zxid),
-        Message::Notification(_)
-        | Message::FollowerInfo(_)
-        | Message::NewEpoch(_)
-        | Message::Reject(_)
-        | Message::AckEpoch(_)
-        | Message::Sync(_)
-        | Message::NewLeader(_)
-        | Message::Ack(_)
-        | Message::Commit(_) => None,
+        _ => None,
     }
 }
 
 /// Returns whether this server leads and has recent contact with `peer` as its learner.
 fn is_active(state: &State<ZooKeeper>, peer: ServerId) -> bool {
-    match state.role() {
-        Role::Leading(leader) => leader.active.contains(peer),
-        Role::Looking(_) | Role::Following(_) => false,
-    }
+    matches!(state.role(), Role::Leading(leader) if leader.active.contains(peer))
 }
 
 /// Returns the last zxid that each learner has acknowledged, if this server is in the broadcast

@@ -47,7 +47,7 @@ pub struct Links {
     lost: ServerSet,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Link {
     /// The number of intervals since the peer's last heartbeat.
     silent: u32,
@@ -77,12 +77,8 @@ impl Links {
     /// Processes a heartbeat from `peer`. `me` is the id of this server.
     pub(super) fn on_heartbeat(&mut self, me: ServerId, peer: ServerId, heartbeat: LinkHeartbeat) {
         let link = self.links.entry(peer).or_insert(Link {
-            silent: 0,
-            quiet: 0,
             sequence: heartbeat.sequence,
-            pause: 0,
-            omissions: 0,
-            receives_from: ServerSet::EMPTY,
+            ..Link::default()
         });
         let was_up = link.is_up();
         if link.is_receiving() {

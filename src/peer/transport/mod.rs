@@ -128,19 +128,15 @@ impl Transport {
     }
 
     /// Returns this transport with authentication and encryption.
-    pub fn with_channels(self, channels: Channels) -> Self {
-        Self {
-            channels: Some(channels),
-            ..self
-        }
+    pub fn with_channels(mut self, channels: Channels) -> Self {
+        self.channels = Some(channels);
+        self
     }
 
     /// Returns the expiry time of this server's certificate in seconds since the Unix epoch, or
     /// `None` if it has no certificate.
     pub fn certificate_expiry(&self) -> Option<i64> {
-        self.channels
-            .as_ref()
-            .and_then(Channels::certificate_expiry)
+        self.channels.as_ref()?.certificate_expiry()
     }
 
     /// Replaces this server's credentials. Has no effect on a plaintext transport.

@@ -33,6 +33,7 @@ const REORDERING: u64 = 3;
 const TIMEOUTS_UNTIL_SLOW_START: u32 = 3;
 
 /// The large messages that are queued or in flight to one peer.
+#[derive(Default)]
 pub(super) struct Outgoing {
     /// The length of a fragment, in bytes.
     chunk: u32,
@@ -116,20 +117,8 @@ impl Outgoing {
         Self {
             chunk,
             next_id: MessageId(first_id),
-            messages: BTreeMap::new(),
-            keys: BTreeMap::new(),
-            unsent: VecDeque::new(),
-            queued: 0,
-            in_flight: VecDeque::new(),
-            first_sequence: 0,
-            unacked: 0,
-            newest: 0,
-            lost: VecDeque::new(),
             window: Window::new((MAX_WINDOW_BYTES / chunk).max(8)),
-            rtt: RttEstimator::default(),
-            probed: None,
-            progress: Progress::default(),
-            dropped: 0,
+            ..Self::default()
         }
     }
 
@@ -422,6 +411,7 @@ fn acknowledges(ack: &Ack, index: u32) -> bool {
 }
 
 /// The congestion window, in fragments.
+#[derive(Default)]
 struct Window {
     size: usize,
     most: usize,
@@ -440,8 +430,7 @@ impl Window {
             size: 4,
             most: most as usize,
             threshold: most as usize,
-            credit: 0,
-            reduced: None,
+            ..Self::default()
         }
     }
 

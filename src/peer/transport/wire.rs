@@ -61,7 +61,7 @@ pub(super) const ACK_SPAN_FRAGMENTS: u32 = 8 * 1024;
 
 /// The id of a fragmented message. Each sender counts up from a random number, so ids are very
 /// unlikely to repeat after a restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MessageId(pub(super) u64);
 
 /// Describes the message to which a fragment belongs. Fragments that differ in it belong to
@@ -237,9 +237,7 @@ pub(super) fn read(datagram: &[u8]) -> Option<(ServerId, Datagram<'_>)> {
             let mut messages = Vec::new();
             while !rest.is_empty() {
                 let length = take_u32(&mut rest)? as usize;
-                let (message, after) = rest.split_at_checked(length)?;
-                messages.push(message);
-                rest = after;
+                messages.push(rest.split_off(..length)?);
             }
             Datagram::Messages(messages)
         }
@@ -294,15 +292,11 @@ fn read_fragment(
 }
 
 fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(u32::from_be_bytes(*number))
+    Some(u32::from_be_bytes(*bytes.split_off(..4)?.first_chunk()?))
 }
 
 fn take_u64(bytes: &mut &[u8]) -> Option<u64> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(u64::from_be_bytes(*number))
+    Some(u64::from_be_bytes(*bytes.split_off(..8)?.first_chunk()?))
 }
 
 fn take_id(bytes: &mut &[u8]) -> Option<MessageId> {
