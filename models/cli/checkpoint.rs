@@ -33,11 +33,6 @@ pub struct CheckpointOptions {
 }
 
 impl CheckpointOptions {
-    /// Returns the checkpoint directory, if any.
-    pub fn directory(&self) -> Option<&PathBuf> {
-        self.checkpoint.as_ref().or(self.resume.as_ref())
-    }
-
     /// Returns the directory for `--spill`, if any. Creates it now, so that an error appears at
     /// once and not hours later.
     pub fn spill_directory(&self) -> Result<Option<&'static Path>> {
@@ -52,24 +47,11 @@ impl CheckpointOptions {
     /// Returns the checkpoint configuration, if any. `planned` has the commands of the searches.
     /// When resuming, a checkpoint must match one of them and the number of `processes`.
     pub fn config(&self, planned: &[String], processes: usize) -> Result<Option<CheckpointConfig>> {
-        let Some(directory) = self.directory() else {
+        let Some(directory) = self.checkpoint.as_ref().or(self.resume.as_ref()) else {
             return Ok(None);
         };
-        if let Some(directory) = &self.resume {
-            let saved = CheckpointInfo::all_in(directory);
-            let is_planned = |info: &CheckpointInfo| {
-                info.processes == processes && planned.contains(&info.description)
-            };
-            if !saved.iter().any(is_planned) {
-                let path = directory.display();
-                return Err(Error::usage(match saved.last() {
-                    None => format!("--resume: there is no checkpoint in {path}"),
-                    Some(info) => format!(
-                        "--resume: the checkpoint in {path} belongs to a different search: {}",
-                        difference(info, planned, processes)
-                    ),
-                }));
-            }
+        if self.resume.is_some() {
+            check_resumable(directory, planned, processes)?;
         }
         Ok(Some(CheckpointConfig {
             directory: Box::leak(directory.clone().into_boxed_path()),
@@ -80,31 +62,39 @@ impl CheckpointOptions {
     }
 }
 
-/// Describes a checkpoint and how it differs from the planned search.
-fn difference(saved: &CheckpointInfo, planned: &[String], processes: usize) -> String {
-    let CheckpointInfo {
-        description, depth, ..
-    } = saved;
-    let mut text = format!("check run {description}, to depth {depth}");
-    if saved.processes != processes {
-        let (theirs, ours) = (saved.processes, processes);
-        text.push_str(&format!(
-            "\n  processes: {theirs} in the checkpoint, {ours} now"
-        ));
+/// Fails unless `directory` has a checkpoint of one of the `planned` searches. The error lists the
+/// differences.
+fn check_resumable(directory: &Path, planned: &[String], processes: usize) -> Result<()> {
+    let (all, path) = (CheckpointInfo::all_in(directory), directory.display());
+    let mut of_planned = all
+        .iter()
+        .filter(|info| planned.contains(&info.description));
+    if of_planned.any(|info| info.processes == processes) {
+        return Ok(());
     }
+    let Some(saved) = all.last() else {
+        let problem = format!("--resume: there is no checkpoint in {path}");
+        return Err(Error::Usage(problem));
+    };
+    let mut problem = format!(
+        "--resume: the checkpoint in {path} belongs to a different search: check run {}, to depth {}",
+        saved.description, saved.depth
+    );
+    let mut compare = |name: &str, theirs: &str, ours: &str| {
+        if theirs != ours {
+            problem += &format!("\n  {name}: {theirs} in the checkpoint, {ours} now");
+        }
+    };
+    let [theirs, ours] = [saved.processes, processes].map(|count| count.to_string());
+    compare("processes", &theirs, &ours);
     if let [planned] = planned {
-        let (theirs, ours) = (options(description), options(planned));
-        let names: BTreeSet<&str> = theirs.keys().chain(ours.keys()).copied().collect();
-        for name in names {
+        let (theirs, ours) = (options(&saved.description), options(planned));
+        for name in BTreeSet::from_iter(theirs.keys().chain(ours.keys())) {
             let [theirs, ours] = [&theirs, &ours].map(|all| all.get(name).map_or("unset", |v| *v));
-            if theirs != ours {
-                text.push_str(&format!(
-                    "\n  {name}: {theirs} in the checkpoint, {ours} now"
-                ));
-            }
+            compare(name, theirs, ours);
         }
     }
-    text
+    Err(Error::Usage(problem))
 }
 
 /// Splits a command into its model and its options, each with its value.

@@ -15,6 +15,7 @@ use explore::run::{Run, interrupted};
 use search::engine::Limits;
 use search::intern::fingerprint;
 use search::workers::{Failure, WorkerGroup};
+use std::io;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -37,7 +38,7 @@ pub struct WorkerOptions {
     #[arg(long, value_name = "FILE", requires = "process")]
     hosts: Option<String>,
     /// The index of this process in --hosts, starting at 0
-    #[arg(long, value_name = "I", requires = "hosts")]
+    #[arg(long, value_name = "I", requires = "hosts", conflicts_with = "workers")]
     process: Option<usize>,
     #[command(flatten)]
     checkpoints: CheckpointOptions,
@@ -46,9 +47,12 @@ pub struct WorkerOptions {
 /// This process's membership in a group of workers.
 struct JoinedGroup {
     member: &'static Member,
-    /// The workers that this process has started.
-    children: Vec<Child>,
+    children: Children,
 }
+
+/// The workers that this process has started. Dropping them kills those that still run.
+#[derive(Default)]
+struct Children(Vec<Child>);
 
 impl WorkerOptions {
     /// Runs `plan`, together with the other worker processes if there are any.
@@ -59,25 +63,21 @@ impl WorkerOptions {
         output: &OutputOptions,
     ) -> Result<Results> {
         let planned: Vec<String> = plan.runs.iter().map(|run| run.command()).collect();
-        let limits = Limits {
-            checkpoint: self.checkpoints.config(&planned, self.processes()?)?,
+        let hosts = self.hosts.as_deref().map(parse).transpose()?;
+        let local_workers = self.workers.unwrap_or(1).into();
+        let processes = hosts.as_ref().map_or(local_workers, Hosts::count);
+        let mut limits = Limits {
+            checkpoint: self.checkpoints.config(&planned, processes)?,
             spill: self.checkpoints.spill_directory()?,
+            max_states_with_parents: MAX_STATES_WITH_PARENTS,
             ..self.limits(limits)
         };
-        let group = self.join(&planned, limits)?;
-        let workers = group
-            .as_ref()
-            .map(|group| group.member as &'static dyn WorkerGroup);
-        let limits = Limits {
-            workers,
+        let group = self.join(hosts, &planned, limits)?;
+        if let Some(group) = &group {
+            limits.workers = Some(group.member);
             // Parent links double the traffic between workers, and most searches never need a path.
-            max_states_with_parents: if workers.is_some() {
-                0
-            } else {
-                MAX_STATES_WITH_PARENTS
-            },
-            ..limits
-        };
+            limits.max_states_with_parents = 0;
+        }
         let no_files = OutputFiles::default();
         let is_first = self.process.is_none_or(|index| index == 0);
         let files = if is_first { &output.files } else { &no_files };
@@ -86,12 +86,6 @@ impl WorkerOptions {
             group.leave(&results.runs);
         }
         Ok(results)
-    }
-
-    /// Returns the number of worker processes.
-    fn processes(&self) -> Result<usize> {
-        let hosts = self.hosts.as_deref().map(parse).transpose()?;
-        Ok(hosts.map_or(self.workers.unwrap_or(1).into(), |hosts| hosts.count()))
     }
 
     /// Returns the limits of this process. Local workers split the memory limit. They also split
@@ -108,37 +102,30 @@ impl WorkerOptions {
 
     /// Starts or waits for the other workers. Returns `None` for a single process without
     /// checkpoints.
-    fn join(&self, planned: &[String], limits: Limits) -> Result<Option<JoinedGroup>> {
-        let (hosts, index, mut children) = match (self.workers, &self.hosts) {
-            (None, None) if self.checkpoints.directory().is_none() => return Ok(None),
-            (None, None) => {
-                let member = Box::leak(Box::new(Member::alone()));
-                return Ok(Some(JoinedGroup {
-                    member,
-                    children: Vec::new(),
-                }));
+    fn join(
+        &self,
+        mut hosts: Option<Hosts>,
+        planned: &[String],
+        limits: Limits,
+    ) -> Result<Option<JoinedGroup>> {
+        let mut children = Children::default();
+        if let Some(workers) = self.workers {
+            let local = free_ports(workers).map_err(Error::io("no free port on this machine"))?;
+            for index in 1..workers {
+                children.0.push(start(&local, index, limits)?);
             }
-            (Some(workers), _) => {
-                let hosts = free_ports(workers.into())?;
-                let children = (1..usize::from(workers)).map(|index| start(&hosts, index, limits));
-                let children = children.collect::<Result<_, _>>()?;
-                (Hosts::new(hosts), 0, children)
-            }
-            (None, Some(hosts)) => (parse(hosts)?, self.process.unwrap_or_default(), Vec::new()),
-        };
+            hosts = Some(Hosts::new(local));
+        }
         // Checkpointing and resuming add messages, so all workers must agree on these options too.
         let resumes = limits.checkpoint.map(|config| config.resume);
         let purpose = fingerprint(&(env!("CARGO_PKG_VERSION"), planned, resumes));
-        let member = connect(&hosts, index, purpose, &mut || {
-            check_running(&mut children).map_err(|error| error.to_string())
-        });
-        let member = match member {
-            Ok(member) => Box::leak(Box::new(member)),
-            Err(error) => {
-                kill_all(&mut children);
-                return Err(error.into());
-            }
+        let index = self.process.unwrap_or_default();
+        let member = match hosts {
+            Some(hosts) => connect(&hosts, index, purpose, &mut || children.check_running())?,
+            None if limits.checkpoint.is_some() => Member::alone(),
+            None => return Ok(None),
         };
+        let member = Box::leak(Box::new(member));
         Ok(Some(JoinedGroup { member, children }))
     }
 }
@@ -165,7 +152,7 @@ impl JoinedGroup {
             errln!(
                 "{count} processes sent {sent:.1} bytes and used {memory:.1} bytes of memory per state"
             );
-            for child in &mut self.children {
+            for child in &mut self.children.0 {
                 // The child has finished its work, so its exit status does not matter.
                 let _ended = child.wait();
             }
@@ -173,48 +160,51 @@ impl JoinedGroup {
     }
 }
 
-impl Drop for JoinedGroup {
-    fn drop(&mut self) {
-        kill_all(&mut self.children);
+impl Children {
+    /// Fails if a child has exited before the search has started.
+    fn check_running(&mut self) -> Result<(), distributed::Error> {
+        for (index, child) in (1..).zip(&mut self.0) {
+            if let Ok(Some(status)) = child.try_wait() {
+                return Err(distributed::Error::Exited(index, status));
+            }
+        }
+        Ok(())
     }
 }
 
-fn kill_all(children: &mut [Child]) {
-    for child in children {
-        // An error means that the child has already exited.
-        let _killed = child.kill();
-        let _ended = child.wait();
+impl Drop for Children {
+    fn drop(&mut self) {
+        for child in &mut self.0 {
+            // An error means that the child has already exited.
+            let _killed = child.kill();
+            let _ended = child.wait();
+        }
     }
 }
 
 /// Parses the value of `--hosts`: a list of addresses, or the path of a file.
-fn parse(hosts: &str) -> Result<Hosts> {
+fn parse(hosts: &str) -> Result<Hosts, distributed::Error> {
     if hosts.contains(',') {
         Hosts::parse("--hosts", &hosts.replace(',', "\n"))
     } else {
         Hosts::read(Path::new(hosts))
     }
-    .map_err(Error::from)
 }
 
 /// Returns `count` unused addresses on localhost.
-fn free_ports(count: usize) -> Result<Vec<String>> {
+fn free_ports(count: u16) -> io::Result<Vec<String>> {
+    // All listeners stay open until the end, so that their ports differ.
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
-    let listeners: Vec<_> = listeners
-        .collect::<Result<_, _>>()
-        .map_err(Error::io("no free port on this machine"))?;
-    let addresses = listeners.iter().map(TcpListener::local_addr);
-    let addresses = addresses.map(|address| address.map(|address| address.to_string()));
-    addresses
-        .collect::<Result<_, _>>()
-        .map_err(Error::io("no free port on this machine"))
+    let listeners = listeners.collect::<io::Result<Vec<_>>>()?;
+    let address = |listener: &TcpListener| Ok(listener.local_addr()?.to_string());
+    listeners.iter().map(address).collect()
 }
 
 /// The options that are not passed on unchanged to a child process.
 const PER_PROCESS_OPTIONS: [&str; 3] = ["--workers", "--threads", "--max-memory"];
 
 /// Starts worker `index` with the options and the limits of this process.
-fn start(hosts: &[String], index: usize, limits: Limits) -> Result<Child> {
+fn start(hosts: &[String], index: u16, limits: Limits) -> Result<Child> {
     let program =
         std::env::current_exe().map_err(Error::io("cannot find this program's executable"))?;
     let mut options = Vec::new();
@@ -238,18 +228,6 @@ fn start(hosts: &[String], index: usize, limits: Limits) -> Result<Child> {
         .stderr(Stdio::null())
         .spawn()
         .map_err(Error::io(format!("cannot start process {index}")))
-}
-
-/// Fails if a child has exited before the search has started.
-fn check_running(children: &mut [Child]) -> Result<()> {
-    for (index, child) in (1..).zip(children) {
-        if let Ok(Some(status)) = child.try_wait() {
-            return Err(Error::usage(format!(
-                "process {index} exited before it joined the search: {status}"
-            )));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl Handshake {
 ///
 /// `purpose` identifies the search and must be the same in all processes. While it waits, the
 /// function calls `is_needed` regularly. If `is_needed` returns an error, the function stops
-/// waiting and fails with that message.
+/// waiting and fails with that error.
 ///
 /// # Errors
 /// Fails if `index` is not in `hosts`, the process cannot listen, or `is_needed` returns an error.
@@ -137,7 +137,7 @@ pub fn connect(
     hosts: &Hosts,
     index: usize,
     purpose: u64,
-    is_needed: &mut dyn FnMut() -> Result<(), String>,
+    is_needed: &mut dyn FnMut() -> Result<(), Error>,
 ) -> Result<Member, Error> {
     let count = hosts.count();
     let own = hosts
@@ -157,7 +157,7 @@ pub fn connect(
     // Each process connects to those with a lower index and accepts those with a higher index.
     while let Some(missing) = (0..count).find(|other| *other != index && streams[*other].is_none())
     {
-        is_needed().map_err(Error::Cancelled)?;
+        is_needed()?;
         if !has_printed && started.elapsed() > WAITING_NOTICE_DELAY {
             has_printed = true;
             errln!("waiting for process {missing} at {}", hosts.0[missing]);

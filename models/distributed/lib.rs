@@ -59,9 +59,9 @@ pub enum Error {
          each a different --process"
     )]
     DifferentHosts(usize, u64),
-    /// The caller cancelled the wait for this reason.
-    #[error("{0}")]
-    Cancelled(String),
+    /// The process with this index exited while the others waited for it.
+    #[error("process {0} exited before it joined the search: {1}")]
+    Exited(usize, std::process::ExitStatus),
     /// The system could not start a thread that reads from a connection.
     #[error("cannot start the communication threads: {0}")]
     Start(io::Error),

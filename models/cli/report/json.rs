@@ -12,7 +12,6 @@ use explore::run::Run;
 use explore::summary;
 use explore::trace::TraceReport;
 use models::bugs::Bug;
-use models::mutants;
 use search::engine::{End, Outcome};
 use serde_json::{Value, json};
 
@@ -85,9 +84,9 @@ pub fn bugs(results: &[BugResult], traces: &[TraceReport], unmodified: &Controls
 
 /// Returns the report of `check list`.
 pub fn list(filter: &Filter) -> Value {
-    let mutants = mutants::everywhere()
-        .filter(|(name, case)| filter.matches(&["mutants", name, case.invariant()]))
-        .map(|(name, case)| json!({ "name": name, "configuration": case.configuration(), "invariant": case.invariant() }));
+    let mutants = filter.mutants().map(|(name, case)| {
+json!({ "name": name, "configuration": case.configuration(), "invariant": case.invariant() })
+});
     json!({
         "report": "list",
         "version": VERSION,

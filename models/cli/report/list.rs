@@ -39,10 +39,15 @@ impl Filter {
     }
 
     /// Returns whether any of `fields` contains the text.
-    pub fn matches(&self, fields: &[&str]) -> bool {
-        fields
-            .iter()
-            .any(|field| field.to_lowercase().contains(&self.0))
+    fn matches(&self, fields: &[&str]) -> bool {
+        let mut fields = fields.iter();
+        fields.any(|field| field.to_lowercase().contains(&self.0))
+    }
+
+    /// Returns the cases of the selected mutants. The violated invariant also counts as a match.
+    pub fn mutants(&self) -> impl Iterator<Item = mutants::Named> {
+        let all = mutants::everywhere();
+        all.filter(|(name, case)| self.matches(&["mutants", name, case.invariant()]))
     }
 
     /// Returns the selected bugs. The name of the system also counts as a match.
@@ -70,15 +75,14 @@ impl Filter {
     }
 }
 
-/// Returns every model.
-pub fn models() -> Vec<ModelEntry> {
-    fn model(
+impl ModelEntry {
+    fn new(
         name: &'static str,
         about: &'static str,
         bounds: &[impl ToString],
         invariants: Vec<&'static str>,
-    ) -> ModelEntry {
-        ModelEntry {
+    ) -> Self {
+        Self {
             name,
             about,
             bounds: bounds.iter().map(ToString::to_string).collect(),
@@ -87,48 +91,30 @@ pub fn models() -> Vec<ModelEntry> {
             claims: Vec::new(),
         }
     }
-    let of_zab = catalogue::ALL.iter();
-    let mut models: Vec<_> = of_zab
-        .map(|spec| {
-            model(
-                spec.setting.name,
-                spec.about,
-                spec.bounds,
-                spec.invariants(),
-            )
-        })
-        .collect();
+}
+
+/// Returns every model.
+pub fn models() -> Vec<ModelEntry> {
+    let mut models = Vec::new();
+    for spec in catalogue::ALL {
+        let (name, ids) = (spec.setting.name, spec.invariants());
+        models.push(ModelEntry::new(name, spec.about, spec.bounds, ids));
+    }
     let ids = unbounded::invariants(unbounded::BOUNDS[0]);
-    models.push(model(
-        unbounded::NAME,
-        unbounded::ABOUT,
-        unbounded::BOUNDS,
-        ids,
-    ));
-    let ids = service::invariants::ALL
-        .iter()
-        .map(|invariant| invariant.id);
+    let model = ModelEntry::new(unbounded::NAME, unbounded::ABOUT, unbounded::BOUNDS, ids);
+    models.push(model);
+    let ids = service::invariants::ALL.iter().map(|i| i.id).collect();
     models.push(ModelEntry {
         scenarios: scenarios().collect(),
-        ..model(
-            service::NAME,
-            service::ABOUT,
-            service::BOUNDS,
-            ids.collect(),
-        )
+        ..ModelEntry::new(service::NAME, service::ABOUT, service::BOUNDS, ids)
     });
-    models.extend(protocols::ALL.iter().map(|kind| {
-        let info = &kind.info;
-        let ids = kind.invariants.iter().map(|invariant| invariant.id);
-        ModelEntry {
-            claims: kind
-                .claims(None)
-                .iter()
-                .map(|claim| claim.property.id)
-                .collect(),
-            ..model(info.name, info.about, info.bounds, ids.collect())
-        }
-    }));
+    for kind in protocols::ALL.iter() {
+        let ids = kind.invariants.iter().map(|i| i.id).collect();
+        models.push(ModelEntry {
+            claims: kind.claims(None).iter().map(|c| c.property.id).collect(),
+            ..ModelEntry::new(kind.info.name, kind.info.about, kind.info.bounds, ids)
+        });
+    }
     models
 }
 
@@ -154,92 +140,67 @@ fn invariants() -> Vec<Entry> {
     static SPEC: LazyLock<Spec> = LazyLock::new(|| {
         toml::from_str(include_str!("invariants.toml")).expect("the list of invariants is valid")
     });
-    let of_keepright = SPEC
-        .invariant
-        .iter()
-        .map(|invariant| (&*invariant.id, &*invariant.prose));
+    let of_keepright = SPEC.invariant.iter().map(|i| (&*i.id, &*i.prose));
     let others = protocols::ALL.iter().flat_map(|kind| &kind.invariants);
+    let entry = |(name, prose): (_, &'static str)| {
+        let about = prose
+            .find(". ")
+            .map_or(prose, |end| &prose[..=end])
+            .trim_end();
+        Entry { name, about }
+    };
     let all = of_keepright.chain(others.map(|invariant| (invariant.id, invariant.prose)));
-    all.map(|(name, prose)| Entry {
-        name,
-        about: prose
-            .split_inclusive(". ")
-            .next()
-            .unwrap_or(prose)
-            .trim_end(),
-    })
-    .collect()
+    all.map(entry).collect()
 }
 
 /// Formats the entries that `filter` selects. Returns an empty string if there are none.
 pub fn text(filter: &Filter) -> String {
-    let line = |name: &str, about: &str| wrapped(&format!("  {name}: "), 6, about);
+    let line = |name: &str, about: &str| wrapped(&format!("  {name}: "), 6, about) + "\n";
     let mut text = String::new();
-    let mut section = |heading: &str, lines: Vec<String>| {
+    let mut section = |heading: &str, lines: String| {
         if !lines.is_empty() {
-            text += &format!("{heading}\n{}\n\n", lines.join("\n"));
+            text += &format!("{heading}\n{lines}\n");
         }
     };
-    let models = filter.models().into_iter().map(|model| {
-        let mut text = line(model.name, model.about);
+
+    let mut lines = String::new();
+    for model in filter.models() {
+        lines += &line(model.name, model.about);
         // Details are long, so they are shown only for the model that the filter names.
         if model.name == filter.0 {
-            text.extend(
-                model
-                    .bounds
-                    .iter()
-                    .map(|bounds| format!("\n      {bounds}")),
-            );
+            lines.extend(model.bounds.iter().map(|text| format!("      {text}\n")));
         }
-        text
-    });
-    section(
-        "Models (check run NAME; to see the recorded bounds: check list NAME)",
-        models.collect(),
-    );
-    let invariants = filter.invariants().into_iter();
-    section(
-        "Invariants",
-        invariants
-            .map(|entry| line(entry.name, entry.about))
-            .collect(),
-    );
-    let scenarios =
-        scenarios().filter(|entry| filter.matches(&["scenarios", entry.name, entry.about]));
-    section(
-        "Scenarios (check run service --scenario NAME)",
-        scenarios
-            .map(|entry| line(entry.name, entry.about))
-            .collect(),
-    );
+    }
+    let heading = "Models (check run NAME; to see the recorded bounds: check list NAME)";
+    section(heading, lines);
+
+    let entry = |entry: Entry| line(entry.name, entry.about);
+    let lines = filter.invariants().into_iter().map(entry);
+    section("Invariants", lines.collect());
+
+    let selected = scenarios().filter(|s| filter.matches(&["scenarios", s.name, s.about]));
+    let heading = "Scenarios (check run service --scenario NAME)";
+    section(heading, selected.map(entry).collect());
+
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claim| (claim.property.id, claim.property.prose));
     let claims = claims.filter(|(id, prose)| filter.matches(&["claims", id, prose]));
-    section(
-        "Known weaknesses of the other protocols (check run PROTOCOL --claim NAME)",
-        claims.map(|(id, prose)| line(id, prose)).collect(),
-    );
-    let mutants = mutants::everywhere().map(|(name, case)| (name, case.invariant()));
-    let mutants: BTreeSet<_> = mutants
-        .filter(|(name, id)| filter.matches(&["mutants", name, id]))
-        .collect();
-    section(
-        "Mutants (check mutants NAME)",
-        mutants
-            .iter()
-            .map(|(name, id)| line(name, &format!("violates {id}")))
-            .collect(),
-    );
-    section(
-        "Historical bugs (check bugs NAME)",
-        filter
-            .bugs()
-            .map(|bug| line(&bug.name, &bug.title))
-            .collect(),
-    );
+    let heading = "Known weaknesses of the other protocols (check run PROTOCOL --claim NAME)";
+    section(heading, claims.map(|(id, prose)| line(id, prose)).collect());
+
+    let mutants = filter
+        .mutants()
+        .map(|(name, case)| (name, case.invariant()));
+    let mutants = BTreeSet::from_iter(mutants).into_iter();
+    let lines = mutants.map(|(name, id)| line(name, &format!("violates {id}")));
+    section("Mutants (check mutants NAME)", lines.collect());
+
+    let lines = filter.bugs().map(|bug| line(&bug.name, &bug.title));
+    section("Historical bugs (check bugs NAME)", lines.collect());
+
     if filter.0.is_empty() || filter.0 == "events" {
         let heading = "Number of recorded configurations that combine each pair of events";
-        section(heading, vec![events::table().trim_end().to_owned()]);
+        section(heading, events::table());
     }
     text
 }
