@@ -2,9 +2,9 @@
 //!
 //! A combined verdict is PASSED only if every part ran to completion and passed.
 
-use anstyle::{AnsiColor, Style};
+use crate::style::Palette;
+use std::cmp::Ordering;
 use std::fmt;
-use std::io::Write;
 
 /// The result of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,18 +44,14 @@ impl Conclusion {
 
     /// Combines two conclusions. The result has the worse verdict and only the reasons for that
     /// verdict.
-    pub fn and(mut self, other: Self) -> Self {
-        let totals = self.totals.take().or(other.totals.clone());
-        let mut both = match self.verdict.cmp(&other.verdict) {
-            std::cmp::Ordering::Less => other,
-            std::cmp::Ordering::Greater => self,
-            std::cmp::Ordering::Equal => {
-                self.reasons.extend(other.reasons);
-                self
-            }
-        };
-        both.totals = totals;
-        both
+    pub fn and(mut self, mut other: Self) -> Self {
+        self.totals = self.totals.or(other.totals);
+        match self.verdict.cmp(&other.verdict) {
+            Ordering::Less => (self.verdict, self.reasons) = (other.verdict, other.reasons),
+            Ordering::Equal => self.reasons.append(&mut other.reasons),
+            Ordering::Greater => {}
+        }
+        self
     }
 
     /// Returns whether the verdict is [`Verdict::Passed`].
@@ -65,33 +61,23 @@ impl Conclusion {
 
     /// Prints the conclusion. The verdict is coloured on a terminal unless `NO_COLOR` is set.
     pub fn print(&self) {
-        let colour = match self.verdict {
-            Verdict::Passed => AnsiColor::Green,
-            Verdict::Incomplete => AnsiColor::Yellow,
-            Verdict::Failed => AnsiColor::Red,
+        console::outln!("{}", self.text(Palette::of_stdout()));
+    }
+
+    fn text(&self, palette: Palette) -> String {
+        let verdict = match self.verdict {
+            Verdict::Passed => palette.paint("1;32", "PASSED"),
+            Verdict::Incomplete => palette.paint("1;33", "INCOMPLETE"),
+            Verdict::Failed => palette.broken("FAILED"),
         };
-        let style = Style::new().bold().fg_color(Some(colour.into()));
-        let line = self.to_string();
-        let (verdict, rest) = line.split_once(':').unwrap_or((&line, ""));
-        console::exit_on_write_error(writeln!(
-            anstream::stdout(),
-            "{style}{verdict}{style:#}:{rest}"
-        ));
+        let details = [&self.reasons, self.totals.as_slice()].concat();
+        format!("{verdict}: {}", details.join("; "))
     }
 }
 
 impl fmt::Display for Conclusion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.verdict {
-            Verdict::Passed => "PASSED: ",
-            Verdict::Incomplete => "INCOMPLETE: ",
-            Verdict::Failed => "FAILED: ",
-        })?;
-        f.write_str(&self.reasons.join("; "))?;
-        match &self.totals {
-            Some(totals) => write!(f, "; {totals}"),
-            None => Ok(()),
-        }
+        f.write_str(&self.text(Palette::PLAIN))
     }
 }
 

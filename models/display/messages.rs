@@ -1,21 +1,12 @@
 //! Tracks when the messages of a path are sent and delivered, for its sequence diagram.
 
-use super::svg::{Arrow, Undelivered};
+use super::svg::{Arrow, Sent};
 use std::collections::BTreeMap;
 
 /// The messages sent so far, identified by keys of type `K`.
 pub struct Messages<K> {
-    sent: BTreeMap<K, Sent>,
-}
-
-struct Sent {
-    from: usize,
-    to: usize,
-    row: usize,
-    /// The label of the arrow.
-    label: String,
-    /// The row in which the message was first delivered.
-    arrived: Option<usize>,
+    /// Each message, and whether it has been delivered.
+    sent: BTreeMap<K, (Sent, bool)>,
 }
 
 impl<K: Ord> Default for Messages<K> {
@@ -26,33 +17,38 @@ impl<K: Ord> Default for Messages<K> {
 }
 
 impl<K: Ord> Messages<K> {
-    /// Records that a message is in flight after `row`. Only the first call for a key has an effect
-    /// and calls `describe`.
+    /// Records that a message is in flight after the row `since`. Only the first call for a key has
+    /// an effect and calls `describe`.
     pub fn record_in_flight(
         &mut self,
         key: K,
-        row: usize,
+        since: usize,
         from: usize,
         to: usize,
         describe: impl FnOnce() -> String,
     ) {
-        self.sent.entry(key).or_insert_with(|| Sent {
-            from,
-            to,
-            row,
-            label: short(&describe()),
-            arrived: None,
+        self.sent.entry(key).or_insert_with(|| {
+            let label = short(&describe());
+            (
+                Sent {
+                    since,
+                    from,
+                    to,
+                    label,
+                },
+                false,
+            )
         });
     }
 
-    /// Records the delivery of a message in `row` and returns its arrow. Returns `None` if the
+    /// Records the delivery of a message and returns its arrow. Returns `None` if the
     /// message was never recorded as in flight.
-    pub fn arrive(&mut self, key: &K, row: usize) -> Option<Arrow> {
-        let sent = self.sent.get_mut(key)?;
-        sent.arrived.get_or_insert(row);
+    pub fn arrive(&mut self, key: &K) -> Option<Arrow> {
+        let (sent, arrived) = self.sent.get_mut(key)?;
+        *arrived = true;
         Some(Arrow {
             from: sent.from,
-            since: Some(sent.row),
+            since: Some(sent.since),
             to: sent.to,
             label: sent.label.clone(),
         })
@@ -63,35 +59,24 @@ impl<K: Ord> Messages<K> {
     /// A lost message is drawn if another server received the same message. A message whose kind is
     /// in `ordered_kinds` is also drawn if its destination received a later one of that kind from
     /// the same sender. Messages of `ignored_kind` are never drawn.
-    pub fn undelivered(&self, ordered_kinds: &[&str], ignored_kind: &str) -> Vec<Undelivered> {
+    pub fn undelivered(&self, ordered_kinds: &[&str], ignored_kind: &str) -> Vec<Sent> {
         fn kind(sent: &Sent) -> &str {
             sent.label.split(' ').next().unwrap_or_default()
         }
-        let lost = self.sent.values().filter(|sent| sent.arrived.is_none());
-        let lost = lost.filter(|sent| kind(sent) != ignored_kind);
-        let matters = |lost: &&Sent| {
-            let mut arrived = self.sent.values().filter(|sent| sent.arrived.is_some());
-            arrived.any(|other| {
-                let same = other.row == lost.row && other.label == lost.label;
-                let is_later = other.row > lost.row && other.to == lost.to;
+        let (arrived, lost): (Vec<_>, Vec<_>) = self.sent.values().partition(|(_, done)| *done);
+        let matters = |lost: &Sent| {
+            arrived.iter().any(|(other, _)| {
+                let same = other.since == lost.since && other.label == lost.label;
+                let is_later = other.since > lost.since && other.to == lost.to;
                 let overtaken =
                     is_later && kind(other) == kind(lost) && ordered_kinds.contains(&kind(lost));
                 other.from == lost.from && (same || overtaken)
             })
         };
-        let mut all: Vec<_> = lost
-            .filter(matters)
-            .map(|sent| Undelivered {
-                from: sent.from,
-                since: sent.row,
-                to: sent.to,
-                label: sent.label.clone(),
-            })
-            .collect();
-        all.sort_by(|a, b| {
-            (a.since, a.from, a.to, &a.label).cmp(&(b.since, b.from, b.to, &b.label))
-        });
-        all
+        let mut lost: Vec<_> = lost.into_iter().map(|(sent, _)| sent.clone()).collect();
+        lost.retain(|lost| kind(lost) != ignored_kind && matters(lost));
+        lost.sort();
+        lost
     }
 }
 
@@ -156,8 +141,8 @@ mod tests {
         send(2, 1, 2, "Propose 1.1");
         send(3, 2, 1, "Propose 1.2");
         send(4, 2, 2, "Hello");
-        for (key, row) in [(2, 3), (3, 4)] {
-            let arrow = messages.arrive(&key, row).expect("the message was sent");
+        for key in [2, 3] {
+            let arrow = messages.arrive(&key).expect("the message was sent");
             assert_eq!((arrow.from, arrow.since), (0, Some(key - 1)));
         }
         let lost: Vec<_> = messages

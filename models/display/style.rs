@@ -1,6 +1,6 @@
 //! Line wrapping and colours for terminal output.
 
-use std::io::IsTerminal;
+use anstream::{AutoStream, ColorChoice};
 use std::sync::OnceLock;
 
 /// Returns the maximum line width: the width of the terminal, limited to between 80 and 140, or 100
@@ -25,10 +25,9 @@ impl Palette {
     /// The palette without colours.
     pub const PLAIN: Self = Self(false);
 
-    /// Enables colours if standard output is a terminal and `NO_COLOR` is not set.
+    /// Enables colours if standard output supports them and `NO_COLOR` is not set.
     pub fn of_stdout() -> Self {
-        let unwanted = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        Self(std::io::stdout().is_terminal() && !unwanted)
+        Self(AutoStream::choice(&std::io::stdout()) != ColorChoice::Never)
     }
 
     /// Styles a value that has changed.
@@ -51,7 +50,8 @@ impl Palette {
         self.paint("2", text)
     }
 
-    fn paint(self, code: &str, text: &str) -> String {
+    /// Styles text with the parameters of an ANSI escape sequence.
+    pub(crate) fn paint(self, code: &str, text: &str) -> String {
         if self.0 {
             format!("\x1b[{code}m{text}\x1b[0m")
         } else {

@@ -4,7 +4,7 @@
 //! vertical lane. The layout reserves space for every label, so labels never overlap. All
 //! coordinates are in pixels.
 
-use std::fmt::Write as _;
+use crate::style;
 
 /// A sequence diagram of a path through the states of a model.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub struct Diagram {
     /// The initial state, if it is shown, followed by the steps.
     pub rows: Vec<Row>,
     /// The messages that were sent but never delivered.
-    pub undelivered: Vec<Undelivered>,
+    pub undelivered: Vec<Sent>,
     /// The description of the violation in the last state, if there is one.
     pub violation: Option<String>,
 }
@@ -91,13 +91,13 @@ pub struct Arrow {
     pub label: String,
 }
 
-/// A message that is never delivered.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Undelivered {
-    /// The sender's lane.
-    pub from: usize,
+/// A message at the time when it is sent.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Sent {
     /// The row in which the message was sent.
     pub since: usize,
+    /// The sender's lane.
+    pub from: usize,
     /// The destination's lane.
     pub to: usize,
     /// A short description of the message.
@@ -113,6 +113,8 @@ const TOP_PX: usize = 74;
 const MARGIN_PX: usize = 20;
 /// The height reserved for the label above an arrow.
 const LABEL_HEIGHT_PX: usize = 13;
+/// The height reserved for a lost message and its label.
+const LOST_HEIGHT_PX: usize = LABEL_HEIGHT_PX + GAP_PX / 2;
 /// The distance between a lane and its first rail, and between two rails.
 const RAIL_SPACING_PX: usize = 6;
 /// The height of the gap that marks omitted steps.
@@ -122,84 +124,69 @@ const MAX_TEXT_CHARS: usize = 80;
 /// The indentation of the continuation lines of a step's description.
 const INDENT_CHARS: usize = 3;
 
+/// The colours of text, of delivered messages, and of faults and lost messages.
+const BLACK: &str = "#222";
+const BLUE: &str = "#2c6cb0";
+const RED: &str = "#c0392b";
+
 impl Diagram {
     /// Returns the diagram as an SVG document.
     pub fn draw(&self) -> String {
-        let numbered = self.rows.iter().map(|row| {
-            let clock = row.clock.as_ref().map(|clock| format!("{clock} "));
-            format!("{}{}. {}", clock.unwrap_or_default(), row.number, row.text)
-        });
-        let texts: Vec<_> = numbered
-            .map(|text| lines_of(&text, MAX_TEXT_CHARS))
-            .collect();
-        let chars = texts.iter().flatten().map(|line| line.chars().count());
-        let rails = Rails::of(self);
-        let left =
-            MARGIN_PX + (chars.max().unwrap_or(0) + INDENT_CHARS) * CHAR_WIDTH_PX + 2 * GAP_PX;
-        let labels = self.rows.iter().flat_map(|row| &row.states);
-        let labels = labels.map(|state| state.label.chars().count() * CHAR_WIDTH_PX);
-        let lane = LANE_WIDTH_PX.max(labels.max().unwrap_or(0) + 2 * GAP_PX)
-            + rails.widest() * RAIL_SPACING_PX;
-        let width = left + lane * self.lanes.len() + MARGIN_PX;
-        let (rows, end) = self.layout(&texts);
-        let violation = self.violation.as_deref().map(|violation| {
-            let chars = (width - 2 * MARGIN_PX - 2 * GAP_PX) / CHAR_WIDTH_PX;
-            lines_of(&format!("BROKEN: {violation}"), chars)
-        });
-        let box_height = |lines: &Vec<String>| lines.len() * LINE_HEIGHT_PX + 3 * GAP_PX;
-        let height = end + violation.as_ref().map_or(GAP_PX, box_height);
+        let (rows, end) = self.layout();
+        let rails = Rail::all(self);
+        let texts = rows.iter().flat_map(|row| &row.lines);
+        let text_width = widest(texts) + INDENT_CHARS * CHAR_WIDTH_PX;
+        let states = self.rows.iter().flat_map(|row| &row.states);
+        let label_width = widest(states.map(|state| &state.label));
+        let rails_width =
+            width_of(&rails, |rail| rail.to_right) + width_of(&rails, |rail| !rail.to_right);
         let mut pen = Pen {
+            diagram: self,
             svg: String::new(),
-            left,
-            lane,
+            left: MARGIN_PX + text_width + 2 * GAP_PX,
+            lane: LANE_WIDTH_PX.max(label_width + 2 * GAP_PX) + rails_width,
             rows,
             end,
             rails,
         };
-        pen.begin(width, height, &self.title);
-        pen.lanes(self);
-        for (number, row) in self.rows.iter().enumerate() {
-            row.arrow.iter().for_each(|arrow| pen.arrow(arrow, number));
-        }
-        self.undelivered
-            .iter()
-            .for_each(|lost| pen.undelivered(lost));
-        for (row, lines) in texts.iter().enumerate() {
-            pen.row(&self.rows[row], row, lines);
-        }
-        pen.changes(self);
-        if let Some(lines) = violation {
-            pen.violation(&lines, width);
-        }
-        pen.svg.push_str("</svg>\n");
-        pen.svg
+        pen.lanes();
+        pen.gaps();
+        pen.arrows();
+        pen.undelivered();
+        pen.steps();
+        pen.changes();
+        pen.finish()
     }
 
     /// Returns the layout of each row and the y coordinate at which the last row ends.
     ///
     /// A row has separate lines for its arrow, its lane labels and each lost message, so that they
     /// do not overlap.
-    fn layout(&self, texts: &[Vec<String>]) -> (Vec<RowLayout>, usize) {
+    fn layout(&self) -> (Vec<RowLayout>, usize) {
         let mut rows = Vec::new();
         let mut y = TOP_PX;
-        for (row, text) in texts.iter().enumerate() {
-            if self.omitted(row) > 0 {
+        for (index, row) in self.rows.iter().enumerate() {
+            let clock = row.clock.as_ref().map(|clock| format!("{clock} "));
+            let text = format!("{}{}. {}", clock.unwrap_or_default(), row.number, row.text);
+            let lines = lines_of(&text, MAX_TEXT_CHARS);
+            if self.omitted(index) > 0 {
                 y += OMITTED_HEIGHT_PX;
             }
-            if self.rows[row].arrow.is_some() {
+            let top = y;
+            if row.arrow.is_some() {
                 y += LABEL_HEIGHT_PX;
             }
-            let changes = (0..self.lanes.len()).any(|lane| self.changed(row, lane).is_some());
-            let label = y + if changes { LINE_HEIGHT_PX } else { 0 };
-            let lost = self.undelivered.iter().filter(|lost| lost.since == row);
-            let mut lines = label;
-            let lost = lost.map(|lost| {
-                lines += LABEL_HEIGHT_PX + GAP_PX / 2;
-                (lost.from, lost.to, lines)
+            let changes = (0..self.lanes.len()).any(|lane| self.changed(index, lane).is_some());
+            let labels = y + if changes { LINE_HEIGHT_PX } else { 0 };
+            let lost = self.lost_in(index).count() * LOST_HEIGHT_PX;
+            let bottom = (labels + lost).max(y + (lines.len() - 1) * LINE_HEIGHT_PX);
+            rows.push(RowLayout {
+                lines,
+                top,
+                y,
+                labels,
             });
-            let lost = lost.collect();
-            rows.push(RowLayout { y, lost });
-            y = lines.max(y + (text.len() - 1) * LINE_HEIGHT_PX) + LINE_HEIGHT_PX + GAP_PX / 2;
+            y = bottom + LINE_HEIGHT_PX + GAP_PX / 2;
         }
         (rows, y)
     }
@@ -216,22 +203,28 @@ impl Diagram {
         let before = row.checked_sub(1).map_or("", label);
         Some(label(row)).filter(|now| *now != before)
     }
+
+    /// Iterates over the undelivered messages that were sent in `row`.
+    fn lost_in(&self, row: usize) -> impl Iterator<Item = &Sent> {
+        self.undelivered.iter().filter(move |m| m.since == row)
+    }
 }
 
-/// The vertical layout of a row.
+/// The text and the y coordinates of a row.
 struct RowLayout {
+    /// The lines of the step's description.
+    lines: Vec<String>,
+    /// The start of the row, which is above the label of its arrow.
+    top: usize,
+    /// The position of the arrow, the marks and the first line of text.
     y: usize,
-    /// The sender's lane, the destination's lane and the y coordinate of each lost message.
-    lost: Vec<(usize, usize, usize)>,
+    /// The position of the lane labels. Lost messages are drawn below it.
+    labels: usize,
 }
 
-/// The rails of a diagram.
-///
-/// A rail is a vertical line beside the sender's lane, on the side of the destination. It carries
-/// the messages sent in one row until the last of them is delivered. Rails that overlap in time are
+/// A vertical line beside the sender's lane, on the side of the destination. It carries the
+/// messages sent in one row until the last of them is delivered. Rails that overlap in time are
 /// drawn next to each other.
-struct Rails(Vec<Rail>);
-
 struct Rail {
     lane: usize,
     to_right: bool,
@@ -241,73 +234,57 @@ struct Rail {
     slot: usize,
 }
 
-impl Rails {
-    fn of(diagram: &Diagram) -> Self {
-        let mut rails: Vec<Rail> = Vec::new();
-        for (row, arrow) in diagram.rows.iter().enumerate() {
-            let Some(Arrow {
-                from, since, to, ..
-            }) = &arrow.arrow
-            else {
-                continue;
-            };
-            let Some(since) = since.filter(|since| *since < row) else {
-                continue;
-            };
-            let to_right = to > from;
-            let same = |rail: &&mut Rail| {
-                (rail.lane, rail.to_right, rail.since) == (*from, to_right, since)
-            };
-            match rails.iter_mut().find(same) {
-                Some(rail) => rail.until = row,
-                None => rails.push(Rail {
-                    lane: *from,
-                    to_right,
-                    since,
-                    until: row,
-                    slot: 0,
-                }),
+impl Rail {
+    fn all(diagram: &Diagram) -> Vec<Self> {
+        let mut rails: Vec<Self> = Vec::new();
+        for (until, row) in diagram.rows.iter().enumerate() {
+            if let Some(arrow) = &row.arrow
+                && let Some(since) = arrow.since.filter(|since| *since < until)
+            {
+                match rails.iter_mut().find(|rail| rail.carries(arrow)) {
+                    Some(rail) => rail.until = until,
+                    None => rails.push(Self {
+                        lane: arrow.from,
+                        to_right: arrow.to > arrow.from,
+                        since,
+                        until,
+                        slot: 0,
+                    }),
+                }
             }
         }
         rails.sort_by_key(|rail| rail.since);
-        for number in 0..rails.len() {
-            let (before, rest) = rails.split_at_mut(number);
-            let own = &mut rest[0];
-            let beside = |rail: &&Rail| {
+        for index in 0..rails.len() {
+            let (earlier, own) = (&rails[..index], &rails[index]);
+            let overlaps = |rail: &&Self| {
                 (rail.lane, rail.to_right) == (own.lane, own.to_right) && rail.until > own.since
             };
-            let taken: Vec<_> = before.iter().filter(beside).map(|rail| rail.slot).collect();
-            own.slot = (1..).find(|slot| !taken.contains(slot)).unwrap_or(1);
+            let is_free = |slot: &usize| earlier.iter().filter(overlaps).all(|r| r.slot != *slot);
+            rails[index].slot = (1..).find(is_free).unwrap_or(1);
         }
-        Self(rails)
+        rails
     }
 
-    /// Returns the maximum number of rails on the left plus the maximum number on the right.
-    fn widest(&self) -> usize {
-        let most = |to_right: bool| {
-            let slots = self.0.iter().filter(|rail| rail.to_right == to_right);
-            slots.map(|rail| rail.slot).max().unwrap_or(0)
-        };
-        most(true) + most(false)
-    }
-
-    /// Returns the maximum number of rails on the right of `lane`.
-    fn right_of(&self, lane: usize) -> usize {
-        let right = self
-            .0
-            .iter()
-            .filter(|rail| rail.lane == lane && rail.to_right);
-        right.map(|rail| rail.slot).max().unwrap_or(0)
-    }
-
-    fn slot(&self, lane: usize, to_right: bool, since: usize) -> usize {
-        let same = |rail: &&Rail| (rail.lane, rail.to_right, rail.since) == (lane, to_right, since);
-        self.0.iter().find(same).map_or(1, |rail| rail.slot)
+    fn carries(&self, arrow: &Arrow) -> bool {
+        let own = (self.lane, self.to_right, Some(self.since));
+        own == (arrow.from, arrow.to > arrow.from, arrow.since)
     }
 }
 
-/// The SVG output and the layout that drawing needs.
-struct Pen {
+/// Returns the greatest distance between a lane and one of the selected rails.
+fn width_of(rails: &[Rail], is_selected: impl Fn(&&Rail) -> bool) -> usize {
+    let slots = rails.iter().filter(is_selected).map(|rail| rail.slot);
+    slots.max().unwrap_or(0) * RAIL_SPACING_PX
+}
+
+/// Returns the width of the longest text.
+fn widest<'a>(texts: impl Iterator<Item = &'a String>) -> usize {
+    texts.map(|text| text.chars().count()).max().unwrap_or(0) * CHAR_WIDTH_PX
+}
+
+/// A diagram with its layout, and the SVG elements that are drawn so far.
+struct Pen<'a> {
+    diagram: &'a Diagram,
     svg: String,
     /// The x coordinate at which the lanes begin.
     left: usize,
@@ -316,283 +293,219 @@ struct Pen {
     rows: Vec<RowLayout>,
     /// The y coordinate at which the lanes end.
     end: usize,
-    rails: Rails,
+    rails: Vec<Rail>,
 }
 
-impl Pen {
-    fn begin(&mut self, width: usize, height: usize, title: &str) {
-        let title = escape(title);
-        // In a narrow container the diagram shrinks, but only as far as it stays legible.
-        let least = width / 4 * 3;
-        let _ = write!(
-            self.svg,
-            "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' \
-             viewBox='0 0 {width} {height}' \
-             style='max-width:100%;min-width:{least}px;height:auto' font-family='monospace' font-size='11.5'>\
-             <defs><marker id='arrow' viewBox='0 0 10 10' refX='10' refY='5' markerWidth='7' \
-             markerHeight='7' orient='auto'><path d='M0 0L10 5L0 10z' fill='#2c6cb0'/></marker></defs>\
-             <rect width='{width}' height='{height}' fill='#ffffff'/>\
-             <text x='{MARGIN_PX}' y='24' font-weight='bold' font-size='14' fill='#222'>{title}</text>"
-        );
-    }
-
+impl Pen<'_> {
     fn x(&self, lane: usize) -> usize {
         self.left + lane * self.lane + GAP_PX
     }
 
-    fn lanes(&mut self, diagram: &Diagram) {
-        for (lane, name) in diagram.lanes.iter().enumerate() {
-            let (x, name) = (self.x(lane), escape(name));
-            let _ = write!(
-                self.svg,
-                "<text x='{x}' y='{}' text-anchor='middle' font-weight='bold' fill='#222'>{name}\
-                 </text>",
-                TOP_PX - 22
-            );
-            for (row, state) in diagram.rows.iter().enumerate() {
-                let y1 = self.rows[row].y;
-                let y2 = self.rows.get(row + 1).map_or(self.end, |next| next.y);
-                let style = match state.states[lane].kind {
+    fn lanes(&mut self) {
+        for (lane, name) in self.diagram.lanes.iter().enumerate() {
+            let x = self.x(lane);
+            let style = " text-anchor='middle' font-weight='bold'";
+            self.svg += &styled_text(x, TOP_PX - 22, style, BLACK, name);
+            for (index, row) in self.diagram.rows.iter().enumerate() {
+                let y1 = self.rows[index].y;
+                let y2 = self.rows.get(index + 1).map_or(self.end, |next| next.y);
+                let style = match row.states[lane].kind {
                     LaneRole::Down => "stroke='#c0392b' stroke-dasharray='1 6'",
                     LaneRole::Idle => "stroke='#999'",
                     LaneRole::Follows => "stroke='#7fb2e5' stroke-width='3'",
                     LaneRole::Leads => "stroke='#e08e0b' stroke-width='5'",
                 };
-                let _ = write!(
-                    self.svg,
-                    "<line x1='{x}' y1='{y1}' x2='{x}' y2='{y2}' {style}/>"
-                );
-            }
-        }
-        for row in 0..diagram.rows.len() {
-            let omitted = diagram.omitted(row);
-            if omitted > 0 {
-                self.gap(row, omitted, diagram);
+                self.svg += &format!("<line x1='{x}' y1='{y1}' x2='{x}' y2='{y2}' {style}/>");
             }
         }
     }
 
     /// Draws a break in every lane where steps are omitted.
-    fn gap(&mut self, row: usize, omitted: u64, diagram: &Diagram) {
-        let above = if diagram.rows[row].arrow.is_some() {
-            LABEL_HEIGHT_PX
-        } else {
-            0
-        };
-        let y = self.rows[row].y - above - OMITTED_HEIGHT_PX / 2 - 6;
-        let steps = if omitted == 1 { "step" } else { "steps" };
-        let text = format!("⋮ {omitted} {steps} without a visible effect");
-        self.text(MARGIN_PX, y + 4, "#888", &text);
-        for lane in 0..diagram.lanes.len() {
-            let x = self.x(lane) - 6;
-            let _ = write!(
-                self.svg,
-                "<path d='M{x} {}l12 -5v7l-12 5z' fill='#fff'/>\
-                 <path d='M{x} {}l12 -5m0 7l-12 5' fill='none' stroke='#888'/>",
-                y + 1,
-                y + 1
-            );
-        }
-    }
-
-    /// Draws a message: down its rail to the row of delivery, then across to the receiver.
-    fn arrow(&mut self, arrow: &Arrow, row: usize) {
-        let Arrow {
-            from,
-            since,
-            to,
-            label,
-        } = arrow;
-        let (x, y) = (self.x(*from), self.rows[row].y);
-        let to_right = to > from;
-        let side = if to_right { 1 } else { -1 };
-        let start = match since {
-            Some(since) if *since < row => {
-                let beside = (self.rails.slot(*from, to_right, *since) * RAIL_SPACING_PX) as i64;
-                let (x, top) = (x as i64, self.rows[*since].y);
-                let down = y - top - 8;
-                format!("M{x} {top}l{} 4v{down}q0 4 {} 4", side * beside, side * 4)
+    fn gaps(&mut self) {
+        for (index, row) in self.rows.iter().enumerate() {
+            let steps = match self.diagram.omitted(index) {
+                0 => continue,
+                1 => "1 step".to_owned(),
+                omitted => format!("{omitted} steps"),
+            };
+            let y = row.top - OMITTED_HEIGHT_PX / 2 - 5;
+            let note = format!("⋮ {steps} without a visible effect");
+            self.svg += &text(MARGIN_PX, y + 3, "#888", &note);
+            for lane in 0..self.diagram.lanes.len() {
+                let start = format!("<path d='M{} {y}l12 -5", self.x(lane) - 6);
+                self.svg += &format!("{start}v7l-12 5z' fill='#fff'/>");
+                self.svg += &format!("{start}m0 7l-12 5' fill='none' stroke='#888'/>");
             }
-            _ => format!("M{x} {y}"),
-        };
-        if since.is_none() {
-            // The message was sent before the first row.
-            let _ = write!(
-                self.svg,
-                "<circle cx='{x}' cy='{y}' r='3' fill='#fff' stroke='#2c6cb0'/>"
-            );
         }
-        let line = start + &self.across(*from, *to, 5);
-        let _ = write!(
-            self.svg,
-            "<path d='{line}' fill='none' stroke='#2c6cb0' marker-end='url(#arrow)'/>"
-        );
-        self.label(*from, to_right, y, "#2c6cb0", label);
     }
 
-    /// Draws a lost message as a dashed line that ends before its destination.
-    fn undelivered(&mut self, lost: &Undelivered) {
-        let Undelivered {
-            from,
-            since,
-            to,
-            label,
-        } = lost;
-        let mut lines = self.rows[*since].lost.iter();
-        let Some(&(_, _, y)) = lines.find(|(a, b, _)| (a, b) == (from, to)) else {
-            return;
-        };
-        let line = format!("M{} {y}{}", self.x(*from), self.across(*from, *to, 26));
-        let end = if to > from {
-            self.x(*to) - 26
-        } else {
-            self.x(*to) + 26
-        };
-        let _ = write!(
-            self.svg,
-            "<path d='{line}' fill='none' stroke='#c0392b' stroke-dasharray='5 4'/>\
-             <path d='M{} {}l8 8m0 -8l-8 8' stroke='#c0392b' stroke-width='2'/>",
-            end - 4,
-            y - 4
-        );
-        self.label(*from, to > from, y, "#c0392b", label);
+    /// Draws each message: down its rail to the row of delivery, then across to the receiver.
+    fn arrows(&mut self) {
+        for (row, &RowLayout { y, .. }) in self.diagram.rows.iter().zip(&self.rows) {
+            let Some(arrow) = &row.arrow else { continue };
+            let x = self.x(arrow.from);
+            let start = match self.rails.iter().find(|rail| rail.carries(arrow)) {
+                Some(rail) if self.rows[rail.since].y < y => {
+                    let (top, sign) = (
+                        self.rows[rail.since].y,
+                        if rail.to_right { "" } else { "-" },
+                    );
+                    let (beside, down) = (rail.slot * RAIL_SPACING_PX, y - top - 8);
+                    format!("M{x} {top}l{sign}{beside} 4v{down}q0 4 {sign}4 4")
+                }
+                _ => format!("M{x} {y}"),
+            };
+            if arrow.since.is_none() {
+                // The message was sent before the first row.
+                self.svg += &circle(x, y, "r='3' fill='#fff' stroke='#2c6cb0'");
+            }
+            let line = start + &self.across(arrow.from, arrow.to, 5).0;
+            self.svg += &path(&line, BLUE, "marker-end='url(#arrow)'");
+            self.svg += &self.label(arrow.from, arrow.to, y, BLUE, &arrow.label);
+        }
+    }
+
+    /// Draws each lost message as a dashed line that ends before its destination.
+    fn undelivered(&mut self) {
+        for (index, row) in self.rows.iter().enumerate() {
+            for (lost, line) in self.diagram.lost_in(index).zip(1..) {
+                let y = row.labels + line * LOST_HEIGHT_PX;
+                let (across, end) = self.across(lost.from, lost.to, 26);
+                let line = format!("M{} {y}{across}", self.x(lost.from));
+                self.svg += &path(&line, RED, "stroke-dasharray='5 4'");
+                self.svg += &cross(end, y, 8);
+                self.svg += &self.label(lost.from, lost.to, y, RED, &lost.label);
+            }
+        }
     }
 
     /// Returns the horizontal part of an arrow's path, which ends `distance` before the
-    /// destination. The path arcs over the lanes in between.
-    fn across(&self, from: usize, to: usize, distance: usize) -> String {
-        let mut line = String::new();
-        let between: Vec<_> = if to > from {
-            (from + 1..to).collect()
+    /// destination, and the x coordinate of its end. The path arcs over the lanes in between.
+    fn across(&self, from: usize, to: usize, distance: usize) -> (String, usize) {
+        let (arcs, end): (String, _) = if to > from {
+            let arc = |lane| format!("H{}a7 7 0 0 1 14 0", self.x(lane) - 7);
+            ((from + 1..to).map(arc).collect(), self.x(to) - distance)
         } else {
-            (to + 1..from).rev().collect()
+            let arc = |lane| format!("H{}a7 7 0 0 0 -14 0", self.x(lane) + 7);
+            let arcs = (to + 1..from).rev().map(arc);
+            (arcs.collect(), self.x(to) + distance)
         };
-        for lane in between {
-            let x = self.x(lane);
-            let _ = if to > from {
-                write!(line, "H{}a7 7 0 0 1 14 0", x - 7)
-            } else {
-                write!(line, "H{}a7 7 0 0 0 -14 0", x + 7)
-            };
-        }
-        let x = self.x(to);
-        let end = if to > from {
-            x - distance
-        } else {
-            x + distance
-        };
-        let _ = write!(line, "H{end}");
-        line
+        (format!("{arcs}H{end}"), end)
     }
 
-    /// Draws the label of a message above its line, next to the sender.
-    fn label(&mut self, from: usize, to_right: bool, y: usize, colour: &str, label: &str) {
-        let x = if to_right {
-            self.x(from) + self.lane / 2
-        } else {
-            self.x(from) - self.lane / 2
-        };
-        let label = escape(label);
-        let _ = write!(
-            self.svg,
-            "<text x='{x}' y='{}' text-anchor='middle' font-size='10.5' fill='{colour}'>{label}</text>",
-            y - 4
-        );
+    /// Returns the label of a message above its line, next to the sender.
+    fn label(&self, from: usize, to: usize, y: usize, colour: &str, label: &str) -> String {
+        let (x, half) = (self.x(from), self.lane / 2);
+        let x = if to > from { x + half } else { x - half };
+        let style = " text-anchor='middle' font-size='10.5'";
+        styled_text(x, y - 4, style, colour, label)
     }
 
-    fn row(&mut self, row: &Row, number: usize, lines: &[String]) {
-        let y = self.rows[number].y;
-        let fault = row.marks.iter().any(|(_, mark)| *mark == Mark::Fault);
-        let colour = if fault { "#c0392b" } else { "#222" };
-        for (line, text) in lines.iter().enumerate() {
-            let x = MARGIN_PX
-                + if line == 0 {
-                    0
-                } else {
-                    INDENT_CHARS * CHAR_WIDTH_PX
+    /// Draws the description and the marks of each step.
+    fn steps(&mut self) {
+        for (row, RowLayout { lines, y, .. }) in self.diagram.rows.iter().zip(&self.rows) {
+            let fault = row.marks.iter().any(|(_, mark)| *mark == Mark::Fault);
+            let colour = if fault { RED } else { BLACK };
+            for (index, line) in lines.iter().enumerate() {
+                let indent = if index == 0 { 0 } else { INDENT_CHARS };
+                let x = MARGIN_PX + indent * CHAR_WIDTH_PX;
+                self.svg += &text(x, y + 4 + index * LINE_HEIGHT_PX, colour, line);
+            }
+            for (lane, mark) in &row.marks {
+                let (x, y) = (self.x(*lane), *y);
+                self.svg += &match mark {
+                    Mark::Step => circle(x, y, "r='4' fill='#222'"),
+                    Mark::Fault => cross(x, y, 12),
+                    Mark::Timeout => {
+                        let hands = format!("M{x} {}v4h4", y - 4);
+                        circle(x, y, "r='7' fill='#fff' stroke='#8e44ad' stroke-width='2'")
+                            + &path(&hands, "#8e44ad", "stroke-width='1.5'")
+                    }
                 };
-            self.text(x, y + 4 + line * LINE_HEIGHT_PX, colour, text);
-        }
-        for (lane, mark) in &row.marks {
-            let x = self.x(*lane);
-            let _ = match mark {
-                Mark::Step => write!(self.svg, "<circle cx='{x}' cy='{y}' r='4' fill='#222'/>"),
-                Mark::Fault => write!(
-                    self.svg,
-                    "<path d='M{} {}l12 12m0 -12l-12 12' stroke='#c0392b' stroke-width='3'/>",
-                    x - 6,
-                    y - 6
-                ),
-                Mark::Timeout => write!(
-                    self.svg,
-                    "<circle cx='{x}' cy='{y}' r='7' fill='#fff' stroke='#8e44ad' stroke-width='2'/>\
-                     <path d='M{x} {}v4h4' fill='none' stroke='#8e44ad' stroke-width='1.5'/>",
-                    y - 4
-                ),
-            };
+            }
         }
     }
 
     /// Draws each lane's label in the rows where it changes, below the row's arrow.
-    fn changes(&mut self, diagram: &Diagram) {
-        for lane in 0..diagram.lanes.len() {
-            let x = self.x(lane) + self.rails.right_of(lane) * RAIL_SPACING_PX + 8;
-            for row in 0..diagram.rows.len() {
-                if let Some(label) = diagram.changed(row, lane) {
-                    let y = self.rows[row].y + LINE_HEIGHT_PX;
-                    self.text(x, y, "#7a5200", label);
+    fn changes(&mut self) {
+        for lane in 0..self.diagram.lanes.len() {
+            let rails = width_of(&self.rails, |rail| rail.lane == lane && rail.to_right);
+            let x = self.x(lane) + rails + 8;
+            for (index, row) in self.rows.iter().enumerate() {
+                if let Some(label) = self.diagram.changed(index, lane) {
+                    self.svg += &text(x, row.labels, "#7a5200", label);
                 }
             }
         }
     }
 
-    fn violation(&mut self, lines: &[String], width: usize) {
-        let (y, height) = (self.end, lines.len() * LINE_HEIGHT_PX + GAP_PX);
-        let _ = write!(
-            self.svg,
-            "<rect x='{MARGIN_PX}' y='{y}' width='{}' height='{height}' rx='4' fill='#fdecea' \
-             stroke='#c0392b'/>",
-            width - 2 * MARGIN_PX
-        );
-        for (line, text) in lines.iter().enumerate() {
-            let y = y + GAP_PX / 2 + 12 + line * LINE_HEIGHT_PX;
-            let (x, text) = (MARGIN_PX + GAP_PX, escape(text));
-            let _ = write!(
-                self.svg,
-                "<text x='{x}' y='{y}' fill='#a02a1c'>{text}</text>"
+    /// Draws the violation below the lanes and returns the whole document.
+    fn finish(mut self) -> String {
+        let width = self.left + self.lane * self.diagram.lanes.len() + MARGIN_PX;
+        let mut height = self.end + GAP_PX;
+        if let Some(violation) = &self.diagram.violation {
+            let (y, box_width) = (self.end, width - 2 * MARGIN_PX);
+            let chars = (box_width - 2 * GAP_PX) / CHAR_WIDTH_PX;
+            let lines = lines_of(&format!("BROKEN: {violation}"), chars);
+            let box_height = lines.len() * LINE_HEIGHT_PX + GAP_PX;
+            self.svg += &format!(
+                "<rect x='{MARGIN_PX}' y='{y}' width='{box_width}' height='{box_height}' rx='4' \
+                 fill='#fdecea' stroke='{RED}'/>"
             );
+            for (index, line) in lines.iter().enumerate() {
+                let y = y + GAP_PX / 2 + 12 + index * LINE_HEIGHT_PX;
+                self.svg += &text(MARGIN_PX + GAP_PX, y, "#a02a1c", line);
+            }
+            height += box_height + GAP_PX;
         }
+        let style = " font-weight='bold' font-size='14'";
+        let title = styled_text(MARGIN_PX, 24, style, BLACK, &self.diagram.title);
+        // In a narrow container the diagram shrinks, but only as far as it stays legible.
+        let (least, elements) = (width / 4 * 3, self.svg);
+        format!(
+            "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' \
+             viewBox='0 0 {width} {height}' \
+             style='max-width:100%;min-width:{least}px;height:auto' font-family='monospace' font-size='11.5'>\
+             <defs><marker id='arrow' viewBox='0 0 10 10' refX='10' refY='5' markerWidth='7' \
+             markerHeight='7' orient='auto'><path d='M0 0L10 5L0 10z' fill='{BLUE}'/></marker></defs>\
+             <rect width='{width}' height='{height}' fill='#ffffff'/>{title}{elements}</svg>\n"
+        )
     }
+}
 
-    fn text(&mut self, x: usize, y: usize, colour: &str, text: &str) {
-        let text = escape(text);
-        let _ = write!(
-            self.svg,
-            "<text x='{x}' y='{y}' fill='{colour}'>{text}</text>"
-        );
-    }
+fn text(x: usize, y: usize, colour: &str, text: &str) -> String {
+    styled_text(x, y, "", colour, text)
+}
+
+/// Returns a text element. `style` contains attributes, each preceded by a space.
+fn styled_text(x: usize, y: usize, style: &str, colour: &str, text: &str) -> String {
+    let text = escape(text);
+    format!("<text x='{x}' y='{y}'{style} fill='{colour}'>{text}</text>")
+}
+
+fn path(line: &str, colour: &str, style: &str) -> String {
+    format!("<path d='{line}' fill='none' stroke='{colour}' {style}/>")
+}
+
+fn circle(x: usize, y: usize, style: &str) -> String {
+    format!("<circle cx='{x}' cy='{y}' {style}/>")
+}
+
+/// Returns a red cross with its centre at (`x`, `y`).
+fn cross(x: usize, y: usize, size: usize) -> String {
+    let (x, y, stroke) = (x - size / 2, y - size / 2, size / 4);
+    let line = format!("M{x} {y}l{size} {size}m0 -{size}l-{size} {size}");
+    format!("<path d='{line}' stroke='{RED}' stroke-width='{stroke}'/>")
 }
 
 /// Wraps `text` at spaces into lines of at most `chars` characters. Splits longer words.
 fn lines_of(text: &str, chars: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
+    let mut pieces = Vec::new();
     for word in text.split(' ') {
-        let mut rest: Vec<char> = word.chars().collect();
-        while !rest.is_empty() {
-            let line = lines.last_mut().expect("the first line is there");
-            let used = line.chars().count();
-            let space = usize::from(used > 0);
-            if used + space + rest.len() <= chars {
-                line.extend(std::iter::repeat_n(' ', space));
-                line.extend(rest.drain(..));
-            } else if used > 0 {
-                lines.push(String::new());
-            } else {
-                line.extend(rest.drain(..chars.min(rest.len())));
-            }
-        }
+        let word: Vec<_> = word.chars().collect();
+        pieces.extend(word.chunks(chars).map(String::from_iter));
     }
-    lines
+    style::lines_of(chars, "", 0, &pieces.join(" "))
 }
 
 /// Escapes text for XML and HTML.
@@ -658,7 +571,7 @@ mod tests {
     }
 
     /// Draws three lanes and a message from the first to the last, sent in row 0.
-    fn three(number: u64, undelivered: Vec<Undelivered>) -> String {
+    fn three(number: u64, undelivered: Vec<Sent>) -> String {
         let row = |number, arrow| Row {
             number,
             clock: Some(format!("12:00:0{}", number % 10)),
@@ -697,7 +610,7 @@ mod tests {
     #[test]
     fn draws_omitted_steps_and_lost_messages() {
         assert!(three(5, Vec::new()).contains("4 steps without a visible effect"));
-        let lost = |to| Undelivered {
+        let lost = |to| Sent {
             from: 0,
             since: 0,
             to,

@@ -81,11 +81,7 @@ impl StreamingTable {
         let cells: Vec<_> = cells
             .map(|(column, text)| (column, lines_of(column.width, "", 0, text.as_ref())))
             .collect();
-        let height = cells
-            .iter()
-            .map(|(_, lines)| lines.len())
-            .max()
-            .unwrap_or(0);
+        let height = cells.iter().map(|(_, lines)| lines.len()).max();
         let line = |number: usize| {
             let cells = cells.iter().map(|(column, lines)| {
                 let (text, width) = (lines.get(number).map_or("", String::as_str), column.width);
@@ -98,19 +94,16 @@ impl StreamingTable {
             let line = cells.collect::<Vec<_>>().join(&" ".repeat(COLUMN_GAP));
             line.trim_end().to_owned()
         };
-        (0..height).map(line).collect::<Vec<_>>().join("\n")
+        Vec::from_iter((0..height.unwrap_or(0)).map(line)).join("\n")
     }
 }
 
 /// Formats a number with thousands separators, such as `1,234,567`.
 pub fn grouped(number: usize) -> String {
-    let digits = number.to_string();
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().collect();
-    groups
-        .iter()
-        .map(|group| String::from_utf8_lossy(group))
-        .collect::<Vec<_>>()
-        .join(",")
+    match number / 1000 {
+        0 => number.to_string(),
+        thousands => format!("{},{:03}", grouped(thousands), number % 1000),
+    }
 }
 
 /// Formats a count with a singular or plural noun, such as `1 epoch` or `1,024 writes`.

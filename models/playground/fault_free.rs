@@ -10,7 +10,7 @@ use crate::liveness::scheduler;
 use crate::zab::model::Action;
 use crate::zab::properties::EvaluationCache;
 use crate::zab::state::Writes;
-use stateright::Model as _;
+
 use std::collections::BTreeSet;
 use types::ServerId;
 use zab::{Role, State};
@@ -20,27 +20,21 @@ const MAX_STEPS: usize = 400;
 
 /// Extends `run` until it is quiescent or violates another invariant. Returns the new steps.
 pub fn steps(run: &mut Run) -> Vec<Step> {
-    let first = run.frames.len();
-    let violated = run.last().violated.len();
     let mut seen = BTreeSet::new();
-    while run.frames.len() < first + MAX_STEPS && run.last().violated.len() <= violated {
+    run.extend(MAX_STEPS, |run| {
         let frame = run.last();
-        let next = next(run, frame).or_else(|| {
+        next(run, frame).or_else(|| {
             // Retry only once per state, because a second retry would repeat the same cycle.
             let is_new = seen.insert(EvaluationCache::key(&frame.world));
             retry(run, frame).filter(|_| is_new)
-        });
-        if next.is_none_or(|step| run.push(step).is_err()) {
-            break;
-        }
-    }
-    run.steps(first)
+        })
+    })
 }
 
 /// Returns the next step that needs no retry: a save, a delivery, a timeout or an election.
 fn next(run: &Run, frame: &Frame) -> Option<Step> {
     let local_actions = run.local_actions(frame);
-    let has_effect = |action: &Action| run.model.next_state(&frame.world, *action).is_some();
+    let has_effect = |action: &Action| run.has_effect(frame, *action);
     let find = |wanted: fn(&Action) -> bool| {
         let mut wanted = local_actions.iter().copied().filter(wanted);
         wanted.find(has_effect).map(Step::Local)
@@ -54,12 +48,13 @@ fn next(run: &Run, frame: &Frame) -> Option<Step> {
 
 /// Returns the delivery of the oldest message in flight that has an effect.
 fn next_delivery(run: &Run, frame: &Frame) -> Option<Step> {
-    run.deliveries(frame).find_map(|(number, packet, next)| {
-        let is_ready = packet.delivery == Delivery::InFlight
-            && next.is_some()
-            && !frame.is_disconnected(packet.envelope.src, packet.envelope.dst);
-        is_ready.then_some(Step::Deliver(number))
-    })
+    run.deliveries(frame)
+        .find_map(|(number, packet, has_effect)| {
+            let is_ready = packet.delivery == Delivery::InFlight
+                && has_effect
+                && !frame.is_disconnected(packet.envelope.src, packet.envelope.dst);
+            is_ready.then_some(Step::Deliver(number))
+        })
 }
 
 /// Returns the timeout of a server whose leader or follower is unreachable.
@@ -71,10 +66,7 @@ fn failure_timeout(frame: &Frame) -> Option<Step> {
             (!has_contact(server, follower.leader)).then_some(Action::Timeout(server))
         }
         Role::Leading(leader) => {
-            let unreachable = leader
-                .active
-                .iter()
-                .find(|peer| !has_contact(server, *peer));
+            let unreachable = leader.active.iter().find(|id| !has_contact(server, *id));
             unreachable.map(|peer| Action::PeerTimeout { server, peer })
         }
     });
@@ -111,5 +103,5 @@ fn retry(run: &Run, frame: &Frame) -> Option<Step> {
 
 fn running_servers(frame: &Frame) -> impl Iterator<Item = (ServerId, &State<Writes>)> {
     let servers = frame.world.ids();
-    servers.filter_map(|id| Some((id, frame.world.server(id).get().state.as_ref()?)))
+    servers.filter_map(|id| Some((id, frame.world.state(id)?)))
 }

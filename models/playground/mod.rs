@@ -23,31 +23,28 @@ use serde_json::{Value, json};
 
 /// A request from the page. The module `step` defines the encoding of `steps`.
 #[derive(Deserialize)]
+struct Request {
+    #[serde(default)]
+    scenario: String,
+    #[serde(default)]
+    steps: String,
+    #[serde(flatten)]
+    operation: Operation,
+}
+
+#[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-enum Request {
+enum Operation {
     /// Lists the scenarios.
     Scenarios,
     /// Describes all steps, and the ensemble after the first `position` of them.
-    View {
-        scenario: String,
-        steps: String,
-        position: usize,
-    },
+    View { position: usize },
     /// Continues the run without faults.
-    FaultFree { scenario: String, steps: String },
+    FaultFree,
     /// Continues the run with `count` random steps.
-    Random {
-        scenario: String,
-        steps: String,
-        seed: u64,
-        count: usize,
-    },
+    Random { seed: u64, count: usize },
     /// Searches up to `max_states` states for a shortest path to a violation.
-    Search {
-        scenario: String,
-        steps: String,
-        max_states: usize,
-    },
+    Search { max_states: usize },
 }
 
 /// Responds to the page's requests. It caches the last run, so that it computes only new steps.
@@ -84,52 +81,24 @@ impl Playground {
         request: &str,
         progress: &(dyn Fn(usize, usize) + Sync),
     ) -> Result<Value, Error> {
-        let cache = &mut self.run;
-        let steps = match serde_json::from_str(request)? {
-            Request::Scenarios => {
-                return Ok(scenario::all().iter().map(Scenario::to_json).collect());
-            }
-            Request::View {
-                scenario,
-                steps,
-                position,
-            } => {
-                let run = load(cache, &scenario, &steps)?;
-                return Ok(view::of(run, position, &self.invariants));
-            }
-            Request::FaultFree { scenario, steps } => {
-                fault_free::steps(load(cache, &scenario, &steps)?)
-            }
-            Request::Random {
-                scenario,
-                steps,
-                seed,
-                count,
-            } => random_walk::steps(load(cache, &scenario, &steps)?, seed, count),
-            Request::Search {
-                scenario,
-                steps,
-                max_states,
-            } => {
-                let run = load(cache, &scenario, &steps)?;
-                let result = violation_search::find(run, max_states, progress)?;
-                return Ok(json!({
-                    "steps": result.steps.map(|steps| step::write(&steps)),
-                    "states": result.states,
-                    "depth": result.depth,
-                    "complete": result.is_complete,
-                }));
-            }
-        };
-        Ok(json!({ "steps": step::write(&steps) }))
+        let request: Request = serde_json::from_str(request)?;
+        let run = load(&mut self.run, &request);
+        let appended = |steps: Vec<_>| json!({ "steps": step::write(&steps) });
+        Ok(match request.operation {
+            Operation::Scenarios => scenario::all().iter().map(Scenario::to_json).collect(),
+            Operation::View { position } => view::of(run?, position, &self.invariants),
+            Operation::FaultFree => appended(fault_free::steps(run?)),
+            Operation::Random { seed, count } => appended(random_walk::steps(run?, seed, count)),
+            Operation::Search { max_states } => violation_search::find(run?, max_states, progress)?,
+        })
     }
 }
 
-/// Returns the run of the scenario `name` that consists of `steps`. Reuses the run in `cache`.
-fn load<'a>(cache: &'a mut Option<Run>, name: &str, steps: &str) -> Result<&'a mut Run, Error> {
-    let steps = step::read(steps)?;
+/// Returns the run that consists of the request's scenario and steps. Reuses the run in `cache`.
+fn load<'a>(cache: &'a mut Option<Run>, request: &Request) -> Result<&'a mut Run, Error> {
+    let (name, steps) = (&request.scenario, step::read(&request.steps)?);
     let scenario = scenario::all().iter().find(|known| known.name == name);
-    let scenario = scenario.ok_or_else(|| Error::UnknownScenario(name.to_owned()))?;
+    let scenario = scenario.ok_or_else(|| Error::UnknownScenario(name.clone()))?;
     cache.take_if(|run| run.scenario.name != name);
     let run = cache.get_or_insert_with(|| Run::of(scenario));
     run.replay(&steps)?;

@@ -12,6 +12,7 @@ use crate::zab::state::{Envelope, World};
 use explore::checked::Checked as _;
 use explore::explorer;
 use search::intern::Interned;
+use serde::Serialize;
 use stateright::Model as _;
 use types::ServerId;
 
@@ -54,7 +55,8 @@ pub struct Packet {
 }
 
 /// The status of the most recent copy of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Delivery {
     InFlight,
     Delivered,
@@ -81,13 +83,8 @@ impl Run {
 
     /// Replaces the steps of this run. Reuses the frames of the common prefix.
     pub fn replay(&mut self, steps: &[Step]) -> Result<(), Error> {
-        let transition = self.frames[1..]
-            .iter()
-            .filter_map(|frame| frame.transition.as_ref());
-        let common = transition
-            .zip(steps)
-            .take_while(|(transition, step)| transition.step == **step);
-        let common = common.count();
+        let known = self.steps(1).into_iter().zip(steps);
+        let common = known.take_while(|(old, new)| old == *new).count();
         self.frames.truncate(1 + common);
         for (number, step) in (1..).zip(steps).skip(common) {
             self.push(*step).map_err(|cause| Error::AtStep {
@@ -106,17 +103,32 @@ impl Run {
         Ok(())
     }
 
+    /// Appends up to `count` steps that `choose` selects, and returns them. Stops early at a new
+    /// violation, so that the user can inspect it.
+    pub fn extend(
+        &mut self,
+        count: usize,
+        mut choose: impl FnMut(&Self) -> Option<Step>,
+    ) -> Vec<Step> {
+        let (first, violated) = (self.frames.len(), self.last().violated.len());
+        while self.frames.len() - first < count && self.last().violated.len() <= violated {
+            if choose(self).is_none_or(|step| self.push(step).is_err()) {
+                break;
+            }
+        }
+        self.steps(first)
+    }
+
     /// Returns the frame that follows `frame` after `step`. Fails if the step is not enabled.
     pub fn apply(&self, frame: &Frame, step: Step) -> Result<Frame, Error> {
         let mut next = frame.clone();
         let action = match step {
             Step::Initial(number) => {
-                let first =
-                    Frame::first(&self.model, number).filter(|_| frame.transition.is_none());
+                let first = Frame::first(&self.model, number);
+                let first = first.filter(|_| frame.transition.is_none());
+                let description = format!("the run starts in initial state {number}");
                 next = first.ok_or(Error::UnknownInitialState)?;
-                return Ok(
-                    next.with_transition(step, format!("the run starts in initial state {number}"))
-                );
+                return Ok(next.with_transition(step, description));
             }
             Step::Lose(number) => {
                 let Envelope { src, dst, message } = frame.packet(number)?.envelope.get();
@@ -130,14 +142,11 @@ impl Run {
                     return Err(Error::UnknownLink(one, other));
                 }
                 next.disconnected.retain(|link| *link != (one, other));
-                let is_disconnected = matches!(step, Step::Disconnect(..));
-                next.disconnected
-                    .extend(is_disconnected.then_some((one, other)));
-                let what = if is_disconnected {
-                    "fails"
-                } else {
-                    "is restored"
-                };
+                let mut what = "is restored";
+                if let Step::Disconnect(..) = step {
+                    next.disconnected.push((one, other));
+                    what = "fails";
+                }
                 let description = format!("the link between servers {one} and {other} {what}");
                 return Ok(next.with_transition(step, description));
             }
@@ -146,23 +155,17 @@ impl Run {
                 if frame.is_disconnected(envelope.src, envelope.dst) {
                     return Err(Error::LinkDown);
                 }
-                if frame.world.server(envelope.dst).state.is_none() {
+                if !frame.is_up(envelope.dst) {
                     return Err(Error::ReceiverDown);
                 }
                 next.packets[number - 1].delivery = Delivery::Delivered;
                 Action::Deliver(envelope)
             }
-            Step::Local(action) => {
-                if !self.local_actions(frame).contains(&action) {
-                    return Err(Error::NotEnabled);
-                }
-                action
-            }
+            Step::Local(action) if self.local_actions(frame).contains(&action) => action,
+            Step::Local(_) => return Err(Error::NotEnabled),
         };
-        let server = frame.world.server(action.server());
-        let effect = self
-            .model
-            .local_step(server.get(), &frame.world.budget, action);
+        let server = frame.world.server(action.server()).get();
+        let effect = self.model.local_step(server, &frame.world.budget, action);
         if let Some(world) = self.model.next_state(&frame.world, action) {
             next.world = world;
             next.violated = self.model.violated(&next.world);
@@ -191,42 +194,36 @@ impl Run {
         actions
     }
 
-    /// Returns the messages that can still arrive. Each has its number and the state after its
-    /// delivery, or `None` if the delivery has no effect.
-    pub fn deliveries<'a>(
-        &'a self,
-        frame: &'a Frame,
-    ) -> impl Iterator<Item = (usize, &'a Packet, Option<World>)> {
-        let packets = (1..).zip(&frame.packets);
-        let may_arrive = packets.filter(|(number, _)| frame.packet(*number).is_ok());
-        may_arrive.map(|(number, packet)| {
+    /// Returns whether an action changes the state of the model.
+    pub fn has_effect(&self, frame: &Frame, action: Action) -> bool {
+        self.model.next_state(&frame.world, action).is_some()
+    }
+
+    /// Iterates over the messages that can still arrive. Each has its number and whether its
+    /// delivery has an effect.
+    pub fn deliveries(&self, frame: &Frame) -> impl Iterator<Item = (usize, Packet, bool)> {
+        (1..=frame.packets.len()).filter_map(|number| {
+            let packet = *frame.packet(number).ok()?;
             let action = Action::Deliver(packet.envelope);
-            let is_up = frame.is_up(packet.envelope.dst);
-            let next = is_up.then(|| self.model.next_state(&frame.world, action));
-            (number, packet, next.flatten())
+            let has_effect = frame.is_up(packet.envelope.dst) && self.has_effect(frame, action);
+            Some((number, packet, has_effect))
         })
     }
 
-    /// Appends the actions that a search of the same model with other bounds has found. Returns
-    /// them as steps.
-    pub fn append_actions(
-        &mut self,
-        actions: impl Iterator<Item = Action>,
-    ) -> Result<Vec<Step>, Error> {
-        let first = self.frames.len();
+    /// Appends the actions that a search of the same model with other bounds has found.
+    pub fn append_actions(&mut self, actions: impl Iterator<Item = Action>) -> Result<(), Error> {
         for action in actions {
-            let frame = self.last();
             let step = match action {
                 Action::Deliver(envelope) => {
                     let is_same = |packet: &Packet| packet.envelope.get() == envelope.get();
-                    let index = frame.packets.iter().position(is_same);
+                    let index = self.last().packets.iter().position(is_same);
                     Step::Deliver(1 + index.ok_or(Error::UnknownMessage)?)
                 }
                 action => Step::Local(action),
             };
             self.push(step)?;
         }
-        Ok(self.steps(first))
+        Ok(())
     }
 
     /// Returns the steps that led to the frames from index `first` on.
@@ -243,17 +240,15 @@ impl Frame {
         let world = model.init_states().into_iter().nth(number)?;
         let mut envelopes: Vec<_> = world.network().collect();
         envelopes.sort_by_cached_key(|e| (e.src, e.dst, e.message.to_string()));
-        let mut first = Self {
+        let delivery = Delivery::InFlight;
+        let packet = |envelope| Packet { envelope, delivery };
+        Some(Self {
             violated: model.violated(&world),
             world,
-            packets: Vec::new(),
+            packets: envelopes.into_iter().map(packet).collect(),
             disconnected: Vec::new(),
             transition: None,
-        };
-        envelopes
-            .into_iter()
-            .for_each(|envelope| first.record_sent(envelope));
-        Some(first)
+        })
     }
 
     /// Records a step that has no action in the model.
@@ -267,12 +262,8 @@ impl Frame {
     }
 
     fn record_sent(&mut self, envelope: Interned<Envelope>) {
-        let known = self
-            .packets
-            .iter_mut()
-            .find(|packet| packet.envelope == envelope);
         let delivery = Delivery::InFlight;
-        match known {
+        match self.packets.iter_mut().find(|old| old.envelope == envelope) {
             Some(packet) => packet.delivery = delivery,
             None => self.packets.push(Packet { envelope, delivery }),
         }
@@ -281,19 +272,16 @@ impl Frame {
     /// Returns the message with this number if it can still arrive. The model discards obsolete
     /// messages.
     pub fn packet(&self, number: usize) -> Result<&Packet, Error> {
-        let packet = number
-            .checked_sub(1)
-            .and_then(|index| self.packets.get(index));
         let is_in_network = |packet: &&Packet| {
             let inbox = &self.world.node(packet.envelope.dst).get().inbox;
             inbox.contains(&packet.envelope)
         };
-        let packet = packet.filter(is_in_network);
-        packet.ok_or(Error::UnknownMessage)
+        let packet = number.checked_sub(1).and_then(|i| self.packets.get(i));
+        packet.filter(is_in_network).ok_or(Error::UnknownMessage)
     }
 
     pub fn is_up(&self, server: ServerId) -> bool {
-        self.world.server(server).state.is_some()
+        self.world.state(server).is_some()
     }
 
     pub fn is_disconnected(&self, one: ServerId, other: ServerId) -> bool {

@@ -3,7 +3,7 @@
 //! A search needs small budgets for writes and faults in order to terminate. A scenario has budgets
 //! that a user will not exhaust.
 
-use crate::bugs::{self, case::Case};
+use crate::bugs::{self, Bug, case::Case};
 use crate::mutants::cases;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::{self, Spec};
@@ -16,15 +16,9 @@ use verification::Mutant;
 pub struct Scenario {
     /// The name in the URL.
     pub name: &'static str,
-    /// The system that had the bug. Empty for the unmodified protocol.
-    pub system: &'static str,
     pub title: &'static str,
-    /// How the bug occurred in that system.
-    pub happened: String,
-    /// The incorrect decision that the mutant makes.
-    pub decision: String,
-    /// The URL of the bug report.
-    pub address: Option<&'static str>,
+    /// The historical bug, or `None` for the unmodified protocol.
+    pub bug: Option<&'static Bug>,
     /// The name and the test case of the mutant.
     pub mutant: Option<(&'static str, &'static Case)>,
     /// Whether a save completes in a separate step. Applies only to the unmodified protocol.
@@ -52,24 +46,18 @@ pub fn all() -> &'static [Scenario] {
 fn unmodified(name: &'static str, title: &'static str, pending_saves: bool) -> Scenario {
     Scenario {
         name,
-        system: "",
         title,
-        happened: String::new(),
-        decision: String::new(),
-        address: None,
+        bug: None,
         mutant: None,
         pending_saves,
     }
 }
 
 /// Returns the scenario for a bug whose mutant belongs to the Zab actor.
-fn from_bug(bug: &'static bugs::Bug) -> Option<Scenario> {
+fn from_bug(bug: &'static Bug) -> Option<Scenario> {
     let mutant = bug.mutant()?;
     Some(Scenario {
-        system: &bug.system,
-        happened: bug.happened.clone(),
-        decision: bug.decision.clone(),
-        address: Some(&bug.address),
+        bug: Some(bug),
         mutant: Some(cases::all().find(|(name, _)| *name == mutant)?),
         ..unmodified(&bug.name, &bug.title, false)
     })
@@ -89,19 +77,16 @@ impl Scenario {
 
     /// Returns the model with large budgets.
     pub fn environment(&self) -> Environment {
-        let smallest_bounds = self.smallest_bounds();
-        let links = self.spec().setting.links;
-        self.with_bounds(Bounds {
+        let mut bounds = Bounds {
             writes: WRITE_BUDGET,
             timeouts: FAULT_BUDGET,
             crashes: FAULT_BUDGET,
-            link_failures: if links {
-                smallest_bounds.link_failures
-            } else {
-                FAULT_BUDGET
-            },
-            ..smallest_bounds
-        })
+            ..self.smallest_bounds()
+        };
+        if !self.spec().setting.links {
+            bounds.link_failures = FAULT_BUDGET;
+        }
+        self.with_bounds(bounds)
     }
 
     /// Returns the model with the given bounds.
@@ -123,23 +108,20 @@ impl Scenario {
 
     /// Returns the encoded steps that reproduce the bug. Empty for the unmodified protocol.
     pub fn counterexample(&self) -> &'static str {
-        let mutant = self.mutant.map(|(name, _)| name);
-        let mut entries = include_str!("steps.txt")
-            .lines()
-            .filter_map(|line| line.split_once(' '));
-        let entry = entries.find(|(name, _)| Some(*name) == mutant);
-        entry.map_or("", |(_, steps)| steps)
+        let steps = |line: &'static str| line.strip_prefix(self.mutant?.0)?.strip_prefix(' ');
+        let mut lines = include_str!("steps.txt").lines();
+        lines.find_map(steps).unwrap_or_default()
     }
 
     /// Describes the scenario for the page.
     pub fn to_json(&self) -> Value {
         json!({
             "name": self.name,
-            "system": self.system,
+            "system": self.bug.map_or("", |bug| &bug.system),
             "title": self.title,
-            "happened": self.happened,
-            "decision": self.decision,
-            "address": self.address,
+            "happened": self.bug.map_or("", |bug| &bug.happened),
+            "decision": self.bug.map_or("", |bug| &bug.decision),
+            "address": self.bug.map(|bug| &bug.address),
             "invariant": self.mutant.map(|(_, case)| case.invariant),
             "counterexample": self.counterexample(),
         })

@@ -89,47 +89,34 @@ impl FromStr for Step {
             let number = numbers.get(index).copied().unwrap_or_default();
             u8::try_from(number).map_err(|_| unknown())
         };
-        let (server, other) = (ServerId(number(0).unwrap_or_default()), number(1));
-        let act = |action| Ok(Self::Local(action));
-        match kind {
-            'i' => Ok(Self::Initial(numbers[0].into())),
-            'd' => Ok(Self::Deliver(numbers[0].into())),
-            'x' => Ok(Self::Lose(numbers[0].into())),
-            'k' => Ok(Self::Disconnect(server, ServerId(other?))),
-            'm' => Ok(Self::Reconnect(server, ServerId(other?))),
-            's' => act(Action::Flush(server)),
-            'e' => act(Action::Elect {
+        let (server, second) = (ServerId(number(0).unwrap_or_default()), number(1)?);
+        let (kept, torn) = (second, number(2)?);
+        let left = CrashOutcome { kept, torn };
+        let (leader, peer, links) = (ServerId(second), ServerId(second), Links(second));
+        Ok(Self::Local(match kind {
+            'i' => return Ok(Self::Initial(numbers[0].into())),
+            'd' => return Ok(Self::Deliver(numbers[0].into())),
+            'x' => return Ok(Self::Lose(numbers[0].into())),
+            'k' => return Ok(Self::Disconnect(server, peer)),
+            'm' => return Ok(Self::Reconnect(server, peer)),
+            's' => Action::Flush(server),
+            'e' => Action::Elect { server, leader },
+            'f' => Action::Finalize(server),
+            'w' => Action::Write(server),
+            't' => Action::Timeout(server),
+            'q' => Action::PeerTimeout { server, peer },
+            'l' => Action::Links { server, links },
+            'c' => Action::Crash { server, left },
+            'b' => Action::DiskError {
                 server,
-                leader: ServerId(other?),
-            }),
-            'f' => act(Action::Finalize(server)),
-            'w' => act(Action::Write(server)),
-            't' => act(Action::Timeout(server)),
-            'q' => act(Action::PeerTimeout {
-                server,
-                peer: ServerId(other?),
-            }),
-            'l' => act(Action::Links {
-                server,
-                links: Links(other?),
-            }),
-            'c' => act(Action::Crash {
-                server,
-                left: CrashOutcome {
-                    kept: other?,
-                    torn: number(2)?,
-                },
-            }),
-            'b' => act(Action::DiskError {
-                server,
-                torn: other?,
-            }),
-            'n' => act(Action::Wipe(server)),
-            'a' => act(Action::Alone(server)),
-            'r' => act(Action::Restart(server)),
-            'p' => act(Action::Snapshot(server)),
-            'h' => act(Action::Heartbeat(server)),
-            _ => Err(unknown()),
-        }
+                torn: second,
+            },
+            'n' => Action::Wipe(server),
+            'a' => Action::Alone(server),
+            'r' => Action::Restart(server),
+            'p' => Action::Snapshot(server),
+            'h' => Action::Heartbeat(server),
+            _ => return Err(unknown()),
+        }))
     }
 }

@@ -41,8 +41,9 @@ fn recorded_steps_violate_the_invariant_exactly_at_the_last_step() {
             .iter()
             .position(|frame| frame.violated.contains(&case.invariant));
         assert_eq!(first, Some(steps.len()), "{name}; {hint}");
-        assert!(!scenario.happened.is_empty(), "{name}: `happened` is empty");
-        assert!(!scenario.decision.is_empty(), "{name}: `decision` is empty");
+        let bug = scenario.bug.expect("a mutant belongs to a bug");
+        assert!(!bug.happened.is_empty(), "{name}: `happened` is empty");
+        assert!(!bug.decision.is_empty(), "{name}: `decision` is empty");
     }
 }
 

@@ -2,16 +2,16 @@
 //!
 //! The format is that of the explorer, with additional fields for the picture of the ensemble.
 
-use super::run::{Delivery, Frame, Packet, Run};
+use super::run::{Frame, Packet, Run};
 use super::step::Step;
 use crate::zab::diagram;
 use crate::zab::model::Action;
-use crate::zab::state::{Process, Writes};
+use crate::zab::state::{Envelope, Process, Writes};
 use display::svg::{LaneRole, LaneState};
 use explore::checked::Checked as _;
 use explore::explorer;
 use serde_json::{Value, json};
-use stateright::Model as _;
+
 use std::iter;
 use types::{ServerId, Zxid};
 use zab::{Message, Payload as _, PeerState, State};
@@ -22,24 +22,15 @@ pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
     let frame = &run.frames[position];
     let before = position.checked_sub(1).map(|before| &run.frames[before]);
     let predecessors = iter::once(None).chain(run.frames.iter().map(Some));
-    let steps = predecessors
-        .zip(&run.frames)
-        .map(|(before, frame)| step(run, before, frame));
-    let servers = frame.world.ids().map(|id| server(frame, before, id));
-    let messages = run
-        .deliveries(frame)
-        .map(|(number, packet, next)| message(run, frame, number, packet, next.is_some()));
-    let disconnected = frame
-        .disconnected
-        .iter()
-        .map(|(one, other)| [one.0, other.0]);
+    let steps = predecessors.zip(&run.frames);
+    let disconnected = frame.disconnected.iter();
     json!({
-        "steps": steps.collect::<Vec<_>>(),
+        "steps": Value::from_iter(steps.map(|(before, frame)| step(run, before, frame))),
         "next": next_steps(run, frame),
         "properties": properties(run, invariants),
-        "servers": servers.collect::<Vec<_>>(),
-        "messages": messages.collect::<Vec<_>>(),
-        "disconnected": disconnected.collect::<Vec<_>>(),
+        "servers": Value::from_iter(frame.world.ids().map(|id| server(frame, before, id))),
+        "messages": messages(run, frame),
+        "disconnected": Value::from_iter(disconnected.map(|(one, other)| [one.0, other.0])),
     })
 }
 
@@ -48,13 +39,8 @@ fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
     let transition = frame.transition.as_ref();
     let action = transition.and_then(|transition| transition.action);
     let before = before.map(|before| &before.world);
-    let mut json = explorer::step::to_json(
-        &run.model,
-        before,
-        action.as_ref(),
-        &frame.world,
-        &frame.violated,
-    );
+    let (model, after) = (&run.model, &frame.world);
+    let mut json = explorer::step::to_json(model, before, action.as_ref(), after, &frame.violated);
     if let Some(transition) = transition {
         json["step"] = transition.step.to_string().into();
         json["description"] = transition.description.as_str().into();
@@ -70,13 +56,10 @@ fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
 
 /// Describes each enabled local action, and each delivery that has an effect.
 fn next_steps(run: &Run, frame: &Frame) -> Vec<Value> {
-    let local = run.local_actions(frame).into_iter().map(|action| {
-        let has_effect = run.model.next_state(&frame.world, action).is_some();
-        (Step::Local(action), has_effect)
-    });
-    let deliveries = run
-        .deliveries(frame)
-        .filter_map(|(number, _, next)| next.map(|_| (Step::Deliver(number), true)));
+    let local = run.local_actions(frame).into_iter();
+    let local = local.map(|action| (Step::Local(action), run.has_effect(frame, action)));
+    let deliveries = run.deliveries(frame).filter(|(.., has_effect)| *has_effect);
+    let deliveries = deliveries.map(|(number, ..)| (Step::Deliver(number), true));
     let describe = |(next, has_effect): (Step, bool)| {
         let mut json = step(run, Some(frame), &run.apply(frame, next).ok()?);
         json["idle"] = (!has_effect).into();
@@ -125,31 +108,26 @@ fn history(process: &Process) -> Value {
     of_snapshot.chain(after).map(entry).collect()
 }
 
-/// Describes a message that can still arrive.
-fn message(run: &Run, frame: &Frame, number: usize, packet: &Packet, has_effect: bool) -> Value {
-    let envelope = packet.envelope.get();
-    let (name, about) = name(&envelope.message);
-    let status = match packet.delivery {
-        Delivery::InFlight => "in-flight",
-        Delivery::Delivered => "delivered",
-        Delivery::Lost => "lost",
+/// Describes the messages that can still arrive.
+fn messages(run: &Run, frame: &Frame) -> Value {
+    let describe = |(number, packet, has_effect): (usize, Packet, bool)| {
+        let Envelope { src, dst, message } = packet.envelope.get();
+        let (name, about) = name(message);
+        let delivery = Action::Deliver(packet.envelope);
+        json!({
+            "reason": if has_effect { None } else { run.model.reason(&frame.world, &delivery) },
+            "number": number,
+            "from": src.0,
+            "to": dst.0,
+            "name": name,
+            "about": about,
+            "text": message.to_string(),
+            "status": packet.delivery,
+            "idle": !has_effect,
+            "blocked": frame.is_disconnected(*src, *dst) || !frame.is_up(*dst),
+        })
     };
-    let ignored = || {
-        run.model
-            .reason(&frame.world, &Action::Deliver(packet.envelope))
-    };
-    json!({
-        "reason": if has_effect { None } else { ignored() },
-        "number": number,
-        "from": envelope.src.0,
-        "to": envelope.dst.0,
-        "name": name,
-        "about": about,
-        "text": envelope.message.to_string(),
-        "status": status,
-        "idle": !has_effect,
-        "blocked": frame.is_disconnected(envelope.src, envelope.dst) || !frame.is_up(envelope.dst),
-    })
+    run.deliveries(frame).map(describe).collect()
 }
 
 /// Returns a short label for a message, and a sentence that explains its purpose.

@@ -29,14 +29,7 @@ pub struct Options {
 impl Options {
     /// Returns whether none of these options sets a bound.
     pub fn sets_no_bounds(&self) -> bool {
-        let Self {
-            proposers,
-            acceptors,
-            partitions,
-            timely,
-            claim: _,
-        } = self;
-        (proposers, acceptors) == (&None, &None) && *partitions == 0 && !timely
+        self.proposers.or(self.acceptors).is_none() && self.partitions == 0 && !self.timely
     }
 }
 
@@ -62,22 +55,17 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    const EMPTY: Self = Self {
-        servers: 0,
-        proposers: 0,
-        acceptors: 0,
-        writes: 1,
-        timeouts: 0,
-        crashes: 0,
-        partitions: 0,
-        timely: false,
-    };
-
     /// Returns bounds with the given number of servers, one write and no faults.
     pub const fn servers(servers: u8) -> Self {
         Self {
             servers,
-            ..Self::EMPTY
+            proposers: 0,
+            acceptors: 0,
+            writes: 1,
+            timeouts: 0,
+            crashes: 0,
+            partitions: 0,
+            timely: false,
         }
     }
 
@@ -87,7 +75,7 @@ impl Bounds {
             proposers,
             acceptors,
             writes: proposers,
-            ..Self::EMPTY
+            ..Self::servers(0)
         }
     }
 
@@ -177,9 +165,7 @@ impl Bounds {
                 flags.push(format!("--{name} 0"));
             }
         }
-        if self.timely {
-            flags.push("--timely".to_owned());
-        }
+        flags.extend(self.timely.then(|| "--timely".to_owned()));
         flags.join(" ")
     }
 }
@@ -188,9 +174,7 @@ impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = |(name, value)| format!("{name} {value}");
         let mut words: Vec<_> = self.named().map(word).collect();
-        if self.timely {
-            words.push("timely".to_owned());
-        }
+        words.extend(self.timely.then(|| "timely".to_owned()));
         write!(f, "{}", words.join(", "))
     }
 }

@@ -22,7 +22,7 @@ pub struct Cost {
 pub fn measure<P: Protocol>() -> (Cost, Option<Cost>) {
     // The client's requests are not in the initial state, because `drive` sends them.
     let bounds = P::INFO.bounds[0].writes(0).timeouts(u8::MAX);
-    let model = Ensemble::<P>::unchecked(bounds);
+    let model = Ensemble::<P>::new(bounds, None, Vec::new(), false);
     let mut world = model.first();
     let first = drive(&model, &mut world, 1);
     (first, P::LOG.then(|| drive(&model, &mut world, 2)))

@@ -150,7 +150,15 @@ impl<P: Protocol> World<P> {
         all.filter(|envelope| before.network.binary_search(envelope).is_err())
     }
 
-    fn node_mut(&mut self, id: Id) -> &mut Node<P> {
+    /// Returns a copy without disks and ghost state, neither of which affects a fault-free run.
+    pub fn volatile(&self) -> Self {
+        let mut copy = self.clone();
+        copy.ghost = P::Ghost::default();
+        self.ids().for_each(|id| copy.node_mut(id).disk = None);
+        copy
+    }
+
+    pub fn node_mut(&mut self, id: Id) -> &mut Node<P> {
         Arc::make_mut(&mut self.nodes[usize::from(id)])
     }
 
@@ -208,7 +216,7 @@ impl<P: Protocol> Ensemble<P> {
     }
 
     /// Returns the initial budget.
-    pub fn budget(&self) -> Budget {
+    fn budget(&self) -> Budget {
         Budget {
             timeouts: self.bounds.timeouts,
             crashes: self.bounds.crashes,

@@ -126,7 +126,7 @@ pub fn diagram<P: Protocol>(protocol: &P, path: &[(World<P>, Option<Action<P>>)]
             row.marks.push((lane(id), mark));
         }
         if let Some(Action::Deliver(envelope)) = taken {
-            row.arrow = messages.arrive(&fingerprint(envelope), number);
+            row.arrow = messages.arrive(&fingerprint(envelope));
         }
         for id in world.ids() {
             row.states.push(match world.state(id) {

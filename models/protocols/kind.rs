@@ -37,8 +37,8 @@ pub struct Kind {
     /// Returns the cost of the first command and, for a protocol with a log, of the second.
     pub cost: fn() -> (Cost, Option<Cost>),
     pub(crate) deploy: fn() -> postcard::Result<Deployment>,
-    claims: Vec<(Property, Case)>,
-    mutants: Vec<(&'static str, Case)>,
+    claims: Vec<Case>,
+    mutants: Vec<Case>,
     model: Constructor,
 }
 
@@ -52,7 +52,7 @@ struct Case {
     model: Constructor,
     bounds: Bounds,
     mutant: Option<&'static str>,
-    id: &'static str,
+    property: Property,
 }
 
 impl Kind {
@@ -60,12 +60,12 @@ impl Kind {
         let model: Constructor = |bounds, mutant, ids, witnesses| {
             AnyModel::of(Ensemble::<P>::new(bounds, mutant, ids, witnesses))
         };
-        let case = |bounds, mutant, id| Case {
+        let case = |property, bounds, mutant| Case {
             protocol: P::INFO.name,
             model,
             bounds,
             mutant,
-            id,
+            property,
         };
         let (mut invariants, mut mutants, mut claims) = (Vec::new(), Vec::new(), Vec::new());
         let property = |id, category, prose| Property {
@@ -74,14 +74,15 @@ impl Kind {
             prose,
         };
         for invariant in P::INVARIANTS {
-            invariants.push(property(invariant.id, invariant.category, invariant.prose));
+            let property = property(invariant.id, invariant.category, invariant.prose);
+            invariants.push(property);
             for &(name, _, bounds) in invariant.mutants {
-                mutants.push((name, case(bounds, Some(name), invariant.id)));
+                mutants.push(case(property, bounds, Some(name)));
             }
         }
         for claim in P::CLAIMS {
             let property = property(claim.id, claim.category, claim.prose);
-            claims.push((property, case(claim.bounds, None, claim.id)));
+            claims.push(case(property, claim.bounds, None));
         }
         Self {
             info: P::INFO,
@@ -115,16 +116,16 @@ impl Kind {
     ) -> Result<Box<dyn Exploration>, Error> {
         let mutant = self.mutant(mutant)?;
         let cases: Vec<&Case> = if let Some(id) = claim {
-            let claim = self.claims.iter().find(|(known, _)| known.id == id);
-            vec![&claim.ok_or_else(|| self.no_claim(id))?.1]
+            let claim = self.claims.iter().find(|case| case.property.id == id);
+            vec![claim.ok_or_else(|| self.no_claim(id))?]
         } else if mutant.is_some() {
-            let cases = self.mutants.iter().map(|(_, case)| case);
+            let cases = self.mutants.iter();
             cases.filter(|case| case.mutant == mutant).collect()
         } else {
             return Ok(self.runs(bounds).swap_remove(0));
         };
         let bounds = bounds.unwrap_or(cases[0].bounds);
-        let ids = cases.iter().map(|case| case.id).collect();
+        let ids = cases.iter().map(|case| case.property.id).collect();
         Ok(Box::new((self.model)(bounds, mutant, ids, false)))
     }
 
@@ -141,7 +142,7 @@ impl Kind {
         let mutant = self.mutant(mutant)?;
         let mut ids = self.invariant_ids();
         if let Some(id) = id {
-            ids.extend(self.claims.iter().map(|(property, _)| property.id));
+            ids.extend(self.claims.iter().map(Case::invariant));
             ids.retain(|known| *known == id);
             if ids.is_empty() {
                 let model = self.info.name;
@@ -155,14 +156,14 @@ impl Kind {
 
     /// Returns each mutant's name with a configuration in which it violates an invariant.
     pub fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)> {
-        let row = |&(name, case): &(_, Case)| (name, case.within(case.bounds));
-        self.mutants.iter().map(row).collect()
+        let row = |case: &Case| Some((case.mutant?, case.within(case.bounds)));
+        self.mutants.iter().filter_map(row).collect()
     }
 
     /// Returns the known weaknesses, each within `bounds` or within its own default bounds.
     pub fn claims(&self, bounds: Option<Bounds>) -> Vec<Claimed> {
-        let all = self.claims.iter().map(|&(property, case)| Claimed {
-            property,
+        let all = self.claims.iter().map(|case| Claimed {
+            property: case.property,
             case: case.within(bounds.unwrap_or(case.bounds)),
         });
         all.collect()
@@ -170,7 +171,7 @@ impl Kind {
 
     /// Returns the error for an unknown claim, which lists the known claims.
     pub fn no_claim(&self, id: &str) -> Error {
-        let known = self.claims.iter().map(|(property, _)| property.id);
+        let known = self.claims.iter().map(Case::invariant);
         let what = format!("claim about {}", self.info.name);
         Error::UnknownName(unknown(&what, id, known))
     }
@@ -178,7 +179,7 @@ impl Kind {
     /// Looks up the name of a mutant, if one is given.
     fn mutant(&self, name: Option<&str>) -> Result<Option<&'static str>, Error> {
         let Some(name) = name else { return Ok(None) };
-        let known = self.mutants.iter().map(|(name, _)| *name);
+        let known = self.mutants.iter().filter_map(|case| case.mutant);
         let what = format!("mutant of {}", self.info.name);
         match known.clone().find(|known| *known == name) {
             None => Err(Error::UnknownName(unknown(&what, name, known))),
@@ -203,11 +204,12 @@ impl MutantCase for Case {
     }
 
     fn invariant(&self) -> &'static str {
-        self.id
+        self.property.id
     }
 
     fn exploration(&self) -> Box<dyn Exploration> {
-        Box::new((self.model)(self.bounds, self.mutant, vec![self.id], false))
+        let ids = vec![self.property.id];
+        Box::new((self.model)(self.bounds, self.mutant, ids, false))
     }
 
     fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {

@@ -2,7 +2,8 @@
 //! actor in its own file.
 //!
 //! The protocols share the environment (`environment.rs`), the progress checks (`reachability.rs`)
-//! and the formatting of traces (`explain.rs`).
+//! and the formatting of traces (`explain.rs`). Related protocols also share their roles and some
+//! states: see `transaction.rs`, `choice.rs` and `replicas.rs`.
 //!
 //! Spec: `spec/consensus.md`.
 

@@ -4,7 +4,6 @@ use super::bounds::Bounds;
 use super::environment::{Action, Ensemble, World};
 use super::explain;
 use super::protocol::{Invariant, Protocol};
-
 use display::svg::Diagram;
 use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::properties::{self, IndexedProperties};
@@ -15,11 +14,6 @@ use serde_json::Value;
 use stateright::{Model, Property};
 
 impl<P: Protocol> Ensemble<P> {
-    /// Creates the model of the unmodified protocol that checks nothing.
-    pub fn unchecked(bounds: Bounds) -> Self {
-        Self::new(bounds, None, Vec::new(), false)
-    }
-
     /// Creates a model of the named mutant, if given. The model checks the invariants and claims in
     /// `ids`, and searches for their witnesses if `witnesses` is set.
     pub fn new(
@@ -88,7 +82,7 @@ impl<P: Protocol> Model for Ensemble<P> {
         for id in &self.ids {
             let number = Self::index(id).expect("the protocol has this property");
             all.push(properties::invariant(id, number));
-            if let (true, Some(invariant)) = (self.witnesses, P::INVARIANTS.get(number)) {
+            if let Some(invariant) = P::INVARIANTS.get(number).filter(|_| self.witnesses) {
                 all.push(properties::witness(invariant.witness_id, number));
             }
         }

@@ -18,6 +18,7 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The configuration of an ensemble of identical servers.
 pub type MultiPaxos = Replicas<Rule>;
 
 /// A rule of the protocol that a mutant can disable.

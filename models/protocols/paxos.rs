@@ -15,6 +15,7 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The configuration of an ensemble of proposers and acceptors.
 pub type Paxos = Choice<Rule>;
 
 /// A rule of the protocol that a mutant can disable.

@@ -19,6 +19,7 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The configuration of an ensemble of identical servers.
 pub type Raft = Replicas<Rule>;
 
 /// A rule of the protocol that a mutant can disable.
@@ -366,4 +367,5 @@ impl State {
     }
 }
 
+/// The command that a new leader appends to commit the entries of earlier terms.
 const NO_OP: Command = Command(0);

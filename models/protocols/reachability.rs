@@ -6,6 +6,7 @@
 //! Spec: `spec/consensus.md`.
 
 use super::environment::{Action, Budget, Ensemble, World};
+use super::explain::describe_action;
 use super::protocol::Protocol;
 use search::engine::{Limits, Progress, fingerprint};
 use search::fair::{self, Branching, Class, LivenessGoal, Step};
@@ -68,9 +69,9 @@ impl<P: Protocol> Ensemble<P> {
         false
     }
 
-    /// Returns a fault-free path from `world` to a state with the same normal form, which is a
-    /// livelock.
-    pub fn comes_back(&self, world: &World<P>, shape: Shape<P>) -> Option<Vec<Action<P>>> {
+    /// Describes the steps of a fault-free path from `world` to a state with the same normal form,
+    /// which is a livelock.
+    pub fn comes_back(&self, world: &World<P>, shape: Shape<P>) -> Option<Vec<String>> {
         let mut graph = FaultFree { model: self, shape };
         let start = shape(&graph.with_one_timeout(world))?;
         let cycle = CYCLE_SEARCH_LIMITS
@@ -83,26 +84,22 @@ impl<P: Protocol> Ensemble<P> {
                 .successors(&world)
                 .find(|(_, next)| shape(next).as_ref() == Some(&form))?;
             world = next;
-            Some(action)
+            Some(describe_action(&self.protocol, &action))
         };
         cycle.into_iter().map(replay).collect()
     }
 
     fn without_faults(&self, world: &World<P>) -> World<P> {
-        let timeouts = if world.left.fault_free {
-            world.left.timeouts
-        } else {
-            self.bounds.timeouts + 2
-        };
-        World {
-            left: Budget {
-                timeouts,
+        let mut world = world.clone();
+        if !world.left.fault_free {
+            world.left = Budget {
+                timeouts: self.bounds.timeouts + 2,
                 crashes: 0,
                 partitions: 0,
                 fault_free: true,
-            },
-            ..world.clone()
+            };
         }
+        world
     }
 }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 
+/// The configuration of an ensemble of proposers and a single acceptor.
 pub type SchemeTwo = Choice<Rule>;
 
 /// A rule of the protocol that a mutant can disable.

@@ -60,8 +60,9 @@ pub(crate) struct Deployment {
 
 type Bytes = Vec<u8>;
 
-/// A server with its state. It fails if the input cannot be decoded.
-type Handler = Box<dyn FnMut(Input<'_>, &mut Out<OnUdp>) -> postcard::Result<()> + Send>;
+/// A server with its state. Its second argument is [`OnUdp::addresses`]. It fails if the input
+/// cannot be decoded.
+type Handler = Box<dyn FnMut(Input<'_>, &[Id], &mut Out<OnUdp>) -> postcard::Result<()> + Send>;
 
 enum Input<'a> {
     Start,
@@ -100,16 +101,13 @@ impl Deployment {
         // Bind all sockets before closing them, so that the unused addresses are distinct.
         let sockets: io::Result<Vec<_>> = self.servers.iter().map(|_| bind()).collect();
         let (_, addresses): (Vec<_>, Vec<_>) = sockets.map_err(no_socket)?.into_iter().unzip();
+        let all = Vec::from_iter(addresses.iter().copied().chain([client]).map(Id::from));
         let (mut names, mut actors) = (Vec::new(), Vec::new());
         for ((name, handler), address) in self.servers.into_iter().zip(&addresses) {
-            outln!("{name:<14}{address}");
+            outln!("{name:<17}{address}");
             names.push(name);
-            let actor = OnUdp {
-                handler: RefCell::new(handler),
-                servers: addresses.clone(),
-                client,
-            };
-            actors.push((*address, actor));
+            let (handler, addresses) = (RefCell::new(handler), all.clone());
+            actors.push((*address, OnUdp { handler, addresses }));
         }
         let encode: fn(&Bytes) -> io::Result<Bytes> = |bytes| Ok(bytes.clone());
         let decode: fn(&[u8]) -> io::Result<Bytes> = |bytes| Ok(bytes.to_vec());
@@ -143,7 +141,8 @@ impl Deployment {
 fn handler<P: Protocol>(protocol: P, id: Id) -> Handler {
     let mut out = Out::new();
     let mut state = Cow::Owned(protocol.on_start(id, &None, &mut out));
-    Box::new(move |input, encoded| {
+    Box::new(move |input, addresses, encoded| {
+        let address = |id: Id| addresses[usize::from(id).min(addresses.len() - 1)];
         match input {
             Input::Start => {} // The commands of `on_start` are already in `out`.
             Input::Message(src, bytes) => {
@@ -155,7 +154,7 @@ fn handler<P: Protocol>(protocol: P, id: Id) -> Handler {
         }
         for command in mem::take(&mut out) {
             match command {
-                Command::Send(dst, message) => encoded.send(dst, to_stdvec(&message)?),
+                Command::Send(dst, message) => encoded.send(address(dst), to_stdvec(&message)?),
                 Command::Save(storage) => encoded.save(to_stdvec(&storage)?),
                 Command::SetTimer(timer, delay) => encoded.set_timer(to_stdvec(&timer)?, delay),
                 Command::CancelTimer(timer) => encoded.cancel_timer(to_stdvec(&timer)?),
@@ -169,23 +168,14 @@ fn handler<P: Protocol>(protocol: P, id: Id) -> Handler {
 /// An actor that translates between the model's server numbers and socket addresses.
 struct OnUdp {
     handler: RefCell<Handler>,
-    servers: Vec<SocketAddrV4>,
-    client: SocketAddrV4,
+    /// The addresses of the servers, followed by that of the client.
+    addresses: Vec<Id>,
 }
 
 impl OnUdp {
     fn handle(&self, input: Input<'_>, out: &mut Out<Self>) {
-        let mut commands = Out::new();
         // A datagram that cannot be decoded causes no commands.
-        let _ = self.handler.borrow_mut()(input, &mut commands);
-        let addressed = commands.into_iter().map(|command| match command {
-            Command::Send(dst, message) => {
-                let address = self.servers.get(usize::from(dst)).unwrap_or(&self.client);
-                Command::Send(Id::from(*address), message)
-            }
-            command => command,
-        });
-        out.append(&mut addressed.collect::<Out<Self>>());
+        let _ = self.handler.borrow_mut()(input, &self.addresses, out);
     }
 }
 
@@ -201,7 +191,8 @@ impl Actor for OnUdp {
     }
 
     fn on_msg(&self, _: Id, _: &mut Cow<'_, ()>, src: Id, message: Bytes, out: &mut Out<Self>) {
-        let index = self.servers.iter().position(|&server| src == server.into());
+        let servers = &self.addresses[..self.addresses.len() - 1];
+        let index = servers.iter().position(|server| *server == src);
         let src = index.map_or_else(client, Id::from);
         self.handle(Input::Message(src, &message), out);
     }

@@ -15,6 +15,7 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+/// The configuration of an ensemble of a coordinator and participants.
 pub type ThreePhase = Transaction<Rule>;
 
 /// A rule of the protocol that a mutant can disable.

@@ -3,7 +3,7 @@
 use super::bounds::Bounds;
 use super::environment::{Ensemble, World};
 use super::protocol::{Protocol, Roles};
-use display::svg::LaneRole;
+use display::svg::LaneRole::{self, Follows, Idle, Leads};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,14 +162,13 @@ pub fn changed<P: Commit>(model: &Ensemble<P>, world: &World<P>) -> Option<Strin
 
 impl State {
     pub fn describe(&self) -> (LaneRole, String) {
-        use LaneRole::{Follows, Idle, Leads};
         match self {
             Self::Coordinator(coordinator) => match coordinator {
                 Coordinator::Idle => (Idle, "idle".to_owned()),
-                Coordinator::Collecting(votes) => (
-                    Follows,
-                    format!("collects votes; yes votes: {}", votes.len()),
-                ),
+                Coordinator::Collecting(yes) => {
+                    let text = format!("collects votes; yes votes: {}", yes.len());
+                    (Follows, text)
+                }
                 Coordinator::PreCommitting(acks) => {
                     let text = format!("has sent PreCommit; acknowledged: {}", acks.len());
                     (Follows, text)

@@ -150,7 +150,7 @@ impl Trace {
 
     /// Records that a message was received, even if the receiving step is not in the trace.
     pub fn arrived(&mut self, message_id: MessageId) {
-        self.messages.arrive(&message_id, self.steps.len());
+        self.messages.arrive(&message_id);
     }
 
     /// Renders the trace as JSON.

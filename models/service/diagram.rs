@@ -30,7 +30,7 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             states: servers.chain(clients).collect(),
             marks: taken.map_or_else(Vec::new, |(world, action)| marks(world, action)),
             arrow: taken.and_then(|(world, action)| match action {
-                Action::Deliver(envelope) => messages.arrive(&envelope.address(), row),
+                Action::Deliver(envelope) => messages.arrive(&envelope.address()),
                 action => arrow(model, world, action, row),
             }),
         });

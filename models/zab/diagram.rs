@@ -29,7 +29,7 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
             states: states.collect(),
             marks: taken.map_or_else(Vec::new, marks),
             arrow: match taken {
-                Some(Action::Deliver(envelope)) => messages.arrive(&envelope.address(), row),
+                Some(Action::Deliver(envelope)) => messages.arrive(&envelope.address()),
                 _ => None,
             },
         });

@@ -177,6 +177,9 @@ impl Model for Environment {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
+        if let Some(start) = &self.start {
+            return vec![start.clone()];
+        }
         let new_disks = vec![self.setting.disks.new_disk(); self.size().into()];
         let mut worlds = vec![self.init_state(&new_disks)];
         if self.setting.election_alone {

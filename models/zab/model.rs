@@ -128,6 +128,8 @@ pub struct Environment {
     /// A description of the first server that was found without a timer that its role needs.
     pub missing_timer: OnceLock<String>,
     pub liveness: Option<Arc<dyn LivenessCheck>>,
+    /// A state that replaces the initial states, so that a search can continue an earlier run.
+    pub start: Option<World>,
 }
 
 impl Environment {
@@ -192,6 +194,7 @@ impl Environment {
             coverage: Coverage::new(&coverage::AXES),
             missing_timer: OnceLock::new(),
             liveness: None,
+            start: None,
         }
     }
 

@@ -11,10 +11,10 @@ use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::table;
 use explore::run::{Run, interrupted};
-use protocols::claims::Found;
+use protocols::claims::{self, Found};
 use protocols::cost::Cost;
+use protocols::kind::Kind;
 use protocols::protocol::PropertyKind;
-use protocols::{self, claims};
 use search::engine::{End, Limits};
 use serde_json::{Value, json};
 
@@ -23,9 +23,9 @@ struct Row {
     name: &'static str,
     bounds: String,
     /// The status of each entry of [`PROPERTIES`].
-    verdicts: Vec<Status>,
+    verdicts: [Status; PROPERTIES.len()],
     /// The ids of the known weaknesses.
-    weaknesses: Vec<String>,
+    weaknesses: Vec<&'static str>,
     first: Cost,
     next: Option<Cost>,
     durable: &'static str,
@@ -60,43 +60,7 @@ const PROPERTIES: [(PropertyKind, &str); 5] = [
 pub fn run(limits: Limits, as_json: bool) -> bool {
     let mut rows = Vec::new();
     for kind in protocols::ALL.iter() {
-        let info = &kind.info;
-        let bounds = info.bounds[0];
-        errln!("{} {bounds}", info.name);
-        let exploration = kind.runs(Some(bounds)).swap_remove(0);
-        let run = exploration.run(limits);
-        let claimed = kind.claims(None);
-        let found = claims::try_all(&claimed, limits);
-        let invariants = &kind.invariants;
-        let of = |term| {
-            invariants
-                .iter()
-                .filter(move |i| i.category == term)
-                .map(|i| i.id)
-        };
-        let (first, next) = (kind.cost)();
-        let verdict = |(term, _): &(PropertyKind, _)| {
-            let ids: Vec<_> = of(*term).collect();
-            verdict(
-                &ids,
-                &run,
-                found
-                    .iter()
-                    .filter(|f| f.claimed.property.category == *term),
-            )
-        };
-        rows.push(Row {
-            name: info.name,
-            bounds: bounds.to_string(),
-            verdicts: PROPERTIES.iter().map(verdict).collect(),
-            weaknesses: found
-                .iter()
-                .map(|found| found.claimed.property.id.to_owned())
-                .collect(),
-            first,
-            next,
-            durable: info.durable,
-        });
+        rows.push(of_protocol(kind, limits));
         if interrupted() {
             Conclusion::new(Verdict::Incomplete, "interrupted").print();
             return false;
@@ -113,53 +77,64 @@ pub fn run(limits: Limits, as_json: bool) -> bool {
     conclusion.is_passed()
 }
 
-fn verdict<'a>(
-    ids: &[&'static str],
-    run: &Run,
-    mut claims: impl Iterator<Item = &'a Found<'a>> + Clone,
-) -> Status {
-    let has_weakness = claims.clone().count() > 0;
-    let weakness_is_missing = claims
-        .clone()
-        .any(|claim| claim.outcome.end == End::Complete);
-    if ids.iter().any(|id| run.found(id)) || weakness_is_missing {
-        Status::Violated
-    } else if run.outcome.end != End::Complete || !claims.all(Found::as_claimed) {
-        Status::Incomplete
-    } else if has_weakness {
-        Status::InPart
-    } else if ids.is_empty() {
-        Status::NotApplicable
-    } else {
-        Status::Holds
+fn of_protocol(kind: &Kind, limits: Limits) -> Row {
+    let (name, bounds) = (kind.info.name, kind.info.bounds[0]);
+    errln!("{name} {bounds}");
+    let run = kind.runs(Some(bounds))[0].run(limits);
+    let claims = kind.claims(None);
+    let found = claims::try_all(&claims, limits);
+    let verdicts = PROPERTIES.map(|(category, _)| {
+        let invariants = kind.invariants.iter().filter(|i| i.category == category);
+        let ids: Vec<_> = invariants.map(|invariant| invariant.id).collect();
+        let is_relevant = |found: &&Found<'_>| found.claimed.property.category == category;
+        let ends = found.iter().filter(is_relevant).map(|f| f.outcome.end);
+        status(&run, &ids, &ends.collect::<Vec<_>>())
+    });
+    let (first, next) = (kind.cost)();
+    Row {
+        name,
+        bounds: run.bounds,
+        verdicts,
+        weaknesses: claims.iter().map(|claim| claim.property.id).collect(),
+        first,
+        next,
+        durable: kind.info.durable,
     }
 }
 
 fn of_zab(limits: Limits) -> Row {
     errln!("{}", zab::NAME);
-    let run = zab::exploration().run(limits);
+    let run = zab::exploration(&PROPERTIES.map(|(category, _)| category)).run(limits);
     let (first, next) = zab::measure();
-    let tolerates_minority = zab::commits_without(1);
-    let blocks = !zab::commits_without(2);
-    let verdict = |(term, _): &(PropertyKind, _)| match zab::PROPERTIES
-        .iter()
-        .find(|(known, _)| known == term)
-    {
-        Some((_, ids)) => verdict(ids, &run, std::iter::empty()),
-        None if tolerates_minority && blocks => Status::InPart,
-        None => Status::Violated,
-    };
+    let needs_majority = !zab::commits_without(2);
+    let verdicts = PROPERTIES.map(|(category, _)| match category {
+        PropertyKind::Progress if needs_majority && zab::commits_without(1) => Status::InPart,
+        PropertyKind::Progress => Status::Violated,
+        _ => status(&run, zab::invariants(category), &[]),
+    });
     Row {
         name: zab::NAME,
-        bounds: run.bounds.clone(),
-        verdicts: PROPERTIES.iter().map(verdict).collect(),
-        weaknesses: blocks
-            .then(|| "majority_down".to_owned())
-            .into_iter()
-            .collect(),
+        bounds: run.bounds,
+        verdicts,
+        weaknesses: Vec::from_iter(needs_majority.then_some("majority_down")),
         first,
         next,
         durable: zab::DURABLE,
+    }
+}
+
+/// Combines the results for the invariants `ids` and for the searches for known weaknesses.
+fn status(run: &Run, ids: &[&'static str], claims: &[End]) -> Status {
+    if ids.iter().any(|id| run.found(id)) || claims.contains(&End::Complete) {
+        Status::Violated
+    } else if run.outcome.end != End::Complete || claims.iter().any(|end| *end != End::Violation) {
+        Status::Incomplete
+    } else if !claims.is_empty() {
+        Status::InPart
+    } else if ids.is_empty() {
+        Status::NotApplicable
+    } else {
+        Status::Holds
     }
 }
 
@@ -176,17 +151,15 @@ impl Status {
 }
 
 fn print(rows: &[Row]) {
-    let header: Vec<_> = ["protocol"]
-        .into_iter()
-        .chain(PROPERTIES.map(|(_, label)| label))
-        .collect();
+    let mut header = vec!["protocol"];
+    header.extend(PROPERTIES.map(|(_, label)| label));
     let mut holds = table::table_of(&header);
     let mut weaknesses = table::table_of(&["protocol", "known weaknesses"]);
     let mut costs = table::table_of(&[
         "protocol", "messages", "delays", "saves", "next:", "messages", "delays", "saves",
     ]);
     for row in rows {
-        let labels = row.verdicts.iter().map(|verdict| verdict.label());
+        let labels = row.verdicts.map(Status::label);
         holds.add_row([row.name].into_iter().chain(labels));
         weaknesses.add_row([row.name, &row.weaknesses.join(", ")]);
         let mut cells = vec![row.name.to_owned()];
@@ -199,19 +172,15 @@ fn print(rows: &[Row]) {
         costs.add_row(cells);
     }
     table::align_right(&mut costs, 1..8);
-    outln!(
-        "\n{}\n\nin part: the property fails in the following known cases (see check list claims):\n",
-        holds.trim_fmt()
-    );
+    outln!("\n{}\n", holds.trim_fmt());
+    outln!("in part: the property fails in the following known cases (see check list claims):\n");
     outln!("{}\n", weaknesses.trim_fmt());
+    outln!("Cost of the first command, and of the next one under the same leader, without faults:");
+    outln!("\n{}\n", costs.trim_fmt());
     outln!(
-        "Cost of the first command, and of the next one under the same leader, without faults:\n"
+        "messages: all messages between servers; delays: sequential messages until the response;"
     );
-    outln!("{}\n", costs.trim_fmt());
-    outln!(
-        "messages: all messages between servers; delays: sequential messages until the response;\n\
- saves: the number of waits for a disk.\n\nDurable state:\n"
-    );
+    outln!("saves: the number of waits for a disk.\n\nDurable state:\n");
     for row in rows {
         outln!("{}", wrapped(&format!("{}: ", row.name), 4, row.durable));
     }
@@ -221,22 +190,17 @@ fn print(rows: &[Row]) {
 fn conclusion(rows: &[Row]) -> Conclusion {
     let any = |status| rows.iter().any(|row| row.verdicts.contains(&status));
     if any(Status::Violated) {
-        Conclusion::new(
-            Verdict::Failed,
-            "a property is violated or a known weakness was not found",
-        )
+        let reason = "a property is violated or a known weakness was not found";
+        Conclusion::new(Verdict::Failed, reason)
     } else if any(Status::Incomplete) {
         Conclusion::new(Verdict::Incomplete, "a search stopped early")
     } else {
-        Conclusion::new(
-            Verdict::Passed,
-            "every invariant holds within the bounds, and every known weakness was found",
-        )
+        let reason = "every invariant holds within the bounds, and every known weakness was found";
+        Conclusion::new(Verdict::Passed, reason)
     }
 }
 
 fn json(rows: &[Row], conclusion: &Conclusion) -> Value {
-    let cost = |cost: Cost| json!({ "messages": cost.messages, "delays": cost.delays, "saves": cost.saves });
     let rows = rows.iter().map(|row| {
         let verdicts = PROPERTIES.iter().zip(&row.verdicts);
         let verdicts: serde_json::Map<_, _> = verdicts
@@ -247,14 +211,11 @@ fn json(rows: &[Row], conclusion: &Conclusion) -> Value {
             "bounds": row.bounds,
             "verdicts": verdicts,
             "weaknesses": row.weaknesses,
-            "first": cost(row.first),
-            "next": row.next.map(cost),
+            "first": row.first,
+            "next": row.next,
             "durable": row.durable,
         })
     });
-    crate::report::json::report(
-        "compare",
-        conclusion,
-        json!({ "protocols": Value::from_iter(rows) }),
-    )
+    let fields = json!({ "protocols": Value::from_iter(rows) });
+    crate::report::json::report("compare", conclusion, fields)
 }

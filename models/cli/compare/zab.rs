@@ -23,41 +23,38 @@ pub const NAME: &str = "zab";
 
 pub const DURABLE: &str = "Every server saves its accepted epoch, its history and its current epoch before it acknowledges them.";
 
-/// The invariants of Zab for each kind of property.
-pub const PROPERTIES: &[(PropertyKind, &[&str])] = &[
-    (PropertyKind::Agreement, &["agreement", "total_order"]),
-    (PropertyKind::Validity, &["integrity"]),
-    (PropertyKind::Stability, &["committed_survives"]),
-    (PropertyKind::Leadership, &["leadership1", "leadership2"]),
-];
+/// Returns the invariants of Zab in a category. [`commits_without`] checks progress instead.
+pub fn invariants(category: PropertyKind) -> &'static [&'static str] {
+    match category {
+        PropertyKind::Agreement => &["agreement", "total_order"],
+        PropertyKind::Validity => &["integrity"],
+        PropertyKind::Stability => &["committed_survives"],
+        PropertyKind::Leadership => &["leadership1", "leadership2"],
+        PropertyKind::Progress => &[],
+    }
+}
 
 /// The bounds for the comparison. `check` uses larger ones.
 const BOUNDS: Bounds = Bounds::new(3, 1, 1, 1);
 
 const LEADER: ServerId = ServerId(1);
 
-/// Builds the model that checks the invariants in [`PROPERTIES`].
-pub fn exploration() -> Box<dyn Exploration> {
-    let ids: Vec<_> = PROPERTIES
-        .iter()
-        .flat_map(|(_, ids)| ids.iter().copied())
-        .collect();
+/// Builds the model that checks the invariants of these categories.
+pub fn exploration(categories: &[PropertyKind]) -> Box<dyn Exploration> {
+    let ids = categories.iter().flat_map(|category| invariants(*category));
+    let ids: Vec<_> = ids.copied().collect();
     let spec = catalogue::find(NAME).expect("zab is in the catalogue");
     Environment::new(spec.setting, BOUNDS, Mutant::Unmodified, &ids, false).into()
 }
 
 /// Returns whether a write can be committed while `down` of three servers stay down.
 pub fn commits_without(down: u8) -> bool {
-    let model = model(Bounds::new(3, 1, 1, down));
-    let mut world = model.init_states().swap_remove(0);
+    let start = Execution::new(Bounds::new(3, 1, 1, down));
+    let (model, mut world) = (start.model, start.world);
     for server in (1..=down).map(|index| ServerId(4 - index)) {
-        let crash = Action::Crash {
-            server,
-            left: CrashOutcome::default(),
-        };
-        world = model
-            .next_state(&world, crash)
-            .expect("the server is running");
+        let left = CrashOutcome::default();
+        let next = model.next_state(&world, Action::Crash { server, left });
+        world = next.expect("the server is running");
     }
     let keeps_servers_down =
         |action: &Action| !matches!(action, Action::Restart(_) | Action::Crash { .. });
@@ -79,85 +76,79 @@ pub fn commits_without(down: u8) -> bool {
 /// Returns the cost of the first write, including discovery and synchronization, and of the next
 /// one.
 pub fn measure() -> (Cost, Option<Cost>) {
-    let model = model(Bounds::new(3, 2, 0, 0));
-    let mut world = model.init_states().swap_remove(0);
-    let mut known = HashSet::new();
-    let mut first = Cost::default();
-    for server in world.ids() {
-        let elect = Action::Elect {
-            server,
-            leader: LEADER,
-        };
-        take(&model, &mut world, elect, &mut first);
+    let mut run = Execution::new(Bounds::new(3, 2, 0, 0));
+    let leader = LEADER;
+    for server in run.world.ids() {
+        run.take(Action::Elect { server, leader });
     }
-    settle(&model, &mut world, &mut known, &mut first);
-    let mut write = |cost: &mut Cost| {
-        let before = committed(&world, LEADER);
-        take(&model, &mut world, Action::Write(LEADER), cost);
-        let mut delays = 0;
-        while committed(&world, LEADER) == before {
-            delays += 1;
-            let delivered = round(&model, &mut world, &mut known, cost);
-            assert!(delivered, "without faults a write is committed");
-        }
-        cost.delays = delays;
-        settle(&model, &mut world, &mut known, cost);
-    };
-    let mut next = Cost::default();
-    write(&mut first);
-    write(&mut next);
-    (first, Some(next))
-}
-
-fn model(bounds: Bounds) -> Environment {
-    let spec = catalogue::find(NAME).expect("zab is in the catalogue");
-    let setting = Setting {
-        keeps_obsolete: true,
-        symmetry: false,
-        ..spec.setting
-    };
-    Environment::new(setting, bounds, Mutant::Unmodified, &[], false)
+    while run.round() {}
+    (run.write(), Some(run.write()))
 }
 
 fn committed(world: &World, id: ServerId) -> Zxid {
-    let state = world.server(id).get().state.as_ref();
-    state.map_or(Zxid::ZERO, |state| state.committed())
+    world.state(id).map_or(Zxid::ZERO, zab::State::committed)
 }
 
-/// Delivers messages until none are in flight.
-fn settle(model: &Environment, world: &mut World, known: &mut HashSet<usize>, cost: &mut Cost) {
-    while round(model, world, known, cost) {}
+/// One execution of the model, in which a message is delivered at most once.
+struct Execution {
+    model: Environment,
+    world: World,
+    /// The addresses of the delivered messages.
+    delivered: HashSet<usize>,
+    /// The cost of the steps since the last write completed.
+    cost: Cost,
 }
 
-/// Delivers the messages that are in flight now, but not the responses to them. Returns `false` if
-/// there are none.
-fn round(
-    model: &Environment,
-    world: &mut World,
-    known: &mut HashSet<usize>,
-    cost: &mut Cost,
-) -> bool {
-    let all: Vec<_> = world.network().collect();
-    let new: Vec<_> = all
-        .into_iter()
-        .filter(|envelope| known.insert(envelope.address()))
-        .collect();
-    for envelope in &new {
-        take(model, world, Action::Deliver(*envelope), cost);
+impl Execution {
+    fn new(bounds: Bounds) -> Self {
+        let spec = catalogue::find(NAME).expect("zab is in the catalogue");
+        let setting = Setting {
+            keeps_obsolete: true,
+            symmetry: false,
+            ..spec.setting
+        };
+        let model = Environment::new(setting, bounds, Mutant::Unmodified, &[], false);
+        Self {
+            world: model.init_states().swap_remove(0),
+            model,
+            delivered: HashSet::new(),
+            cost: Cost::default(),
+        }
     }
-    !new.is_empty()
-}
 
-fn take(model: &Environment, world: &mut World, action: Action, cost: &mut Cost) {
-    let Some(next) = model.next_state(world, action) else {
-        return;
-    };
-    cost.messages += next.network().count() - world.network().count();
-    for id in world.ids() {
-        let disk = |world: &World| world.server(id).get().process.disk.clone();
-        cost.saves += usize::from(disk(world) != disk(&next));
+    /// Commits a write, delivers all remaining messages, and returns the cost.
+    fn write(&mut self) -> Cost {
+        let before = committed(&self.world, LEADER);
+        self.take(Action::Write(LEADER));
+        while committed(&self.world, LEADER) == before {
+            self.cost.delays += 1;
+            assert!(self.round(), "without faults a write is committed");
+        }
+        while self.round() {}
+        std::mem::take(&mut self.cost)
     }
-    *world = next;
+
+    /// Delivers the messages that are in flight now, but not the responses to them. Returns `false`
+    /// if there are none.
+    fn round(&mut self) -> bool {
+        let mut new: Vec<_> = self.world.network().collect();
+        new.retain(|envelope| self.delivered.insert(envelope.address()));
+        for envelope in &new {
+            self.take(Action::Deliver(*envelope));
+        }
+        !new.is_empty()
+    }
+
+    fn take(&mut self, action: Action) {
+        if let Some(next) = self.model.next_state(&self.world, action) {
+            self.cost.messages += next.network().count() - self.world.network().count();
+            for id in next.ids() {
+                let disk = |world: &World| &world.server(id).get().process.disk;
+                self.cost.saves += usize::from(disk(&self.world) != disk(&next));
+            }
+            self.world = next;
+        }
+    }
 }
 
 #[cfg(test)]

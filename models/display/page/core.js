@@ -44,7 +44,8 @@ let selectedServer = null
 
 const currentStep = () => view.steps[loadedRun.position]
 
-// Changes fields of the run and shows the result. If that fails, restores the run and returns false.
+// Changes fields of the run and shows the result. If that fails, restores the run and returns
+// false.
 const update = async (changes = {}, addsHistory = false) => {
   const requested = { ...run, ...changes }
   requested.position = Math.max(0, Math.min(requested.position, requested.steps.length))

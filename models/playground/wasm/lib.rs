@@ -1,7 +1,7 @@
 //! The WebAssembly interface of the playground. It passes text in both directions.
 //!
-//! The page calls [`buffer`] to allocate memory, writes a request into it and calls [`respond`]. The
-//! response then replaces the request in the buffer.
+//! The page calls [`buffer`] to allocate memory, writes a request into it and calls [`respond`].
+//! The response then replaces the request in the buffer.
 
 use models::playground::Playground;
 use std::cell::RefCell;

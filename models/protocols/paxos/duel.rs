@@ -2,45 +2,29 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::properties::Ghost;
-use super::{Msg, Paxos, Proposer, Stage, State};
-use crate::acceptor::{Ballot, Vote};
-use crate::environment::{Ensemble, World};
-use crate::explain;
-use crate::protocol::is_majority;
-use stateright::actor::Id;
-use std::sync::Arc;
+use super::*;
+use crate::environment::{Ensemble, Envelope, World};
 
 /// Describes a livelock if a proposer was preempted before any vote and this can repeat forever.
 pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {
-    if !world.ghost.votes.is_empty() || world.down() > 0 {
+    let has_lost = |state: &State| {
+        let State::Proposer(proposer) = state else {
+            return false;
+        };
+        let Stage::Accepting(Vote { ballot, .. }, _) = proposer.stage else {
+            return false;
+        };
+        let rejects = |s: &State| matches!(s, State::Acceptor(a) if a.promised > Some(ballot));
+        is_majority(world.count(rejects), model.protocol.acceptors.len())
+    };
+    if !world.ghost.votes.is_empty() || world.down() > 0 || world.count(has_lost) == 0 {
         return None;
     }
-    let lost = |vote: &Vote| {
-        let newer =
-            |state: &State| matches!(state, State::Acceptor(a) if a.promised > Some(vote.ballot));
-        let taken = world.up().filter(|(_, state)| newer(state)).count();
-        is_majority(taken, model.protocol.acceptors.len())
-    };
-    let has_lost = |(_, state): (Id, &State)| match state {
-        State::Proposer(Proposer {
-            stage: Stage::Accepting(vote, _),
-            ..
-        }) => lost(vote),
-        State::Proposer(_) | State::Acceptor(_) => false,
-    };
-    if !world.up().any(has_lost) {
-        return None;
-    }
-    let path = model.comes_back(world, shape)?;
-    let steps: Vec<_> = path
-        .iter()
-        .map(|a| explain::describe_action(&model.protocol, a))
-        .collect();
+    let steps = model.comes_back(world, shape)?;
+    let (count, steps) = (steps.len(), steps.join("; "));
     Some(format!(
-        "after {} more steps the state repeats with newer ballots, and no value is accepted: {}",
-        steps.len(),
-        steps.join("; ")
+        "after {count} more steps the state repeats with newer ballots, and no value is accepted: \
+         {steps}"
     ))
 }
 
@@ -56,51 +40,31 @@ fn shape(world: &World<Paxos>) -> Option<World<Paxos>> {
         Some(State::Acceptor(_)) | None => 0,
     };
     let rounds = world.ids().map(round_of).filter(|round| *round > 0);
-    let first = rounds.min().unwrap_or(1) - 1;
-    let is_current = |ballot: &Ballot| ballot.round == round_of(ballot.proposer);
-    let moved = |ballot: Ballot| Ballot {
-        round: ballot.round - first,
-        ..ballot
+    let shift = rounds.min().unwrap_or(1) - 1;
+    let shift_if_current = |envelope: &mut Envelope<Msg>| {
+        let ballot = match &mut envelope.message {
+            Msg::Prepare(ballot) | Msg::Promise(ballot, _) => ballot,
+            Msg::Accept(vote) | Msg::Accepted(vote) => &mut vote.ballot,
+            Msg::Request(_) | Msg::Decided(_) => return true,
+        };
+        let is_current = ballot.round == round_of(ballot.proposer);
+        ballot.round = ballot.round.saturating_sub(shift);
+        is_current
     };
-    let mut shape = World {
-        ghost: Ghost::default(),
-        ..world.clone()
-    };
-    shape
-        .network
-        .retain_mut(|envelope| match &mut envelope.message {
-            Msg::Prepare(ballot) | Msg::Promise(ballot, _) => {
-                let current = is_current(ballot);
-                if current {
-                    *ballot = moved(*ballot);
-                }
-                current
-            }
-            Msg::Accept(vote) | Msg::Accepted(vote) => {
-                let current = is_current(&vote.ballot);
-                if current {
-                    vote.ballot = moved(vote.ballot);
-                }
-                current
-            }
-            Msg::Request(_) | Msg::Decided(_) => true,
-        });
-    for node in &mut shape.nodes {
-        let node = Arc::make_mut(node);
-        match &mut node.state {
-            Some(State::Proposer(proposer)) => {
-                proposer.round -= first.min(proposer.round);
-                node.disk = None;
+    let mut shape = world.volatile();
+    shape.network.retain_mut(shift_if_current);
+    for id in world.ids() {
+        match shape.node_mut(id).state.as_mut()? {
+            State::Proposer(proposer) => {
+                proposer.round = proposer.round.saturating_sub(shift);
                 if let Stage::Accepting(vote, _) = &mut proposer.stage {
-                    vote.ballot = moved(vote.ballot);
+                    vote.ballot.round -= shift;
                 }
             }
-            Some(State::Acceptor(acceptor)) => {
-                let counts = acceptor.promised.filter(|ballot| ballot.round > first);
-                acceptor.promised = counts.map(moved);
-                node.disk = None;
+            State::Acceptor(Acceptor { promised, .. }) => {
+                let current = promised.filter(|ballot| ballot.round > shift);
+                *promised = current.map(|old| Ballot::new(old.round - shift, old.proposer));
             }
-            None => {}
         }
     }
     Some(shape)

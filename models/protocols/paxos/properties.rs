@@ -177,17 +177,16 @@ impl Protocol for Paxos {
     }
 
     fn update_ghost(&self, world: &mut World<Self>) {
-        let Ghost { votes, proposed } = &mut world.ghost;
-        for (index, node) in world.nodes.iter().enumerate() {
-            match &node.state {
+        for id in world.ids() {
+            match world.state(id) {
                 Some(State::Acceptor(acceptor)) => {
                     if let Some(vote) = acceptor.accepted {
-                        votes.entry(vote).or_default().insert(Id::from(index));
+                        world.ghost.votes.entry(vote).or_default().insert(id);
                     }
                 }
                 Some(State::Proposer(proposer)) => {
                     if let Stage::Accepting(vote, _) = proposer.stage {
-                        proposed.insert(vote);
+                        world.ghost.proposed.insert(vote);
                     }
                 }
                 None => {}

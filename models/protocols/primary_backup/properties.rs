@@ -15,8 +15,8 @@ impl Protocol for PrimaryBackup {
         name: "primary_backup",
         about: "primary-backup replication: a write is done when every server has it",
         bounds: &[
-            Bounds::servers(3).writes(2).crashes(1),
-            Bounds::servers(3).writes(2).crashes(1).timely(),
+            THREE.writes(2).crashes(1),
+            THREE.writes(2).crashes(1).timely(),
         ],
         durable: "every server: its log, before it sends or acknowledges an entry",
     };
@@ -52,11 +52,10 @@ impl Protocol for PrimaryBackup {
                 let asked = 1..=model.bounds.writes;
                 log.iter().enumerate().find_map(|(index, command)| {
                     let number = command.0;
-                    if log[..index].contains(command) {
-                        return Some(format!("command {number} is in the log twice"));
-                    }
-                    (!asked.contains(&number))
-                        .then(|| format!("no client requested command {number}"))
+                    let again = log[..index].contains(command);
+                    let why = if again { "twice" } else { "without a request" };
+                    (again || !asked.contains(&number))
+                        .then(|| format!("command {number} is in the log {why}"))
                 })
             },
             witness_id: "two_commands_logged",
@@ -102,16 +101,13 @@ impl Protocol for PrimaryBackup {
         id: "one_backup_blocks",
         category: Progress,
         prose: "The failure of a single server blocks all writes",
-        bounds: Bounds::servers(3).crashes(1),
+        bounds: THREE.crashes(1),
         found: |model, world| {
             let State { log, stored } = world.state(model.protocol.primary())?;
             let has_log = |id: &Id| stored.get(id) == Some(&Length(log.len()));
-            let mut running = model
-                .protocol
-                .backups()
-                .iter()
-                .filter(|id| world.is_up(**id));
-            let waits = log.len() == usize::from(model.bounds.writes) && running.all(has_log);
+            let mut backups = model.protocol.backups().iter();
+            let others_have_log = backups.all(|id| has_log(id) || !world.is_up(*id));
+            let waits = log.len() == usize::from(model.bounds.writes) && others_have_log;
             let stuck = waits && world.down() == 1 && !model.leads_to(world, all_done);
             let why = "one backup is down, and a write that all others have cannot complete";
             stuck.then(|| why.to_owned())
@@ -146,10 +142,7 @@ impl Describe for PrimaryBackup {
         for (&backup, Length(length)) in &state.stored {
             let _ = write!(text, "; backup {} has {length}", usize::from(backup));
         }
-        match state.log.len() {
-            0 => (LaneRole::Idle, text),
-            _ => (LaneRole::Follows, text),
-        }
+        (if state.log.is_empty() { Idle } else { Follows }, text)
     }
 
     fn label(state: &State) -> String {

@@ -26,9 +26,7 @@ impl Protocol for SchemeTwo {
             prose: "All clients receive the same value.",
             broken: choice::conflicting_responses,
             witness_id: "two_have_decided",
-            witness: |_, world| {
-                world.count(|state| matches!(stage(state), Some(Stage::Decided(_)))) > 1
-            },
+            witness: |_, world| count_stages(world, |stage| matches!(stage, Stage::Decided(_))) > 1,
             mutants: &[
                 ("epoch_own_value", AdoptsValue, TWO),
                 ("epoch_forgets_value", SavesVote, TWO.crashes(1)),
@@ -84,7 +82,7 @@ impl Protocol for SchemeTwo {
         prose: "The acceptor is a single point of failure",
         bounds: TWO.crashes(1),
         found: |model, world| {
-            let asks = world.count(|state| matches!(stage(state), Some(Stage::Asking(_)))) > 0;
+            let asks = count_stages(world, |stage| matches!(stage, Stage::Asking(_))) > 0;
             let stuck = asks && acceptor(world).is_none() && !model.leads_to(world, all_done);
             let why = "a proposer is up, but no value can be decided while the acceptor is down";
             stuck.then(|| why.to_owned())
@@ -147,10 +145,7 @@ fn acceptor(world: &World<SchemeTwo>) -> Option<Acceptor> {
     })
 }
 
-/// Returns the stage of a proposer, or `None` for an acceptor.
-fn stage(state: &State) -> Option<&Stage> {
-    match state {
-        State::Proposer(proposer) => Some(&proposer.stage),
-        State::Acceptor(_) => None,
-    }
+/// Returns the number of running proposers whose stage meets a condition.
+fn count_stages(world: &World<SchemeTwo>, condition: fn(&Stage) -> bool) -> usize {
+    world.count(|state| matches!(state, State::Proposer(proposer) if condition(&proposer.stage)))
 }
