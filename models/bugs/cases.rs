@@ -5,6 +5,7 @@
 
 use super::case::{Case, case};
 use crate::zab::bounds::Bounds;
+use crate::zab::features::{DISK_ERROR, PENDING, SNAPSHOT};
 use verification::Mutant;
 
 /// The case of each reproduced bug.
@@ -31,13 +32,7 @@ pub const REPRODUCED: &[Case] = &[
         .within("zab", Bounds::new(3, 1, 0, 1))
         .violates("initial_history"),
     case("zk1319", Mutant::DiffForSnap)
-        .within(
-            "zab",
-            Bounds {
-                snapshots: 1,
-                ..Bounds::new(3, 2, 1, 0)
-            },
-        )
+        .within("zab", Bounds::new(3, 2, 1, 0).with(SNAPSHOT))
         .violates("local_primary_order"),
     case("zk1419", Mutant::VotesCycle)
         .within("election", Bounds::new(3, 0, 0, 0))
@@ -55,22 +50,10 @@ pub const REPRODUCED: &[Case] = &[
         .within("zab", Bounds::new(3, 1, 1, 0))
         .violates("up_to_date"),
     case("zk3104", Mutant::NewLeaderBeforeSnap)
-        .within(
-            "zab",
-            Bounds {
-                snapshots: 1,
-                ..Bounds::new(3, 1, 0, 1).with_pending_saves()
-            },
-        )
+        .within("zab", Bounds::new(3, 1, 0, 1).with(SNAPSHOT | PENDING))
         .violates("initial_history"),
     case("zk3642", Mutant::SnapInParts)
-        .within(
-            "zab",
-            Bounds {
-                snapshots: 1,
-                ..Bounds::new(3, 2, 0, 1).with_pending_saves()
-            },
-        )
+        .within("zab", Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING))
         .violates("local_primary_order"),
     case("zk3769", Mutant::MalformedVoteHaltsElection)
         .within(
@@ -88,28 +71,22 @@ pub const REPRODUCED: &[Case] = &[
         .within("zab", Bounds::new(3, 1, 0, 0))
         .violates("commit_held"),
     case("zk4643", Mutant::EpochBeforeHistory)
-        .within("zab", Bounds::new(3, 1, 1, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 1, 0).with(PENDING))
         .violates("initial_history"),
     case("zk4646", Mutant::AckBeforeSaved)
-        .within("zab", Bounds::new(3, 1, 1, 1).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 1, 1).with(PENDING))
         .violates("initial_history_integrity"),
     case("zk4685", Mutant::AckBeforeEpoch)
-        .within("zab", Bounds::new(3, 1, 1, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 1, 0).with(PENDING))
         .violates("acknowledged_is_held"),
     case("zk4712", Mutant::QueueKept)
-        .within("zab", Bounds::new(3, 1, 2, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 2, 0).with(PENDING))
         .violates("history_consistency"),
     case("zk4785", Mutant::AckNewLeaderBeforeSaved)
-        .within("zab", Bounds::new(3, 1, 1, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 1, 0).with(PENDING))
         .violates("committed_survives"),
     case("zk4882", Mutant::DiskErrorIgnored)
-        .within(
-            "zab",
-            Bounds {
-                disk_errors: 1,
-                ..Bounds::new(3, 1, 0, 0).with_pending_saves()
-            },
-        )
+        .within("zab", Bounds::new(3, 1, 0, 0).with(DISK_ERROR))
         .violates("committed_survives"),
     case("zk4925", Mutant::DiffWithHole)
         .within("zab", Bounds::new(3, 2, 1, 1))

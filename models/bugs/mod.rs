@@ -29,7 +29,7 @@ pub struct Bug {
     pub violation: Option<String>,
     /// The reason why the bug needs the bounds of its case.
     pub bounds: Option<String>,
-    /// What prevents the bug in keepright.
+    /// The rule that prevents the bug in keepright.
     pub prevention: Option<String>,
     /// The people or the method that found the bug.
     pub found_by: Option<String>,

@@ -75,7 +75,7 @@ impl Controls {
         self.failed.iter().for_each(|failure| outln!("{failure}"));
     }
 
-    /// Returns the verdict. `subject` says what was searched.
+    /// Returns the verdict. `subject` describes the searches.
     pub fn conclusion(&self, subject: &str) -> Conclusion {
         let (planned, passed, failed) = (self.planned, self.passed, self.failed.len());
         if failed > 0 {

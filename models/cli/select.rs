@@ -85,16 +85,18 @@ impl Plan {
         bounds: Option<protocols::bounds::Bounds>,
         claim: Option<&str>,
     ) -> Result<Self> {
-        let mut plan = Self::of_runs(kind.runs(bounds), bounds.is_none());
+        let mut plan = Self::of_runs(Vec::new(), bounds.is_none());
         plan.print_claim_traces = true;
         if let Some(id) = claim {
-            plan.runs.clear();
             plan.claims = kind.claims(bounds);
             plan.claims.retain(|claimed| claimed.property.id == id);
             if plan.claims.is_empty() {
                 return Err(kind.no_claim(id).into());
             }
-        } else if bounds.is_none() {
+            return Ok(plan);
+        }
+        plan.runs = kind.runs(bounds);
+        if bounds.is_none() {
             plan.claims = kind.claims(None);
         }
         Ok(plan)
@@ -180,7 +182,7 @@ pub fn zab_mutant(name: &str) -> Result<&'static Case> {
     })
 }
 
-/// Returns the first of `all` that is called `name`. `kind` says what they are, for the error.
+/// Returns the first of `all` that is called `name`. The error calls the missing item a `kind`.
 fn find<T>(
     kind: &str,
     name: &str,

@@ -9,12 +9,11 @@
 pub mod cases;
 pub mod unbounded;
 
-use crate::bugs::{
-    self,
-    case::{Case, case},
-};
+use crate::bugs;
+use crate::bugs::case::{Case, case};
 use crate::service;
-use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
+use crate::zab::bounds::{Bounds, Weights};
+use crate::zab::features::{DISK_ERROR, PENDING, RECONFIG, WEIGHTS, WIPE};
 use explore::exploration::MutantCase;
 use verification::Mutant;
 
@@ -22,10 +21,7 @@ use verification::Mutant;
 pub type Named = (&'static str, Box<dyn MutantCase>);
 
 /// Two servers. The first write changes the voters from servers 1 and 2 to servers 2 and 3.
-const REPLACE_ONE_VOTER: Bounds = Bounds {
-    reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
-    ..Bounds::new(2, 1, 0, 0)
-};
+const REPLACE_ONE_VOTER: Bounds = Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 2, 3);
 
 /// Returns the cases of the mutants of all models.
 pub fn everywhere() -> impl Iterator<Item = Named> {
@@ -80,10 +76,9 @@ pub const ALL: &[Case] = &[
     case("elected_by_old", Mutant::ElectedByOld)
         .within(
             "zab",
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 2, 2)),
-                ..Bounds::new(1, 1, 0, 1).with_pending_saves()
-            },
+            Bounds::new(1, 1, 0, 1)
+                .with(PENDING)
+                .with_reconfiguration(1, 2, 2),
         )
         .violates("committed_survives"),
     case("no_new_epoch", Mutant::NoNewEpoch)
@@ -93,19 +88,19 @@ pub const ALL: &[Case] = &[
         .within("zab", Bounds::new(3, 2, 1, 0))
         .violates("history_identified"),
     case("epoch_before_history", Mutant::EpochBeforeHistory)
-        .within("zab", Bounds::new(3, 1, 1, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 1, 0).with(PENDING))
         .violates("initial_history"),
     case("ack_before_saved", Mutant::AckBeforeSaved)
-        .within("zab", Bounds::new(3, 1, 0, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 0, 0).with(PENDING))
         .violates("committed_survives"),
     case("spoofed_sender_trusted", Mutant::SpoofedSenderTrusted)
         .within("zab", Bounds::new(3, 1, 0, 0))
         .violates("committed_survives"),
     case("ack_before_saved", Mutant::AckBeforeSaved)
-        .within("zab", Bounds::new(3, 0, 0, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 0, 0, 0).with(PENDING))
         .violates("durable_before_sent"),
     case("promise_before_saved", Mutant::PromiseBeforeSaved)
-        .within("zab", Bounds::new(3, 0, 0, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 0, 0, 0).with(PENDING))
         .violates("durable_before_sent"),
     case("no_trunc", Mutant::NoTrunc)
         .within("zab", Bounds::new(3, 2, 2, 0))
@@ -135,7 +130,7 @@ pub const ALL: &[Case] = &[
         .within("zab", Bounds::new(3, 2, 0, 0))
         .violates("total_order"),
     case("deliver_proposal", Mutant::DeliverProposal)
-        .within("zab", Bounds::new(3, 1, 0, 0).with_pending_saves())
+        .within("zab", Bounds::new(3, 1, 0, 0).with(PENDING))
         .violates("committed_survives"),
     case("follower_assigns_zxids", Mutant::FollowerAssignsZxids)
         .within("zab", Bounds::new(3, 3, 1, 0))
@@ -147,58 +142,22 @@ pub const ALL: &[Case] = &[
         .within("zab", Bounds::new(3, 0, 0, 0))
         .violates("epochs_ordered"),
     case("disk_error_ignored", Mutant::DiskErrorIgnored)
-        .within(
-            "zab",
-            Bounds {
-                disk_errors: 1,
-                ..Bounds::new(3, 1, 0, 0).with_pending_saves()
-            },
-        )
+        .within("zab", Bounds::new(3, 1, 0, 0).with(DISK_ERROR))
         .violates("committed_survives"),
     case("disk_error_ignored", Mutant::DiskErrorIgnored)
-        .within(
-            "zab",
-            Bounds {
-                disk_errors: 1,
-                ..Bounds::new(3, 0, 0, 0).with_pending_saves()
-            },
-        )
+        .within("zab", Bounds::new(3, 0, 0, 0).with(DISK_ERROR))
         .violates("durable_before_sent"),
     case("empty_disks_vote", Mutant::EmptyDisksVote)
-        .within(
-            "replaced",
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 1, 1, 0)
-            },
-        )
+        .within("replaced", Bounds::new(3, 1, 1, 0).with(WIPE))
         .violates("leader_completeness"),
     case("stale_commit_readmits", Mutant::StaleCommitReadmits)
-        .within(
-            "replaced",
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 1, 1, 1)
-            },
-        )
+        .within("replaced", Bounds::new(3, 1, 1, 1).with(WIPE))
         .violates("leader_completeness"),
     case("epoch_ids_ignored", Mutant::EpochIdsIgnored)
-        .within(
-            "alone",
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 0, 0, 0)
-            },
-        )
+        .within("alone", Bounds::new(3, 0, 0, 0).with(WIPE))
         .violates("standalone_writes_kept"),
     case("voter_disk_wiped", Mutant::VoterDiskWiped)
-        .within(
-            "zab",
-            Bounds {
-                wipes: 1,
-                ..Bounds::new(3, 1, 0, 0)
-            },
-        )
+        .within("zab", Bounds::new(3, 1, 0, 0).with(WIPE))
         .violates("committed_survives"),
     case("link_change_steps_down", Mutant::LinkChangeStepsDown)
         .within("links", Bounds::new(3, 0, 0, 0))
@@ -207,13 +166,7 @@ pub const ALL: &[Case] = &[
         .within("zab", Bounds::new(3, 1, 1, 0))
         .violates("committed_survives"),
     case("removed_gives_no_support", Mutant::RemovedGivesNoSupport)
-        .within(
-            "ensemble",
-            Bounds {
-                reconfigure: Some(Reconfiguration::of_range(1, 1, 1)),
-                ..Bounds::new(2, 1, 1, 0)
-            },
-        )
+        .within("ensemble", Bounds::new(2, 1, 1, 0).with(RECONFIG))
         .violates("converges"),
     case("report_counts_as_ack", Mutant::ReportCountsAsAck)
         .within("zab", Bounds::new(3, 0, 0, 0))
@@ -225,12 +178,6 @@ pub const ALL: &[Case] = &[
         .within("zab", Bounds::new(3, 0, 0, 1))
         .violates("leadership2"),
     case("durable_mark_not_reset", Mutant::DurableMarkNotReset)
-        .within(
-            "zab",
-            Bounds {
-                weights: Weights::of_three([2, 1, 1]),
-                ..Bounds::new(2, 2, 2, 0).with_pending_saves()
-            },
-        )
+        .within("zab", Bounds::new(2, 2, 2, 0).with(WEIGHTS | PENDING))
         .violates("durable_before_sent"),
 ];

@@ -43,7 +43,7 @@ pub enum Error {
     Corrupt {
         /// The file and the position in it.
         location: String,
-        /// A description of the damage.
+        /// A description of the corruption.
         problem: String,
     },
     /// The inputs up to a record do not match its digest.

@@ -197,13 +197,15 @@ impl Run {
         let sent_in = self.on_arrival(id);
         let server = self.servers.get_mut(&id).expect("a server of this run");
         let record = server.next.take().expect("the server has an input");
-        let (at, is_last, mut links) = (record.at, record.is_last, None);
-        match record.input {
+        if let Input::Start(_) = record.input {
             // The server was down before this start, for an unknown time.
-            Input::Start(_) => _ = self.observer.on_down(number, id, &server.disk),
-            Input::Links(working) => links = Some(working),
-            _ => {}
+            self.observer.on_down(number, id, &server.disk);
         }
+        let (at, is_last) = (record.at, record.is_last);
+        let links = match record.input {
+            Input::Links(links) => Some(links),
+            _ => None,
+        };
         let is_wanted = self.trace.as_ref().is_some_and(|trace| trace.wants(number));
         let step = is_wanted.then(|| trace::Step::begin(number, id, &record, sent_in));
 
