@@ -205,7 +205,12 @@ fn cases(file: &str, constructor: &str) -> Vec<Case> {
 
 fn mutant_cases() -> Vec<Case> {
     let mut all = cases("models/mutants/mod.rs", "case");
-    all.extend(cases("models/service/mutants.rs", "mutant"));
+    let source = read("models/service/mutants.rs");
+    all.extend(source.split("\n    Named(").skip(1).map(|row| Case {
+        name: between(row, "\"", "\"").to_owned(),
+        mutant: snake_case(between(row, ", ", ")")),
+        invariant: between(row, ".violates(\"", "\"").to_owned(),
+    }));
     all
 }
 

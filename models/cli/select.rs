@@ -168,7 +168,7 @@ pub fn open_service(
         return Ok(service::unmodified(bounds.unwrap_or(service::BOUNDS[0])));
     };
     let all = service::mutants::ALL;
-    let case = find("mutant of service", name, all, |row| row.name)?.case();
+    let case = find("mutant of service", name, all, |row| row.name)?;
     let same = all.iter().filter(|row| row.name == name);
     let ids: Vec<_> = same.map(|row| row.invariant).collect();
     let bounds = bounds.unwrap_or(case.bounds);

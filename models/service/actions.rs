@@ -8,7 +8,7 @@
 use super::oracle::{BelievedRole, Transaction};
 use super::state::{Connection, World};
 use super::{Action, Model};
-use service::PeerMsg;
+use service::{PeerMsg, Service};
 use types::ServerId;
 use znode::SessionId;
 
@@ -25,11 +25,8 @@ impl Model {
                     server,
                     number,
                 });
-                let output = connection.unread.first();
-                all.extend(output.map(|output| Action::Receive {
-                    client,
-                    output: *output,
-                }));
+                let outputs = connection.unread.first().copied();
+                all.extend(outputs.map(|output| Action::Receive { client, output }));
             }
             all.extend([Action::DetectCrash(client), Action::Expire(client)]);
             all.extend(world.ids().map(|server| Action::Connect { client, server }));
@@ -57,17 +54,12 @@ impl Model {
 
     pub(super) fn is_possible(&self, world: &World, action: &Action) -> bool {
         let (budget, log) = (&world.budget, &world.log);
-        let up = |id| world.server(id).get().service.is_some();
+        let up = |id| world.service(id).is_some();
+        let leader = log.leader.filter(|leader| self.leads(world, *leader));
         match *action {
-            Action::Connect {
-                client: number,
-                server,
-            } => {
-                let serves = |server| {
-                    let service = world.server(server).get().service.as_ref();
-                    service.is_some_and(|service| service.stream().is_some())
-                };
-                self.may_connect(world, number) && serves(server)
+            Action::Connect { client, server } => {
+                self.may_connect(world, client)
+                    && world.service(server).is_some_and(Service::is_serving)
             }
             Action::Send { client, .. } => {
                 let ops = self.ops(client).len();
@@ -89,13 +81,10 @@ impl Model {
                 let left = self.ops(client).len() - usize::from(world.clients[client].sent);
                 let connection = world.clients[client].get().connection.as_ref();
                 connection.is_some_and(|connection| {
-                    let free_window = if connection.opened {
-                        self.free_window(client, connection)
-                    } else {
-                        0
-                    };
-                    let may_send =
-                        !connection.severed && usize::from(late) <= left && late <= free_window;
+                    let may_send = connection.opened
+                        && !connection.severed
+                        && usize::from(late) <= left
+                        && late <= self.free_window(client, connection);
                     self.may_return(world, client) && (late == 0 || may_send)
                 })
             }
@@ -108,7 +97,7 @@ impl Model {
             Action::Commit(_) => {
                 let in_epoch = |id: &ServerId| world.server(*id).copy.epoch == log.epoch && up(*id);
                 let has_quorum = world.ids().filter(in_epoch).count() > world.servers.len() / 2;
-                has_quorum && log.leader.is_some_and(|leader| self.leads(world, leader))
+                has_quorum && leader.is_some()
             }
             Action::LearnCommit { server, .. } => {
                 // Reduction: commits at a server without clients can wait, because no client sees
@@ -131,7 +120,6 @@ impl Model {
             }
             Action::Follow(server) => {
                 let copy = &world.server(server).get().copy;
-                let leader = log.leader.filter(|leader| self.leads(world, *leader));
                 let other = leader.is_some_and(|leader| leader != server);
                 let behind = copy.role == BelievedRole::Looking || copy.epoch < log.epoch;
                 up(server) && other && behind
@@ -145,16 +133,11 @@ impl Model {
             Action::Restart(server) => !up(server),
             Action::Expire(client) => {
                 let session = world.clients[client].session;
-                let open = |leader: ServerId| {
-                    let service = world.server(leader).get().service.as_ref();
-                    service.is_some_and(|s| s.tree().sessions().contains_key(&session))
-                };
-                let leader = log.leader.filter(|leader| self.leads(world, *leader));
+                let open = |leader| world.sessions(leader).any(|open| open == session);
                 let is_open = leader.is_some_and(open) || host(world, session).is_some();
                 budget.expirations > 0 && is_open
             }
             Action::Sweep => {
-                let leader = log.leader.filter(|leader| self.leads(world, *leader));
                 let has_expiring = !self.scenario().expiring.is_empty();
                 has_expiring && budget.sweeps > 0 && leader.is_some_and(up)
             }
@@ -195,11 +178,7 @@ impl Model {
 
     /// Returns the next transaction whose commit the server can learn about. A server in an old
     /// epoch learns only about transactions of that epoch or earlier ones.
-    pub(super) fn next_commit<'a>(
-        &self,
-        world: &'a World,
-        id: ServerId,
-    ) -> Option<&'a Transaction> {
+    pub(super) fn next_commit(&self, world: &World, id: ServerId) -> Option<&'static Transaction> {
         let server = world.server(id).get();
         let copy = &server.copy;
         let is_up = server.service.is_some();
@@ -216,7 +195,7 @@ impl Model {
 /// Returns the server to which `session` is local.
 pub(super) fn host(world: &World, session: SessionId) -> Option<ServerId> {
     world.ids().find(|id| {
-        let service = world.server(*id).get().service.as_ref();
+        let service = world.service(*id);
         service.is_some_and(|service| service.local_sessions().contains(session))
     })
 }

@@ -1,6 +1,6 @@
 //! The bounds of the service model: a scenario, and a budget for each kind of event.
 
-use super::script::Scenario;
+use super::script::{self, Scenario};
 use clap::Args;
 use std::fmt;
 
@@ -41,6 +41,16 @@ impl Default for Options {
     }
 }
 
+/// A kind of event that has a budget.
+#[derive(Clone, Copy)]
+pub(super) enum Fault {
+    Election,
+    Crash,
+    Reconnect,
+    Expiration,
+    Snapshot,
+    Sweep,
+}
 /// The bounds of the service model. Each budget is a total for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
@@ -83,12 +93,24 @@ impl Bounds {
         }
     }
 
-    /// Returns these bounds with the reductions disabled.
-    #[cfg(test)]
-    pub const fn without_reductions(self) -> Self {
-        Self {
-            unreduced: true,
-            ..self
+    /// Returns bounds for the scenario called `scenario` that allow exactly the listed faults.
+    pub(super) const fn of(scenario: &str, mut faults: &[Fault]) -> Self {
+        let mut bounds = Self::new(script::named(scenario));
+        while let [fault, rest @ ..] = faults {
+            *bounds.budget_mut(*fault) += 1;
+            faults = rest;
+        }
+        bounds
+    }
+
+    const fn budget_mut(&mut self, fault: Fault) -> &mut u8 {
+        match fault {
+            Fault::Election => &mut self.elections,
+            Fault::Crash => &mut self.crashes,
+            Fault::Reconnect => &mut self.reconnects,
+            Fault::Expiration => &mut self.expirations,
+            Fault::Snapshot => &mut self.snapshots,
+            Fault::Sweep => &mut self.sweeps,
         }
     }
 
@@ -109,35 +131,15 @@ impl Bounds {
     }
 
     /// Returns all bounds in which exactly one budget is one lower.
-    pub fn smaller(&self) -> Vec<Self> {
-        let less = |value: u8, with: fn(Self, u8) -> Self| {
-            let value = value.checked_sub(1)?;
-            Some(with(*self, value))
-        };
-        let all = [
-            less(self.elections, |b, elections| Self { elections, ..b }),
-            less(self.crashes, |b, crashes| Self { crashes, ..b }),
-            less(self.reconnects, |b, reconnects| Self { reconnects, ..b }),
-            less(self.expirations, |b, expirations| Self { expirations, ..b }),
-            less(self.snapshots, |b, snapshots| Self { snapshots, ..b }),
-            less(self.sweeps, |b, sweeps| Self { sweeps, ..b }),
-        ];
-        all.into_iter().flatten().collect()
-    }
-
-    /// Returns whether these bounds include every run that `other` includes.
-    #[cfg(test)]
-    pub fn covers(&self, other: &Self) -> bool {
-        self.scenario == other.scenario
-            && self.servers == other.servers
-            && self.unreduced == other.unreduced
-            && self.operations >= other.operations
-            && self.elections >= other.elections
-            && self.crashes >= other.crashes
-            && self.reconnects >= other.reconnects
-            && self.expirations >= other.expirations
-            && self.snapshots >= other.snapshots
-            && self.sweeps >= other.sweeps
+    pub(super) fn smaller(self) -> impl Iterator<Item = Self> {
+        use Fault::{Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
+        let all = [Election, Crash, Reconnect, Expiration, Snapshot, Sweep];
+        all.into_iter().filter_map(move |fault| {
+            let mut smaller = self;
+            let budget = smaller.budget_mut(fault);
+            *budget = budget.checked_sub(1)?;
+            Some(smaller)
+        })
     }
 
     /// Formats the bounds as command-line options.
@@ -167,16 +169,8 @@ impl Bounds {
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            scenario,
-            servers,
-            elections,
-            crashes,
-            reconnects,
-            expirations,
-            ..
-        } = self;
-        let name = scenario.name;
+        let (name, servers, elections) = (self.scenario.name, self.servers, self.elections);
+        let (crashes, reconnects, expirations) = (self.crashes, self.reconnects, self.expirations);
         write!(
             f,
             "{name} ({servers},{elections},{crashes},{reconnects},{expirations})"

@@ -9,7 +9,7 @@
 
 use super::committed::{CommittedHistory, covers};
 use super::explain::{describe_change, describe_result, name};
-use super::invariants as i;
+use super::invariants;
 use super::record::{RequestLog, slot};
 use super::reference::Ret;
 use super::script::{Op, Scenario, WatchKind};
@@ -38,24 +38,15 @@ pub struct Receiver<'a> {
     pub violations: &'a mut Violations,
 }
 
-/// Selects whether violations are described, in addition to being recorded in the request log.
-pub enum Violations {
-    /// No descriptions are built, because that would slow down the search.
-    Recorded,
-    /// Collects the id and a description of each violated invariant.
-    Explained(Vec<(&'static str, String)>),
-}
+/// The id and a description of each invariant that a received message has violated.
+pub type Violations = Vec<(&'static str, String)>;
 
 impl Receiver<'_> {
-    /// Records a violation of `invariant`. `how` describes it.
-    fn violate(&mut self, invariant: &'static str, how: impl FnOnce(&Self) -> String) {
-        self.record.broken |= 1 << i::number(invariant);
-        if let Violations::Explained(_) = self.violations {
-            let how = format!("{} {}", name(self.number), how(self));
-            if let Violations::Explained(descriptions) = self.violations {
-                descriptions.push((invariant, how));
-            }
-        }
+    /// Records a violation of `invariant`. `how` describes what the client has experienced.
+    fn violate(&mut self, invariant: &'static str, how: String) {
+        self.record.broken |= 1 << invariants::number(invariant);
+        let description = format!("{} {how}", name(self.number));
+        self.violations.push((invariant, description));
     }
 
     /// Processes and checks the next message from the server.
@@ -90,9 +81,10 @@ impl Receiver<'_> {
         self.client.watches.clear();
         let session = self.client.session;
         if !self.history.is_over(session) {
-            self.violate("ephemerals_have_session", |_| {
-                format!("is informed that its session {session} has ended, but no committed transaction ends it")
-            });
+            let how = format!(
+                "is informed that its session {session} has ended, but no committed transaction ends it"
+            );
+            self.violate("ephemerals_have_session", how);
         }
     }
 
@@ -100,45 +92,33 @@ impl Receiver<'_> {
         let Some(connection) = &mut self.client.connection else {
             return;
         };
-        let waiting = if connection.waiting.is_empty() {
-            None
-        } else {
-            Some(connection.waiting.remove(0))
-        };
+        let waiting = (!connection.waiting.is_empty()).then(|| connection.waiting.remove(0));
         let asked = waiting.map(|waiting| match waiting {
             Waiting::SetWatches => SET_WATCHES,
             Waiting::Op { number, .. } => xid(number),
         });
         if asked != Some(reply.xid) {
-            self.violate("requests_in_order", |_| {
-                let waits = match asked {
-                    Some(xid) => format!("expects the response to request {xid}"),
-                    None => "expects no response".to_owned(),
-                };
-                format!(
-                    "{waits}, but receives the response to request {}",
-                    reply.xid
-                )
-            });
+            let waits = match asked {
+                Some(xid) => format!("expects the response to request {xid}"),
+                None => "expects no response".to_owned(),
+            };
+            let received = reply.xid;
+            let how = format!("{waits}, but receives the response to request {received}");
+            self.violate("requests_in_order", how);
             return self.lose_connection();
         }
-        let rejected = matches!(
-            reply.result,
-            Err(ErrorCode::SessionExpired | ErrorCode::SessionMoved)
-        );
-        if rejected {
+        if let Err(ErrorCode::SessionExpired | ErrorCode::SessionMoved) = reply.result {
             return self.on_rejection(reply, waiting);
         }
-        if reply.zxid < self.client.seen {
-            self.violate("session_reads_monotonic", |receiver| {
-                let (zxid, seen) = (reply.zxid, receiver.client.seen);
-                format!("has seen zxid {seen}, but receives a response from zxid {zxid}")
-            });
+        let (zxid, seen) = (reply.zxid, self.client.seen);
+        if zxid < seen {
+            let how = format!("has seen zxid {seen}, but receives a response from zxid {zxid}");
+            self.violate("session_reads_monotonic", how);
         }
-        self.client.seen = self.client.seen.max(reply.zxid);
+        self.client.seen = seen.max(zxid);
         let set_again = waiting == Some(Waiting::SetWatches);
-        self.check_events_arrived(reply.zxid, set_again);
-        self.advance_watches(reply.zxid, set_again);
+        self.check_events_arrived(zxid, set_again);
+        self.advance_watches(zxid, set_again);
         if let Some(Waiting::Op { number, .. }) = waiting {
             self.client.completed |= 1 << number;
             let op = self.scenario.clients[self.number].ops[usize::from(number)];
@@ -157,14 +137,12 @@ impl Receiver<'_> {
             self.on_end();
         }
         if let Some(Waiting::Op { number, .. }) = waiting {
-            if self.zxid_of(number).is_some() {
-                self.violate("writes_linearizable", |receiver| {
-                    let xid = xid(number);
-                    let zxid = receiver.zxid_of(number).unwrap_or_default();
-                    format!(
-                        "is informed that its request {xid} had no effect, but it is committed as {zxid}"
-                    )
-                });
+            if let Some(zxid) = self.zxid_of(number) {
+                let xid = xid(number);
+                let how = format!(
+                    "is informed that its request {xid} had no effect, but it is committed as {zxid}"
+                );
+                self.violate("writes_linearizable", how);
             }
             self.record.denied(slot(self.number, number));
         }
@@ -175,41 +153,35 @@ impl Receiver<'_> {
     }
 
     fn on_read(&mut self, number: u8, op: Op, reply: &Reply) {
-        let shown = self
-            .history
-            .expected_result(op, reply.zxid, self.identities());
+        let (zxid, own) = (reply.zxid, self.client.ghost.own);
+        let shown = self.history.expected_result(op, zxid, self.identities());
         let of_tree = !matches!(op, Op::Unwatch(..));
         if of_tree && shown.as_ref() != Some(&reply.result) {
             let invariant = match shown {
                 Some(Err(ErrorCode::NoAuth)) => "watch_respects_acl",
                 _ => "session_reads_monotonic",
             };
-            self.violate(invariant, |_| {
-                let (zxid, read) = (reply.zxid, describe_result(&reply.result));
-                let shown = match &shown {
-                    Some(shown) => format!("the correct result is {}", describe_result(shown)),
-                    None => "no such state was ever committed".to_owned(),
-                };
-                format!("reads {read} at zxid {zxid}; {shown}")
-            });
+            let shown = match &shown {
+                Some(shown) => format!("the correct result is {}", describe_result(shown)),
+                None => "no such state was ever committed".to_owned(),
+            };
+            let read = describe_result(&reply.result);
+            self.violate(invariant, format!("reads {read} at zxid {zxid}; {shown}"));
         }
-        if reply.zxid < self.client.ghost.own {
-            self.violate("session_reads_own_writes", |receiver| {
-                let write = match receiver.client.ghost.own {
-                    Zxid(u64::MAX) => "which is not committed yet".to_owned(),
-                    own => format!("which is committed as {own}"),
-                };
-                let zxid = reply.zxid;
-                format!(
-                    "has received the response to a write, {write}, and then reads at zxid {zxid}"
-                )
-            });
+        if zxid < own {
+            let write = match own {
+                Zxid(u64::MAX) => "which is not committed yet".to_owned(),
+                own => format!("which is committed as {own}"),
+            };
+            let how = format!(
+                "has received the response to a write, {write}, and then reads at zxid {zxid}"
+            );
+            self.violate("session_reads_own_writes", how);
         }
-        self.client.ghost.read = Some((xid(number), reply.zxid));
+        self.client.ghost.read = Some((xid(number), zxid));
         self.client.ghost.read_after_reconnect |= self.client.connects > 1;
         self.arm(op, reply);
-        let before = number.checked_sub(1);
-        if let Some(before) = before
+        if let Some(before) = number.checked_sub(1)
             && let Op::Sync(_) = self.scenario.clients[self.number].ops[usize::from(before)]
             && self.client.completed & 1 << before != 0
         {
@@ -227,13 +199,12 @@ impl Receiver<'_> {
         if reply.result == Err(ErrorCode::EphemeralOnLocalSession) {
             return self.record.denied(index);
         }
-        match op {
-            Op::Sync(_) => {} // A sync completes together with the read that follows it.
-            Op::Close => {
-                self.on_end();
-                self.record.returned(index, Ret::of(&reply.result));
-            }
-            _ => self.record.returned(index, Ret::of(&reply.result)),
+        if op == Op::Close {
+            self.on_end();
+        }
+        // A sync completes together with the read that follows it.
+        if !matches!(op, Op::Sync(_)) {
+            self.record.returned(index, Ret::of(&reply.result));
         }
     }
 
@@ -248,18 +219,16 @@ impl Receiver<'_> {
                 history.fires(watch, zxid, identities)
             }
         });
-        if let Some(missed) = missed {
-            let Watch { path, since, kind } = missed.clone();
+        if let Some(&Watch { path, since, kind }) = missed {
             let invariant = if kind.stays() {
                 "persistent_watch_kept"
             } else {
                 "watch_event_before_data"
             };
-            self.violate(invariant, |_| {
-                format!(
-                    "has watched {path} since {since}, but sees zxid {zxid} before receiving the event for a change to it"
-                )
-            });
+            let how = format!(
+                "has watched {path} since {since}, but sees zxid {zxid} before receiving the event for a change to it"
+            );
+            self.violate(invariant, how);
         }
     }
 
@@ -285,36 +254,29 @@ impl Receiver<'_> {
     /// Returns the zxid of the next queued response. Events from setWatches immediately precede its
     /// response, so this is the zxid at which they were generated.
     fn shown_next(&self) -> Option<Zxid> {
-        let connection = self.client.connection.as_ref()?;
-        connection
-            .unread
-            .iter()
-            .find_map(|output| match output.get() {
-                ClientOutput::Reply { reply, .. } => Some(reply.zxid),
-                ClientOutput::LongRead(read) => Some(read.zxid),
-                ClientOutput::Connected(_) | ClientOutput::Event(_) | ClientOutput::Close => None,
-            })
+        let mut unread = self.client.connection.as_ref()?.unread.iter();
+        unread.find_map(|output| match output.get() {
+            ClientOutput::Reply { reply, .. } => Some(reply.zxid),
+            ClientOutput::LongRead(read) => Some(read.zxid),
+            ClientOutput::Connected(_) | ClientOutput::Event(_) | ClientOutput::Close => None,
+        })
     }
 
     /// Registers the watch that a read has set, or removes the one that it has removed.
     fn arm(&mut self, op: Op, reply: &Reply) {
         let (kind, path) = match (op, &reply.result) {
-            (Op::Get(path, true), Ok(_)) => (WatchKind::Data, path),
-            (Op::Exists(path, true), Ok(_)) => (WatchKind::Data, path),
+            (Op::Get(path, true) | Op::Exists(path, true), Ok(_)) => (WatchKind::Data, path),
             (Op::Exists(path, true), Err(ErrorCode::NoNode)) => (WatchKind::Exist, path),
             (Op::Children(path, true), Ok(Response::Children(_))) => (WatchKind::Child, path),
-            (Op::Watch(path, kind), Ok(_)) => (kind, path),
-            (Op::Unwatch(path, kind), Ok(_)) => {
-                let watches = &mut self.client.watches;
-                return watches.retain(|watch| (watch.kind, watch.path) != (kind, path));
-            }
+            (Op::Watch(path, kind) | Op::Unwatch(path, kind), Ok(_)) => (kind, path),
             _ => return,
         };
-        let since = reply.zxid;
-        let watches = &mut self.client.watches;
+        let (watches, since) = (&mut self.client.watches, reply.zxid);
         watches.retain(|watch| (watch.kind, watch.path) != (kind, path));
-        watches.push(Watch { kind, path, since });
-        watches.sort();
+        if !matches!(op, Op::Unwatch(..)) {
+            watches.push(Watch { kind, path, since });
+            watches.sort();
+        }
     }
 
     fn on_event(&mut self, event: &WatchEvent) {
@@ -332,23 +294,19 @@ impl Receiver<'_> {
                     (_, EventType::ChildrenChanged) => watch.kind == WatchKind::Child,
                 }
         };
-        let until = match event.zxid {
-            NO_ZXID => Zxid(u64::MAX),
-            zxid => zxid,
-        };
+        let (path, kind) = (&event.path, describe_change(event.kind));
         let (history, identities) = (self.history, self.identities());
         let found_at = found.then(|| self.shown_next()).flatten();
         if history.is_forbidden(event, found_at, identities) {
-            self.violate("watch_respects_acl", |_| {
-                let (path, kind) = (&event.path, describe_change(event.kind));
-                format!("receives the event that {path} {kind}, but may not read that znode")
-            });
+            let how = format!("receives the event that {path} {kind}, but may not read that znode");
+            self.violate("watch_respects_acl", how);
         }
         let waited = |watch: &Watch| match found_at {
             Some(at) => {
                 watch.path == event.path && history.found(watch, at, identities) == Some(event.kind)
             }
-            None => concerns(watch) && history.fires(watch, until, identities),
+            // `NO_ZXID` is larger than every zxid, so it includes all changes.
+            None => concerns(watch) && history.fires(watch, event.zxid, identities),
         };
         let is_true = found || history.has_happened(event);
         if !is_true || !self.client.watches.iter().any(waited) {
@@ -358,19 +316,16 @@ impl Receiver<'_> {
             } else {
                 "watch_fires_once"
             };
-            self.violate(invariant, |receiver| {
-                let (path, kind, at) = (&event.path, describe_change(event.kind), until);
-                let has = receiver.client.watches.iter().any(concerns);
-                let why = if has {
-                    "no change has occurred that would fire its watch"
-                } else {
-                    "it has no such watch, or the watch has already fired"
-                };
-                match at {
-                    Zxid(u64::MAX) => format!("receives the event that {path} {kind}; {why}"),
-                    at => format!("receives the event that {path} {kind}, at {at}; {why}"),
-                }
-            });
+            let why = if self.client.watches.iter().any(concerns) {
+                "no change has occurred that would fire its watch"
+            } else {
+                "it has no such watch, or the watch has already fired"
+            };
+            let how = match event.zxid {
+                NO_ZXID => format!("receives the event that {path} {kind}; {why}"),
+                at => format!("receives the event that {path} {kind}, at {at}; {why}"),
+            };
+            self.violate(invariant, how);
         }
         if !found {
             // The events for all earlier transactions must have arrived already.

@@ -2,6 +2,7 @@
 //! against them.
 
 use super::oracle::{Log, Transaction};
+use super::script::{Op, WatchKind};
 use super::state::Watch;
 use jute::{EventType, Response, WatchEvent};
 use service::leader::NO_CXID;
@@ -10,8 +11,6 @@ use znode::{
     ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, TreeEvent, TreeEventKind,
     TxnBody, acl,
 };
-
-use super::script::{Op, WatchKind};
 
 /// One committed transaction, with its events and the resulting tree.
 pub struct CommittedTxn {
@@ -161,35 +160,23 @@ impl CommittedHistory {
         client: &Identities,
     ) -> Option<Result<Response, ErrorCode>> {
         let tree = self.tree(zxid)?;
+        let readable = |path| match tree.node(path) {
+            Some(node) if may_read(&node, client) => Ok(node),
+            Some(_) => Err(ErrorCode::NoAuth),
+            None => Err(ErrorCode::NoNode),
+        };
         Some(match op {
-            Op::Get(path, _) | Op::Exists(path, _) | Op::Children(path, _)
-                if tree.node(path).is_some_and(|node| !may_read(&node, client)) =>
-            {
-                Err(ErrorCode::NoAuth)
+            Op::Get(path, _) => {
+                readable(path).map(|node| Response::Data(node.data.into(), node.stat()))
             }
-            Op::Get(path, _) => match tree.node(path) {
-                Some(node) => Ok(Response::Data(node.data.into(), node.stat())),
-                None => Err(ErrorCode::NoNode),
-            },
-            Op::Exists(path, _) => tree.stat(path).map(Response::Stat).ok_or(ErrorCode::NoNode),
-            Op::Children(path, _) => tree
-                .children(path)
-                .map(Response::Children)
-                .ok_or(ErrorCode::NoNode),
+            Op::Exists(path, _) => readable(path).map(|node| Response::Stat(node.stat())),
+            Op::Children(path, _) => {
+                readable(path).map(|_| Response::Children(tree.children(path).unwrap_or_default()))
+            }
             Op::Watch(..) => Ok(Response::WatchAdded),
-            // The result depends on the connection's watches, not on the tree.
-            Op::Unwatch(..) => return None,
-            Op::Create(..)
-            | Op::Set(..)
-            | Op::Delete(..)
-            | Op::Permit(..)
-            | Op::Check(..)
-            | Op::Sync(_)
-            | Op::Multi(_)
-            | Op::CreateMissing(_)
-            | Op::TryDelete(..)
-            | Op::DeleteAll(..)
-            | Op::Close => return None,
+            // The result of removeWatches depends on the connection's watches, and the remaining
+            // operations are writes.
+            _ => return None,
         })
     }
 }
@@ -242,18 +229,13 @@ fn type_of(change: TreeEventKind) -> EventType {
 
 /// Returns whether this kind of change fires this kind of watch.
 fn concerns(change: TreeEventKind, watch: WatchKind) -> bool {
+    use TreeEventKind::{ChildrenChanged, Created, DataChanged, Deleted};
     match watch {
         // An exists watch normally fires on creation. If an ACL hides the creation, a later change
         // fires it.
-        WatchKind::Data | WatchKind::Exist => matches!(
-            change,
-            TreeEventKind::DataChanged | TreeEventKind::Deleted | TreeEventKind::Created
-        ),
+        WatchKind::Data | WatchKind::Exist => matches!(change, DataChanged | Deleted | Created),
         WatchKind::Persistent => true,
-        WatchKind::Recursive => change != TreeEventKind::ChildrenChanged,
-        WatchKind::Child => matches!(
-            change,
-            TreeEventKind::ChildrenChanged | TreeEventKind::Deleted
-        ),
+        WatchKind::Recursive => change != ChildrenChanged,
+        WatchKind::Child => matches!(change, ChildrenChanged | Deleted),
     }
 }

@@ -168,7 +168,7 @@ impl Model {
             self.change(state, number, |client| client.connection = None);
         }
         while super::successors::has_unread(state.clients[number].get()) {
-            self.receive(state, number, &mut super::client::Violations::Recorded);
+            self.receive(state, number, &mut Vec::new());
         }
         let client = state.clients[number].get();
         let (server, sent) = (ServerId(state.servers.len() as u8), client.sent);

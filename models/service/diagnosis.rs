@@ -1,25 +1,76 @@
-//! Explains a violated invariant by naming the clients, servers and values involved.
+//! Finds violations of the invariants in a state, and names the clients, servers and values
+//! involved.
 //!
-//! Each invariant on states has an explanation function, here or in `convergence.rs`, which must
-//! agree with its predicate. Violations that a client detects in a message are explained by
-//! processing that message again.
+//! Each function that has the name of an invariant returns `None` if the invariant holds. The
+//! search calls them for every state, so they build text only for a violation.
 //!
 //! Spec: `spec/invariants.toml`.
 
+use super::Model;
 use super::explain::{describe_entry, describe_op, name};
-use super::invariants::{
-    conditional, fits, knows_nothing_of, number, own_entries, owner_is_gone, pairs,
-    sequential_names, trees,
-};
-use super::record::{Request, SLOTS};
+use super::record::{Request, deletion, of_slot, slot};
 use super::reference::Ret;
+use super::script::Op;
 use super::state::World;
-use super::{Action, Model};
 use std::collections::BTreeMap;
-use types::ServerId;
+use types::{ServerId, Zxid};
 use znode::{SessionId, Tree};
 
-/// The explanation for invariants that only a received message can violate. The state alone shows
+/// A server, its last applied zxid and its tree.
+pub type At = (ServerId, Zxid, &'static Tree);
+
+/// Returns the tree of each running server, with its last applied zxid.
+pub fn trees(world: &World) -> impl Iterator<Item = At> {
+    let running = world.ids().filter_map(|id| Some((id, world.service(id)?)));
+    running.map(|(id, service)| (id, service.applied(), service.tree()))
+}
+
+/// Returns every pair of servers that have applied the same zxid.
+pub fn pairs(world: &World) -> impl Iterator<Item = (At, At)> {
+    trees(world).flat_map(move |one| {
+        let earlier = trees(world).take_while(move |two| two.0 < one.0);
+        earlier
+            .filter(move |two| two.1 == one.1)
+            .map(move |two| (one, two))
+    })
+}
+
+/// Returns all local sessions with their servers.
+pub fn locals(world: &World) -> impl Iterator<Item = (ServerId, SessionId)> {
+    let running = world.ids().filter_map(|id| Some((id, world.service(id)?)));
+    running.flat_map(|(id, service)| service.local_sessions().ids().map(move |s| (id, s)))
+}
+
+/// Returns the slot and the resulting path of each successful sequential create.
+pub fn sequential_names(world: &World) -> impl Iterator<Item = (usize, &'static str)> {
+    let requests = world.record.get().sent_requests();
+    requests.filter_map(|(slot, request)| match &request.ret {
+        Some(Ret::Path(path)) if path.ends_with(|c: char| c.is_ascii_digit()) => {
+            Some((slot, path.as_str()))
+        }
+        _ => None,
+    })
+}
+
+/// Returns the slot, the path with its expected version, and the result of each completed set or
+/// delete that expects a version.
+pub fn conditional(
+    model: &Model,
+    world: &World,
+) -> impl Iterator<Item = (usize, (&'static str, i32), &'static Ret)> {
+    let requests = world.record.get().sent_requests();
+    requests.filter_map(|(slot, request)| {
+        let (client, number) = of_slot(slot);
+        match *model.ops(client).get(number)? {
+            Op::Set(path, version) | Op::Delete(path, version) if version >= 0 => {
+                Some((slot, (path, version), request.ret.as_ref()?))
+            }
+            _ => None,
+        }
+    })
+}
+
+/// Stands for the invariants that only a received message can violate. The state alone shows
 /// nothing.
 pub fn detected_on_receipt(_: &Model, _: &World) -> Option<String> {
     None
@@ -30,39 +81,38 @@ pub fn writes_linearizable(model: &Model, world: &World) -> Option<String> {
     if record.is_linearizable(model.scenario()) {
         return None;
     }
-    let reported = record.sent_requests().map(|(index, request)| {
-        let Request { after, ret } = request;
-        let (client, number) = of_slot(index);
-        let op = model.scenario().clients[client].ops.get(number);
-        let op = op.map_or_else(|| "expiry".to_owned(), describe_op);
-        let ret = match ret {
-            Some(ret) => format!("returned {}", describe_ret(ret)),
-            None => "no response".to_owned(),
-        };
-        let earlier = (0..usize::from(SLOTS) * world.clients.len())
-            .filter(|earlier| after & 1 << earlier != 0)
-            .map(|earlier| {
-                let (client, number) = of_slot(earlier);
-                format!("{} of {}", number + 1, name(client))
-            });
-        let earlier: Vec<_> = earlier.collect();
-        let after = if earlier.is_empty() {
-            String::new()
-        } else {
-            format!(", sent after the response to {}", earlier.join(" and "))
-        };
-        format!("{}'s {op}: {ret}{after}", name(client))
-    });
-    let reported: Vec<_> = reported.collect();
+    let reported = record
+        .sent_requests()
+        .map(|(index, Request { after, ret })| {
+            let (client, number) = of_slot(index);
+            let what = match model.ops(client).get(number) {
+                Some(op) => format!("{}'s {}", name(client), describe_op(op)),
+                None if index == deletion(client) => {
+                    let (path, _) = model.scenario().expiring[client];
+                    format!("the leader's deletion of the unused {path}")
+                }
+                None => format!("{}'s expiry", name(client)),
+            };
+            let ret = match ret {
+                Some(ret) => format!("returned {}", describe_ret(ret)),
+                None => "no response".to_owned(),
+            };
+            let earlier = (0..slot(world.clients.len(), 0)).filter(|slot| after & 1 << slot != 0);
+            match earlier.map(describe_slot).collect::<Vec<_>>().join(" and ") {
+                earlier if earlier.is_empty() => format!("{what}: {ret}"),
+                earlier => format!("{what}: {ret}, sent after the response to {earlier}"),
+            }
+        });
+    let reported = reported.collect::<Vec<_>>().join("; ");
     Some(format!(
-        "no linearization explains these responses: {}",
-        reported.join("; ")
+        "no linearization explains these responses: {reported}"
     ))
 }
 
-/// Converts a slot of the request log to the index of a client and of its request.
-fn of_slot(index: usize) -> (usize, usize) {
-    (index / usize::from(SLOTS), index % usize::from(SLOTS))
+/// Describes the request in a slot by its number and its client.
+fn describe_slot(slot: usize) -> String {
+    let (client, number) = of_slot(slot);
+    format!("{} of {}", number + 1, name(client))
 }
 
 fn describe_ret(ret: &Ret) -> String {
@@ -79,37 +129,48 @@ fn describe_ret(ret: &Ret) -> String {
     }
 }
 
+/// Checks that each session's writes are committed at most once and in request order. Also checks
+/// that its last read saw exactly those of its writes that were sent earlier.
 pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
-    world.clients.iter().enumerate().find_map(|(index, client)| {
+    for (index, client) in world.clients.iter().enumerate() {
         let mut last = 0;
-        own_entries(world, client.get()).find_map(|entry| {
-            let cxid = entry.txn.cxid;
-            let before = std::mem::replace(&mut last, cxid);
-            let (name, entry_is) = (name(index), describe_entry(entry));
-            if cxid <= before {
+        for entry in &world.log.committed {
+            let (session, cxid) = (entry.txn.session, entry.txn.cxid);
+            // Handshakes use negative cxids, which no client request has.
+            if session != client.session || session == SessionId::default() || cxid <= 0 {
+                continue;
+            }
+            if cxid <= last {
+                let (name, entry) = (name(index), describe_entry(entry));
                 return Some(format!(
-                    "{entry_is}, which is request {cxid} of {name}, is committed after its request {before}"
+                    "{entry}, which is request {cxid} of {name}, is committed after its request {last}"
                 ));
             }
-            let read = client.ghost.read.filter(|read| !fits(entry, *read))?;
-            let (xid, seen) = read;
-            let how = if cxid < xid {
-"does not see it, though it was sent after it"
-} else {
-"sees it, though it was sent before it"
-};
-            Some(format!(
-                "{entry_is} is request {cxid} of {name}; its read, request {xid}, shows the state at \
-                 {seen}: it {how}"
-            ))
-        })
-    })
+            last = cxid;
+            if let Some((xid, seen)) = client.ghost.read
+                && (cxid < xid) != (entry.zxid <= seen)
+            {
+                let (name, entry) = (name(index), describe_entry(entry));
+                let how = if cxid < xid {
+                    "does not see it, though it was sent after it"
+                } else {
+                    "sees it, though it was sent before it"
+                };
+                return Some(format!(
+                    "{entry} is request {cxid} of {name}; its read, request {xid}, shows the state at \
+                     {seen}: it {how}"
+                ));
+            }
+        }
+    }
+    None
 }
 
 pub fn ephemerals_have_session(_: &Model, world: &World) -> Option<String> {
-    let mut all = trees(world);
-    all.find_map(|(id, _, tree)| {
-        let (path, node) = tree.walk().find(|(_, node)| owner_is_gone(tree, node))?;
+    trees(world).find_map(|(id, _, tree)| {
+        let (path, node) = tree.walk().find(|(_, node)| {
+            node.is_ephemeral() && !tree.sessions().contains_key(&node.ephemeral_owner)
+        })?;
         let owner = node.ephemeral_owner;
         Some(format!(
             "server {id} has the ephemeral {path} of session {owner}, which has ended"
@@ -117,25 +178,15 @@ pub fn ephemerals_have_session(_: &Model, world: &World) -> Option<String> {
     })
 }
 
-/// Returns all local sessions with their servers.
-pub fn locals(world: &World) -> impl Iterator<Item = (ServerId, SessionId)> {
-    world.ids().flat_map(|id| {
-        let service = world.server(id).get().service.as_ref();
-        let sessions = service.map(|service| service.local_sessions().ids());
-        sessions
-            .into_iter()
-            .flatten()
-            .map(move |session| (id, session))
-    })
-}
-
 pub fn local_owns_nothing(_: &Model, world: &World) -> Option<String> {
     locals(world).find_map(|(host, session)| {
-        let (id, ..) = trees(world).find(|(.., tree)| !knows_nothing_of(tree, session))?;
-        Some(format!(
-            "session {session} is local to server {host}, but the tree of server {id} contains it or one of its ephemerals"
-        ))
-    })
+let (id, ..) = trees(world).find(|(.., tree)| {
+tree.sessions().contains_key(&session) || !tree.ephemerals(session).is_empty()
+})?;
+Some(format!(
+"session {session} is local to server {host}, but the tree of server {id} contains it or one of its ephemerals"
+))
+})
 }
 
 pub fn unused_deleted(model: &Model, world: &World) -> Option<String> {
@@ -144,84 +195,72 @@ pub fn unused_deleted(model: &Model, world: &World) -> Option<String> {
 }
 
 pub fn sequence_unique(_: &Model, world: &World) -> Option<String> {
-    let mut reported: BTreeMap<&str, String> = BTreeMap::new();
-    let mut all = sequential_names(world).into_iter();
-    all.find_map(|(index, path)| {
-        let (client, number) = of_slot(index);
-        let who = format!("request {} of {}", number + 1, name(client));
-        let other = reported.insert(path, who.clone())?;
-        Some(format!("{other} and {who} both created {path}"))
+    let mut created = BTreeMap::new();
+    sequential_names(world).find_map(|(slot, path)| {
+        let other = created.insert(path, slot)?;
+        let (one, two) = (describe_slot(other), describe_slot(slot));
+        Some(format!(
+            "request {one} and request {two} both created {path}"
+        ))
     })
 }
 
+/// Checks that at most one write succeeds for each expected version of a znode. No scenario
+/// recreates a znode whose version it checks.
 pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
-    let mut had: BTreeMap<(&str, i32), String> = BTreeMap::new();
-    let mut all = conditional(model, world).filter(|(_, _, ret)| !matches!(ret, Ret::Error(_)));
-    all.find_map(|(index, (path, version), _)| {
-        let (client, number) = of_slot(index);
-        let who = format!("request {} of {}", number + 1, name(client));
-        let other = had.insert((path, version), who.clone())?;
-        Some(format!(
-            "{other} and {who} both expected version {version} of {path}, and both succeeded"
-        ))
-    })
+    let mut succeeded = BTreeMap::new();
+    let mut all = conditional(model, world).filter(|(.., ret)| !matches!(ret, Ret::Error(_)));
+    all.find_map(|(slot, (path, version), _)| {
+let other = succeeded.insert((path, version), slot)?;
+let (one, two) = (describe_slot(other), describe_slot(slot));
+Some(format!(
+"request {one} and request {two} both expected version {version} of {path}, and both succeeded"
+))
+})
 }
 
 pub fn multi_atomic(model: &Model, world: &World) -> Option<String> {
     let atomic = model.scenario().atomic;
-    let mut all = trees(world);
-    all.find_map(|(id, zxid, tree)| {
-        let (there, missing): (Vec<&str>, Vec<&str>) =
-            atomic.iter().partition(|path| tree.contains(path));
-        let half = !there.is_empty() && !missing.is_empty();
-        half.then(|| {
-            let (there, missing) = (there.join(" "), missing.join(" "));
-            format!("server {id} has, at {zxid}, {there} without {missing}")
-        })
-    })
+    let (id, zxid, tree) = trees(world).find(|(.., tree)| {
+        let count = atomic.iter().filter(|path| tree.contains(path)).count();
+        count != 0 && count != atomic.len()
+    })?;
+    let (there, missing): (Vec<&str>, Vec<&str>) =
+        atomic.iter().partition(|path| tree.contains(path));
+    let (there, missing) = (there.join(" "), missing.join(" "));
+    Some(format!(
+        "server {id} has, at {zxid}, {there} without {missing}"
+    ))
 }
 
 pub fn same_tree(_: &Model, world: &World) -> Option<String> {
     let ((i, zxid, one), (j, _, two)) = pairs(world).find(|((.., one), (.., two))| one != two)?;
-    let only = |id: ServerId, one: &Tree, two: &Tree| {
-        let own = one
-            .walk()
-            .find(|(path, node)| two.node(path).as_ref() != Some(node))?;
-        let (path, node) = own;
-        let version = node.stat().version;
-        let mzxid = node.stat().mzxid;
+    let only = |(id, own, other): (ServerId, &Tree, &Tree)| {
+        let mut znodes = own.walk();
+        let (path, node) = znodes.find(|(path, node)| other.node(path).as_ref() != Some(node))?;
+        let (version, mzxid) = (node.version, node.mzxid);
         Some(format!(
             "server {id} has {path} of version {version}, changed at {mzxid}"
         ))
     };
-    let all: Vec<_> = [only(i, one, two), only(j, two, one)]
-        .into_iter()
-        .flatten()
-        .collect();
-    let all = if all.is_empty() {
-        "their sessions differ".to_owned()
-    } else {
-        all.join("; ")
+    let differences = [(i, one, two), (j, two, one)].into_iter().filter_map(only);
+    let all = match differences.collect::<Vec<_>>() {
+        all if all.is_empty() => "their sessions differ".to_owned(),
+        all => all.join("; "),
     };
     Some(format!(
         "servers {j} and {i} have both applied everything up to {zxid}, and differ: {all}"
     ))
 }
 
-impl Model {
-    /// Explains how a received message violated `invariant`. Returns `None` if no message did.
-    pub(super) fn explain_violation(
-        &self,
-        invariant: &str,
-        step: Option<(&World, &Action)>,
-        world: &World,
-    ) -> Option<String> {
-        if world.record.broken & 1 << number(invariant) == 0 {
-            return None;
-        }
-        let reported = step.map(|(before, action)| self.violations(before, *action));
-        let mut reported = reported.into_iter().flatten();
-        let received = reported.find_map(|(broken, how)| (broken == invariant).then_some(how));
-        received.or_else(|| Some("an earlier step violated it".to_owned()))
-    }
+// The verdict of a fault-free suffix is cached, and its description is not.
+
+pub fn requests_complete(model: &Model, world: &World) -> Option<String> {
+    let is_stuck = !model.suffix_result(world).completed;
+    is_stuck.then(|| model.find_stuck_request(world))?
+}
+
+pub fn no_session_leaks(model: &Model, world: &World) -> Option<String> {
+    let has_leak = !model.suffix_result(world).cleared;
+    has_leak.then(|| model.find_leaked_state(world))?
 }

@@ -28,7 +28,7 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
                 Some((_, action)) => describe_action(model, action),
             },
             states: servers.chain(clients).collect(),
-            marks: taken.map_or_else(Vec::new, |(world, action)| marks(world, action)),
+            marks: Vec::from_iter(taken.and_then(|(world, action)| mark(world, action))),
             arrow: taken.and_then(|(world, action)| match action {
                 Action::Deliver(envelope) => messages.arrive(&envelope.address()),
                 action => arrow(model, world, action, row),
@@ -40,9 +40,7 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             messages.record_in_flight(envelope.address(), row, from, to, label);
         }
     }
-    let first = path.first().map(|(world, _)| world);
-    let servers = first.into_iter().flat_map(|world| world.ids());
-    let servers = servers.map(|id| format!("server {id}"));
+    let servers = (1..=model.bounds.servers).map(|id| format!("server {id}"));
     let clients = (0..model.bounds.clients()).map(name);
     Diagram {
         title: model.info().heading(),
@@ -57,85 +55,55 @@ fn lane(id: ServerId) -> usize {
     usize::from(id.0) - 1
 }
 
-fn lane_of(world: &World, client: usize) -> usize {
-    world.servers.len() + client
-}
-
 /// Returns the arrow for a message between a client and its server, which arrives in the same step.
 fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arrow> {
-    let since = Some(row);
-    match action {
-        Action::Connect { client, server } => Some(Arrow {
-            from: lane_of(world, client),
-            since,
-            to: lane(server),
-            label: "connect".to_owned(),
-        }),
+    let lane_of = |client| world.servers.len() + client;
+    let (from, to, label) = match action {
+        Action::Connect { client, server } => (lane_of(client), lane(server), "connect".to_owned()),
         Action::Send {
             client,
             server,
             number,
-        } => Some(Arrow {
-            from: lane_of(world, client),
-            since,
-            to: lane(server),
-            label: short(&describe_op(model.ops(client).get(usize::from(number))?)),
-        }),
+        } => {
+            let op = describe_op(model.ops(client).get(usize::from(number))?);
+            (lane_of(client), lane(server), short(&op))
+        }
         Action::Receive { client, output } => {
-            let connection = world.clients[client].get().connection.as_ref()?;
-            Some(Arrow {
-                from: lane(connection.server),
-                since,
-                to: lane_of(world, client),
-                label: short(&describe_output(output.get())),
-            })
+            let server = world.clients[client].get().connection.as_ref()?.server;
+            let output = describe_output(output.get());
+            (lane(server), lane_of(client), short(&output))
         }
         Action::DeliverLate { client, index } => {
-            let late = world.clients[client].get().late.get(index)?;
-            Some(Arrow {
-                from: lane_of(world, client),
-                since,
-                to: lane(late.server),
-                label: "late requests".to_owned(),
-            })
+            let server = world.clients[client].get().late.get(index)?.server;
+            (lane_of(client), lane(server), "late requests".to_owned())
         }
-        Action::Deliver(_)
-        | Action::Disconnect { .. }
-        | Action::DetectCrash(_)
-        | Action::Commit(_)
-        | Action::LearnCommit { .. }
-        | Action::Elect { .. }
-        | Action::Follow(_)
-        | Action::LoseLeader(_)
-        | Action::InstallSnapshot(_)
-        | Action::Crash(_)
-        | Action::Restart(_)
-        | Action::Expire(_)
-        | Action::Sweep
-        | Action::Retransmit(_) => None,
-    }
+        _ => return None,
+    };
+    Some(Arrow {
+        from,
+        since: Some(row),
+        to,
+        label,
+    })
 }
 
-fn marks(world: &World, action: Action) -> Vec<(usize, Mark)> {
-    let mark = match action {
+/// Returns the lane on which an action happens, and its mark.
+fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
+    let lane_of = |client| world.servers.len() + client;
+    Some(match action {
         Action::Connect { client, .. }
         | Action::Send { client, .. }
-        | Action::Receive { client, .. } => (lane_of(world, client), Mark::Step),
+        | Action::Receive { client, .. } => (lane_of(client), Mark::Step),
         Action::Disconnect { client, .. } | Action::DetectCrash(client) => {
-            (lane_of(world, client), Mark::Fault)
+            (lane_of(client), Mark::Fault)
         }
-        Action::Expire(client) => (lane_of(world, client), Mark::Timeout),
+        Action::Expire(client) => (lane_of(client), Mark::Timeout),
         Action::DeliverLate { client, index } => {
-            match world.clients[client].get().late.get(index) {
-                Some(late) => (lane(late.server), Mark::Step),
-                None => return Vec::new(),
-            }
+            let late = world.clients[client].get().late.get(index)?;
+            (lane(late.server), Mark::Step)
         }
         Action::Deliver(envelope) => (lane(envelope.dst), Mark::Step),
-        Action::Commit(_) | Action::Sweep => match world.log.leader {
-            Some(leader) => (lane(leader), Mark::Step),
-            None => return Vec::new(),
-        },
+        Action::Commit(_) | Action::Sweep => (lane(world.log.leader?), Mark::Step),
         Action::LearnCommit { server, .. }
         | Action::Elect { server, .. }
         | Action::Follow(server)
@@ -144,8 +112,7 @@ fn marks(world: &World, action: Action) -> Vec<(usize, Mark)> {
         | Action::Retransmit(server) => (lane(server), Mark::Step),
         Action::LoseLeader(server) => (lane(server), Mark::Timeout),
         Action::Crash(server) => (lane(server), Mark::Fault),
-    };
-    vec![mark]
+    })
 }
 
 fn of_server(server: &Server) -> LaneState {

@@ -1,49 +1,31 @@
 //! Describes the states and actions of the service model in English.
 
-use super::oracle::{BelievedRole, Log};
+use super::oracle::{BelievedRole, Log, Transaction};
 use super::script::{Access, Op, WatchKind};
 use super::state::{Client, Envelope, Server, Waiting, World};
 use super::{Action, Model};
 use explore::checked::StateLine;
 use jute::{CreateMode, EventType, MultiResult, Response};
+use service::requests::classify::Write;
 use service::watches::NO_ZXID;
 use service::{ClientOutput, PeerMsg};
 use std::fmt::{self, Write as _};
-use std::sync::Arc;
 use types::ServerId;
-use zab::Entry;
-use znode::{ErrorCode, Txn};
+use znode::ErrorCode;
 
 /// Describes an action, including the operation that a client sends.
 pub fn describe_action(model: &Model, action: &Action) -> String {
-    match action {
-        Action::Send {
-            client,
-            server,
-            number,
-        } => {
-            let op = model.ops(*client).get(usize::from(*number));
-            let op = op.map_or_else(|| "nothing".to_owned(), describe_op);
-            format!("{} sends {op} to server {server}", name(*client))
-        }
-        Action::Connect { .. }
-        | Action::Receive { .. }
-        | Action::Disconnect { .. }
-        | Action::DetectCrash(_)
-        | Action::DeliverLate { .. }
-        | Action::Deliver(_)
-        | Action::Commit(_)
-        | Action::LearnCommit { .. }
-        | Action::Elect { .. }
-        | Action::Follow(_)
-        | Action::LoseLeader(_)
-        | Action::InstallSnapshot(_)
-        | Action::Crash(_)
-        | Action::Restart(_)
-        | Action::Expire(_)
-        | Action::Sweep
-        | Action::Retransmit(_) => format!("{action:?}"),
-    }
+    let Action::Send {
+        client,
+        server,
+        number,
+    } = *action
+    else {
+        return format!("{action:?}");
+    };
+    let op = model.ops(client).get(usize::from(number));
+    let op = op.map_or_else(|| "nothing".to_owned(), describe_op);
+    format!("{} sends {op} to server {server}", name(client))
 }
 
 impl fmt::Debug for Action {
@@ -57,20 +39,12 @@ impl fmt::Debug for Action {
                 server,
                 number,
             } => {
-                write!(
-                    f,
-                    "{} sends request {} to server {server}",
-                    name(*client),
-                    number + 1
-                )
+                let (client, number) = (name(*client), number + 1);
+                write!(f, "{client} sends request {number} to server {server}")
             }
             Self::Receive { client, output } => {
-                write!(
-                    f,
-                    "{} receives {}",
-                    name(*client),
-                    describe_output(output.get())
-                )
+                let output = describe_output(output.get());
+                write!(f, "{} receives {output}", name(*client))
             }
             Self::Disconnect { client, late: 0 } => {
                 write!(f, "{} loses its connection", name(*client))
@@ -123,6 +97,10 @@ pub fn describe_op(op: &Op) -> String {
         version => format!(" expecting version {version}"),
     };
     let watching = |watch: &bool| if *watch { " with a watch" } else { "" };
+    let reach = |kind: &WatchKind| match kind {
+        WatchKind::Recursive => " and its descendants",
+        _ => "",
+    };
     match op {
         Op::Create(path, mode) => {
             let mode = match mode {
@@ -146,28 +124,17 @@ pub fn describe_op(op: &Op) -> String {
         Op::Get(path, watch) => format!("get {path}{}", watching(watch)),
         Op::Exists(path, watch) => format!("exists {path}{}", watching(watch)),
         Op::Children(path, watch) => format!("children of {path}{}", watching(watch)),
-        Op::Watch(path, kind) => format!("add a watch to {path}{}", describe_reach(*kind)),
-        Op::Unwatch(path, kind) => {
-            format!("remove the watch from {path}{}", describe_reach(*kind))
-        }
+        Op::Watch(path, kind) => format!("add a watch to {path}{}", reach(kind)),
+        Op::Unwatch(path, kind) => format!("remove the watch from {path}{}", reach(kind)),
         Op::Sync(path) => format!("sync {path}"),
         Op::Multi(ops) => {
             let ops: Vec<_> = ops.iter().map(describe_op).collect();
             format!("multi({})", ops.join("; "))
         }
         Op::CreateMissing(path) => format!("create {path} if it does not exist"),
-        Op::TryDelete(path, version) => {
-            format!("try to delete {path}{}", expecting(version))
-        }
+        Op::TryDelete(path, version) => format!("try to delete {path}{}", expecting(version)),
         Op::DeleteAll(path, limit) => format!("delete {path} recursively, at most {limit} znodes"),
         Op::Close => "close".to_owned(),
-    }
-}
-
-fn describe_reach(kind: WatchKind) -> &'static str {
-    match kind {
-        WatchKind::Recursive => " and its descendants",
-        WatchKind::Data | WatchKind::Exist | WatchKind::Child | WatchKind::Persistent => "",
     }
 }
 
@@ -209,13 +176,10 @@ pub fn describe_change(kind: EventType) -> &'static str {
 
 /// Describes the result of a request.
 pub fn describe_result(result: &Result<Response, ErrorCode>) -> String {
-    match result {
-        Ok(response) => describe_response(response),
-        Err(error) => format!("{error:?}"),
-    }
-}
-
-fn describe_response(response: &Response) -> String {
+    let response = match result {
+        Ok(response) => response,
+        Err(error) => return format!("{error:?}"),
+    };
     match response {
         Response::Empty => "done".to_owned(),
         Response::Path(path) | Response::PathAndStat(path, _) => path.clone(),
@@ -244,41 +208,29 @@ fn describe_response(response: &Response) -> String {
 
 pub fn describe_message(message: &PeerMsg) -> String {
     match message {
-        PeerMsg::Zab(_) => "a Zab message".to_owned(),
         PeerMsg::Forward(forward) => {
-            let writes = forward.writes.iter().map(|write| {
-                let Some(xid) = u32::try_from(write.cxid).ok() else {
-                    return format!("{:?}", write.write)
-                        .chars()
-                        .take_while(|c| *c != ' ')
-                        .collect();
-                };
-                format!("request {xid} of {}", write.session)
+            let writes = forward.writes.iter().map(|write| match write.write {
+                Write::CreateSession { .. } => "CreateSession".to_owned(),
+                Write::Resume { .. } => "Resume".to_owned(),
+                _ => format!("request {} of {}", write.cxid, write.session),
             });
-            let writes: Vec<_> = writes.collect();
-            let (term, first) = (forward.stream.period, forward.first);
-            format!(
-                "Forward(stream {term}, from {first}: {})",
-                writes.join(", ")
-            )
+            let writes = writes.collect::<Vec<_>>().join(", ");
+            let (stream, first) = (forward.stream.period, forward.first);
+            format!("Forward(stream {stream}, from {first}: {writes})")
         }
         PeerMsg::Accepted { stream, through } => {
             format!("Accepted(stream {}, through {through})", stream.period)
         }
-        PeerMsg::StreamRejected { stream, .. } => {
-            format!("StreamRejected(stream {})", stream.period)
-        }
-        PeerMsg::DigestMismatch { zxid } => format!("DigestMismatch(since {zxid})"),
-        PeerMsg::Touch { .. } => "Touch".to_owned(),
-        PeerMsg::DeclineLeadership { .. } => "DeclineLeadership".to_owned(),
+        PeerMsg::StreamRejected { stream } => format!("StreamRejected(stream {})", stream.period),
+        message => message.to_string(),
     }
 }
 
-pub fn describe_entry(entry: &Entry<Arc<Txn>>) -> String {
+pub fn describe_entry(entry: &Transaction) -> String {
     format!("{}={}", entry.zxid, entry.txn.body)
 }
 
-fn describe_entries<'a>(entries: impl IntoIterator<Item = &'a Entry<Arc<Txn>>>) -> String {
+fn describe_entries<'a>(entries: impl IntoIterator<Item = &'a Transaction>) -> String {
     let all: Vec<_> = entries.into_iter().map(describe_entry).collect();
     all.join(", ")
 }
@@ -291,14 +243,10 @@ fn server_line(id: ServerId, server: &Server) -> String {
         BelievedRole::Following(leader) => format!("FOLLOWING {leader}"),
         BelievedRole::Leading => "LEADING".to_owned(),
     };
-    let paths = server.service.iter().flat_map(|service| {
-        let own = |path: &String| !path.starts_with("/zookeeper") && path != "/";
-        let described = service.tree().walk().map(|(path, _)| path);
-        described.filter(own).collect::<Vec<_>>()
-    });
-    let paths: Vec<_> = paths.collect();
-    let (epoch, committed) = (copy.epoch, copy.committed);
-    let paths = paths.join(" ");
+    let znodes = server.service.iter().flat_map(|s| s.tree().walk());
+    let is_scripted = |path: &String| !path.starts_with("/zookeeper") && path != "/";
+    let paths: Vec<_> = znodes.map(|(path, _)| path).filter(is_scripted).collect();
+    let (epoch, committed, paths) = (copy.epoch, copy.committed, paths.join(" "));
     let paths = if paths.is_empty() { "-" } else { &paths };
     format!("s{id} {role} in epoch {epoch}; applied {committed}: {paths}")
 }
@@ -346,8 +294,7 @@ impl fmt::Debug for World {
         writeln!(f, "committed: {}", describe_entries(&log.committed))?;
         writeln!(f, "proposed: {}", describe_entries(&log.in_flight))?;
         for envelope in &self.network {
-            let Envelope { src, dst, message } = envelope.get();
-            writeln!(f, "  s{src} to s{dst}: {}", describe_message(message))?;
+            writeln!(f, "  {}", describe_envelope(envelope))?;
         }
         let budget = &self.budget;
         write!(
@@ -396,9 +343,9 @@ pub fn sent(before: &World, after: &World) -> Vec<String> {
     let added = after.network.iter().filter(|e| !before.network.contains(e));
     let mut added: Vec<_> = added.map(|envelope| envelope.get()).collect();
     added.sort_by_key(|envelope| (envelope.src, envelope.dst));
-    let lines = added.into_iter().map(|Envelope { src, dst, message }| {
-        let message = describe_message(message);
-        format!("s{src} to s{dst}: {message}")
-    });
-    lines.collect()
+    added.into_iter().map(describe_envelope).collect()
+}
+
+fn describe_envelope(Envelope { src, dst, message }: &Envelope) -> String {
+    format!("s{src} to s{dst}: {}", describe_message(message))
 }

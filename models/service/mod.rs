@@ -30,30 +30,30 @@ mod tests;
 mod transition;
 
 use bounds::Bounds;
+use bounds::Fault::{Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
 use committed::CommittedHistory;
 pub use hooks::Mutant;
 use oracle::{BelievedRole, Log};
 use record::RequestLog;
 use script::{ExpiringKind, Op, Scenario};
-use search::intern::Images;
-use search::intern::{Interned, Interner};
+use search::intern::{Images, Interned, Interner};
 use search::memo::Memo;
 use service::ClientOutput;
 use service::sessions::secret;
 use smallvec::SmallVec;
-use state::{Budget, Client, Envelope, Ghost, Server, World};
+use state::{Budget, Client, Envelope, Server, World};
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use transition::LocalStep;
-use types::persistent::Vector;
 use types::{Epoch, ServerId, Zxid};
 use zab::Entry;
 use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 
 /// A step of the service model. Clients are identified by their index in the scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
     /// `client` connects to `server` and restores its watches.
     Connect { client: usize, server: ServerId },
@@ -112,78 +112,56 @@ pub const ABOUT: &str = "client sessions, watches and requests, with an oracle i
 
 /// The recorded configurations of the model.
 pub const BOUNDS: &[Bounds] = &[
-    bounds("registers", 1, 0, 0, 0),
-    bounds("registers", 0, 1, 0, 0),
-    bounds("conditional", 1, 1, 0, 0),
-    bounds("conditional", 0, 0, 1, 0),
-    bounds("moves", 1, 0, 1, 0),
-    bounds("moves", 0, 1, 1, 1),
-    bounds("streams", 2, 0, 0, 0),
-    bounds("streams", 0, 0, 1, 0),
-    bounds("watches", 1, 0, 1, 0),
-    Bounds {
-        snapshots: 1,
-        ..bounds("watches", 0, 0, 1, 0)
-    },
-    bounds("children", 0, 0, 1, 0),
-    bounds("ephemerals", 1, 0, 0, 1),
-    bounds("ephemerals", 0, 0, 1, 1),
-    bounds("ephemerals", 1, 0, 1, 0),
-    bounds("locks", 0, 0, 1, 0),
-    bounds("locks", 0, 0, 0, 1),
-    bounds("sequential", 1, 1, 0, 0),
-    bounds("multis", 1, 0, 0, 0),
-    bounds("multis", 0, 0, 1, 0),
-    bounds("persistent", 1, 0, 0, 0),
-    bounds("persistent", 0, 0, 1, 0),
-    bounds("recursive", 0, 0, 1, 0),
-    Bounds {
-        sweeps: 1,
-        ..bounds("containers", 1, 0, 0, 0)
-    },
-    Bounds {
-        sweeps: 2,
-        ..bounds("ttl", 1, 0, 0, 0)
-    },
-    bounds("locals", 0, 0, 1, 0),
-    bounds("upgrades", 1, 0, 0, 0),
-    bounds("upgrades", 0, 0, 1, 0),
-    bounds("upgrades", 0, 0, 0, 1),
-    bounds("secrets", 0, 0, 1, 0),
+    Bounds::of("registers", &[Election]),
+    Bounds::of("registers", &[Crash]),
+    Bounds::of("conditional", &[Election, Crash]),
+    Bounds::of("conditional", &[Reconnect]),
+    Bounds::of("moves", &[Election, Reconnect]),
+    Bounds::of("moves", &[Crash, Reconnect, Expiration]),
+    Bounds::of("streams", &[Election, Election]),
+    Bounds::of("streams", &[Reconnect]),
+    Bounds::of("watches", &[Election, Reconnect]),
+    Bounds::of("watches", &[Reconnect, Snapshot]),
+    Bounds::of("children", &[Reconnect]),
+    Bounds::of("ephemerals", &[Election, Expiration]),
+    Bounds::of("ephemerals", &[Reconnect, Expiration]),
+    Bounds::of("ephemerals", &[Election, Reconnect]),
+    Bounds::of("locks", &[Reconnect]),
+    Bounds::of("locks", &[Expiration]),
+    Bounds::of("sequential", &[Election, Crash]),
+    Bounds::of("multis", &[Election]),
+    Bounds::of("multis", &[Reconnect]),
+    Bounds::of("persistent", &[Election]),
+    Bounds::of("persistent", &[Reconnect]),
+    Bounds::of("recursive", &[Reconnect]),
+    Bounds::of("containers", &[Election, Sweep]),
+    Bounds::of("ttl", &[Election, Sweep, Sweep]),
+    Bounds::of("locals", &[Reconnect]),
+    Bounds::of("upgrades", &[Election]),
+    Bounds::of("upgrades", &[Reconnect]),
+    Bounds::of("upgrades", &[Expiration]),
+    Bounds::of("secrets", &[Reconnect]),
     Bounds {
         servers: 2,
-        ..bounds("reopened", 0, 0, 1, 0)
+        ..Bounds::of("reopened", &[Reconnect])
     },
-    bounds("pipelined", 1, 0, 0, 0),
-    bounds("pipelined", 0, 0, 1, 0),
-    bounds("withdrawn", 1, 0, 0, 0),
-    bounds("withdrawn", 0, 0, 1, 0),
-    bounds("dependent", 1, 0, 0, 0),
+    Bounds::of("pipelined", &[Election]),
+    Bounds::of("pipelined", &[Reconnect]),
+    Bounds::of("withdrawn", &[Election]),
+    Bounds::of("withdrawn", &[Reconnect]),
+    Bounds::of("dependent", &[Election]),
     Bounds {
         servers: 2,
-        ..bounds("dependent", 0, 0, 1, 0)
+        ..Bounds::of("dependent", &[Reconnect])
     },
-    bounds("subtrees", 1, 0, 0, 0),
-    bounds("subtrees", 0, 0, 1, 0),
-    bounds("idempotent", 0, 0, 0, 0),
+    Bounds::of("subtrees", &[Election]),
+    Bounds::of("subtrees", &[Reconnect]),
+    Bounds::of("idempotent", &[]),
 ];
-
-const fn bounds(
-    scenario: &str,
-    elections: u8,
-    crashes: u8,
-    reconnects: u8,
-    expirations: u8,
-) -> Bounds {
-    Bounds::new(script::named(scenario)).with(elections, crashes, reconnects, expirations)
-}
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.
 pub fn unmodified(bounds: Bounds) -> Model {
-    let ids: Vec<_> = invariants::ALL
-        .iter()
-        .map(|invariant| invariant.id)
-        .collect();
+    let ids: Vec<_> = invariants::ALL.iter().map(|each| each.id).collect();
     Model::new(bounds, Mutant::Unmodified, &ids, true)
 }
 
@@ -253,16 +231,9 @@ impl Model {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let records = PlainInterner::default();
         let logs = PlainInterner::default();
-        let nothing = Log {
-            committed: Vector::new(),
-            in_flight: Vector::new(),
-            epoch: Epoch(0),
-            leader: None,
-            initial: Zxid::ZERO,
-        };
         let first = World {
             servers: SmallVec::new(),
-            log: logs.intern(nothing),
+            log: logs.intern(Log::default()),
             network: SmallVec::new(),
             clients: SmallVec::new(),
             record: records.intern(RequestLog::new(bounds.clients())),
@@ -295,12 +266,12 @@ impl Model {
     }
 
     /// Returns the scenario that the clients run.
-    pub fn scenario(&self) -> &'static Scenario {
+    pub(crate) fn scenario(&self) -> &'static Scenario {
         self.bounds.scenario
     }
 
     /// Returns the operations that a client performs within the bounds.
-    pub fn ops(&self, client: usize) -> &'static [Op] {
+    pub(crate) fn ops(&self, client: usize) -> &'static [Op] {
         let ops = self.scenario().clients[client].ops;
         &ops[..ops.len().min(usize::from(self.bounds.operations))]
     }
@@ -320,11 +291,10 @@ impl Model {
             ExpiringKind::Container => Lifetime::Container,
             ExpiringKind::Ttl => Lifetime::Ttl(ttl),
         };
-        let Scenario {
-            znodes, expiring, ..
-        } = self.scenario();
-        let znodes = znodes.iter().map(|path| (*path, Lifetime::Persistent));
-        let expiring = expiring.iter().map(|(path, kind)| (*path, lifetime(*kind)));
+        let scenario = self.scenario();
+        let (znodes, expiring) = (scenario.znodes.iter(), scenario.expiring.iter());
+        let znodes = znodes.map(|path| (*path, Lifetime::Persistent));
+        let expiring = expiring.map(|(path, kind)| (*path, lifetime(*kind)));
         let secret = secret::creation(&Tree::default(), &self.config(FIRST_LEADER, 1));
         let bodies = secret.into_iter().chain(znodes.chain(expiring).map(create));
         let entries = (1..).zip(bodies);
@@ -340,38 +310,22 @@ impl Model {
         });
         let mut log = Log {
             committed: entries.collect(),
-            in_flight: Vector::new(),
             epoch: Epoch(2),
             leader: Some(FIRST_LEADER),
-            initial: Zxid::ZERO,
+            ..Log::default()
         };
         log.initial = log.last();
         let ids = (1..=self.bounds.servers).map(ServerId);
-        let servers = ids.map(|id| self.servers.intern(self.first(id, FIRST_LEADER, &log)));
-        let disconnected = Client {
-            connection: None,
-            late: SmallVec::new(),
-            session: SessionId::default(),
-            ended: false,
-            sent: 0,
-            completed: 0,
-            seen: Zxid::ZERO,
-            watches: Vec::new(),
-            connects: 0,
-            ghost: Ghost::default(),
-        };
-        let clients = (0..self.bounds.clients()).map(|_| self.clients.intern(disconnected.clone()));
+        let servers = ids.map(|id| self.servers.intern(self.initial_server(id, &log)));
+        let clients = (0..self.bounds.clients()).map(|_| self.clients.intern(Client::default()));
         let mut world = World {
             servers: servers.collect(),
             log: self.logs.intern(log),
             clients: clients.collect(),
             ..self.first.clone()
         };
-        for client in 0..self.bounds.clients() {
-            let server = self.scenario().clients[client]
-                .server
-                .min(self.bounds.servers);
-            let server = ServerId(server);
+        for (client, script) in scenario.clients.iter().enumerate() {
+            let server = ServerId(script.server.min(self.bounds.servers));
             world = self.act(&world, Action::Connect { client, server });
             while let Some(next) = self.quiet_step(&world) {
                 world = next;
@@ -383,13 +337,11 @@ impl Model {
 
     /// Takes the first enabled step that delivers a message or commits a transaction, if any.
     fn quiet_step(&self, world: &World) -> Option<World> {
+        use Action::{Commit, Deliver, LearnCommit, Receive};
         let quiet = |action: &Action| {
             matches!(
                 action,
-                Action::Deliver(_)
-                    | Action::Commit(_)
-                    | Action::LearnCommit { .. }
-                    | Action::Receive { .. }
+                Deliver(_) | Commit(_) | LearnCommit { .. } | Receive { .. }
             ) && self.is_possible(world, action)
         };
         let all = self.candidate_actions(world).into_iter().filter(quiet);

@@ -50,7 +50,7 @@ impl Model {
             if !self.ids.contains(&invariant.id) {
                 continue;
             }
-            if !(invariant.holds)(self, world) {
+            if (invariant.violation)(self, world).is_some() {
                 holds &= !(1 << i);
             }
             witnessed |= u32::from((invariant.witness)(self, world)) << i;
@@ -125,9 +125,8 @@ impl Checked for Model {
         let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
             .with_invariants(checked.map(named));
         // A mutant can have several rows, which all have the same name.
-        let mut all = mutants::ALL.iter();
-        match all.find(|mutant| mutant.case().mutant == self.mutant) {
-            Some(mutant) => about.with_mutant(mutant.name, format!("{:?}", self.mutant)),
+        match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
+            Some(case) => about.with_mutant(case.name, format!("{:?}", self.mutant)),
             None => about,
         }
     }
@@ -154,9 +153,16 @@ impl Checked for Model {
         step: Option<(&World, &Action)>,
         world: &World,
     ) -> Option<String> {
-        let mut all = invariants::ALL.iter();
-        let invariant = all.find(|invariant| invariant.id == property)?;
-        (invariant.explain)(self, world).or_else(|| self.explain_violation(property, step, world))
+        let number = invariants::ALL.iter().position(|i| i.id == property)?;
+        let in_state = (invariants::ALL[number].violation)(self, world);
+        if in_state.is_some() || world.record.broken & 1 << number == 0 {
+            return in_state;
+        }
+        // A received message has violated the invariant. Repeating the step describes how.
+        let repeated = step.map(|(before, action)| self.act_and_explain(before, *action));
+        let mut violations = repeated.into_iter().flat_map(|(_, violations)| violations);
+        let received = violations.find_map(|(id, how)| (id == property).then_some(how));
+        received.or_else(|| Some("an earlier step violated it".to_owned()))
     }
 
     fn disable_caches(&mut self) {

@@ -22,7 +22,7 @@ use znode::{Tree, Txn};
 pub type Transaction = Entry<Arc<Txn>>;
 
 /// The global state of the replicated log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Log {
     /// All committed transactions, in order.
     pub committed: Vector<Transaction>,
@@ -48,8 +48,9 @@ impl Log {
 }
 
 /// The role that a server assumes it has. It can be out of date.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BelievedRole {
+    #[default]
     Looking,
     Following(ServerId),
     Leading,
@@ -57,7 +58,7 @@ pub enum BelievedRole {
 
 /// One server's copy of the log. A follower's uncommitted transactions are omitted, because its
 /// service never sees them.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Copy {
     pub history: History<ZooKeeper>,
     pub committed: Zxid,
@@ -66,9 +67,11 @@ pub struct Copy {
 }
 
 impl Copy {
-    /// Adopts the committed history up to `end`, on top of this server's snapshot.
-    pub fn adopt(&mut self, log: &Log, end: Zxid) {
-        let end = end.max(self.committed);
+    /// Takes a role in the log's epoch, and adopts the epoch's initial history on top of this
+    /// server's snapshot.
+    pub fn join(&mut self, log: &Log, role: BelievedRole) {
+        (self.epoch, self.role) = (log.epoch, role);
+        let end = log.initial.max(self.committed);
         let start = self.history.start();
         let entries = log.committed.iter();
         let entries = entries.filter(|entry| entry.zxid > start && entry.zxid <= end);
@@ -107,14 +110,10 @@ impl Replication for Oracle<'_> {
     }
 
     fn next_zxid(&self) -> Option<Zxid> {
-        let last = self.copy.history.last_zxid();
-        let counter = if last.epoch() == self.copy.epoch {
-            last.counter()
-        } else {
-            0
-        };
+        let (last, epoch) = (self.copy.history.last_zxid(), self.copy.epoch);
+        let counter = last.max(Zxid::new(epoch, 0)).counter();
         let leads = self.copy.role == BelievedRole::Leading;
-        leads.then(|| Zxid::new(self.copy.epoch, counter + 1))
+        leads.then(|| Zxid::new(epoch, counter + 1))
     }
 
     /// No scenario changes the membership. The protocol models check reconfiguration.

@@ -39,6 +39,10 @@ pub fn slot(client: usize, number: u8) -> usize {
     client * usize::from(SLOTS) + usize::from(number)
 }
 
+/// Converts a slot to the index of a client and of its request.
+pub fn of_slot(slot: usize) -> (usize, usize) {
+    (slot / usize::from(SLOTS), slot % usize::from(SLOTS))
+}
 /// Returns the slot for the expiry of a client's session.
 pub fn expiry(client: usize) -> usize {
     slot(client, SLOTS - 1)
@@ -57,16 +61,13 @@ impl RequestLog {
         }
     }
 
-    fn completed(&self) -> u32 {
-        let slots = self.requests.iter().enumerate();
-        let completed =
-            slots.filter(|(_, request)| request.as_ref().is_some_and(|r| r.ret.is_some()));
-        completed.fold(0, |mask, (slot, _)| mask | 1 << slot)
+    fn completed(&self) -> impl Iterator<Item = (usize, &Request)> {
+        self.sent_requests().filter(|(_, sent)| sent.ret.is_some())
     }
 
     /// Records that a request was sent.
     pub fn sent(&mut self, slot: usize) {
-        let after = self.completed();
+        let after = self.completed().fold(0, |mask, (slot, _)| mask | 1 << slot);
         self.requests[slot].get_or_insert(Request { after, ret: None });
     }
 
@@ -82,25 +83,13 @@ impl RequestLog {
         self.requests[slot] = None;
     }
 
-    /// Returns the result of a request.
-    pub fn ret(&self, slot: usize) -> Option<&Ret> {
-        self.requests[slot].as_ref()?.ret.as_ref()
-    }
-
     /// Returns whether two completed requests of different clients were concurrent.
     pub fn overlap(&self) -> bool {
-        let completed = |slot: usize| {
-            let request = self.requests[slot].as_ref()?;
-            request.ret.as_ref().map(|_| request.after)
-        };
-        let slots = self.requests.len();
-        let client = |slot: usize| slot / usize::from(SLOTS);
-        (0..slots).any(|one| {
-            (0..slots).any(|two| {
-                client(one) != client(two)
-                    && completed(one)
-                        .zip(completed(two))
-                        .is_some_and(|(a, b)| a & 1 << two == 0 && b & 1 << one == 0)
+        self.completed().any(|(one, first)| {
+            self.completed().any(|(two, second)| {
+                of_slot(one).0 != of_slot(two).0
+                    && first.after & 1 << two == 0
+                    && second.after & 1 << one == 0
             })
         })
     }
@@ -126,17 +115,14 @@ impl RequestLog {
         let privileged = clients.filter(|(_, script)| script.is_privileged);
         let privileged = privileged.map(|(client, _)| client).collect();
         let mut tester = LinearizabilityTester::new(ReferenceTree::new(&znodes, privileged));
-        let mut returned = 0u32;
-        let complete_up_to = |tester: &mut LinearizabilityTester<usize, ReferenceTree>,
-                              mask: u32,
-                              done: &mut u32| {
+        let mut returned = 0;
+        let mut complete = |tester: &mut LinearizabilityTester<_, _>, slots: u32| {
             for (slot, request) in &sent {
-                let bit = 1 << slot;
                 if let Some(ret) = &request.ret
-                    && mask & !*done & bit != 0
+                    && slots & !returned & 1 << slot != 0
                 {
-                    *done |= bit;
-                    let recorded = tester.on_return(*slot, ret.clone());
+                    returned |= 1 << slot;
+                    let recorded = tester.on_return(*slot, Ret::clone(ret));
                     assert!(
                         recorded.is_ok(),
                         "a request returns once, after it was sent"
@@ -145,18 +131,18 @@ impl RequestLog {
             }
         };
         for (slot, request) in &sent {
-            complete_up_to(&mut tester, request.after, &mut returned);
+            complete(&mut tester, request.after);
             let recorded = tester.on_invoke(*slot, step(scenario, *slot));
             assert!(recorded.is_ok(), "a request is sent once");
         }
-        complete_up_to(&mut tester, u32::MAX, &mut returned);
+        complete(&mut tester, u32::MAX);
         tester.is_consistent()
     }
 }
 
 /// Converts the request in a slot to an operation of the sequential specification.
 fn step(scenario: &Scenario, slot: usize) -> Event {
-    let (client, number) = (slot / usize::from(SLOTS), slot % usize::from(SLOTS));
+    let (client, number) = of_slot(slot);
     if slot == deletion(client) {
         let (path, _) = scenario.expiring[client];
         return Event::Unused { path };
@@ -166,11 +152,7 @@ fn step(scenario: &Scenario, slot: usize) -> Event {
     match (ops.get(number), ops.get(number + 1)) {
         (None, _) => Event::Expired { client },
         (Some(Op::Sync(_)), Some(Op::Get(path, _))) => Event::SyncedGet { client, path },
-        (Some(op), _) => Event::Request {
-            client,
-            op: *op,
-            data,
-        },
+        (Some(&op), _) => Event::Request { client, op, data },
     }
 }
 

@@ -57,25 +57,13 @@ impl Ret {
     /// Converts a response to a result.
     pub fn of(result: &Result<Response, ErrorCode>) -> Self {
         match result {
-            Ok(Response::Empty) => Self::Done,
             Ok(Response::Path(path) | Response::PathAndStat(path, _)) => Self::Path(path.clone()),
             Ok(Response::Stat(stat)) => Self::Version(stat.version),
             Ok(Response::Data(data, stat)) => {
                 Self::Data(data.first().copied().unwrap_or_default(), stat.version)
             }
             Ok(Response::Multi(results)) => Self::Multi(results.iter().map(part).collect()),
-            Ok(
-                Response::Acl(..)
-                | Response::Children(_)
-                | Response::ChildrenAndStat(..)
-                | Response::Sasl(_)
-                | Response::NoPath
-                | Response::WatchAdded
-                | Response::Ephemerals(_)
-                | Response::Count(_)
-                | Response::Listed(_)
-                | Response::WhoAmI(_),
-            ) => Self::Done,
+            Ok(_) => Self::Done,
             Err(error) => Self::Error(*error),
         }
     }
@@ -83,33 +71,23 @@ impl Ret {
 
 fn part(result: &MultiResult) -> Ret {
     match result {
-        MultiResult::Create(path) | MultiResult::Create2(path, _) => Ret::Path(path.clone()),
-        MultiResult::Delete
-        | MultiResult::Check
-        | MultiResult::Data(..)
-        | MultiResult::Children(_)
-        | MultiResult::Error(None) => Ret::Done,
-        MultiResult::CreateIfNotExists(path) => Ret::Path(path.clone()),
-        MultiResult::Done(_)
-        | MultiResult::Stat(_)
-        | MultiResult::ChildrenAndStat(..)
-        | MultiResult::Listed(_) => Ret::Done,
+        MultiResult::Create(path)
+        | MultiResult::Create2(path, _)
+        | MultiResult::CreateIfNotExists(path) => Ret::Path(path.clone()),
         MultiResult::SetData(stat) => Ret::Version(stat.version),
         MultiResult::Error(Some(error)) | MultiResult::Failed(_, error) => Ret::Error(*error),
+        _ => Ret::Done,
     }
 }
 
 impl ReferenceTree {
     /// Creates the root and the znodes at `paths`, each with the data 0 and a public ACL.
     pub fn new(paths: &[&str], privileged: BTreeSet<u8>) -> Self {
-        let mut znodes = BTreeMap::new();
-        for path in ["/"].iter().chain(paths) {
-            znodes.insert((*path).to_owned(), Znode::new(0, None));
-        }
-        let over = BTreeSet::new();
+        let all = ["/"].iter().chain(paths);
+        let znodes = all.map(|path| ((*path).to_owned(), Znode::new(0, None)));
         Self {
-            znodes,
-            over,
+            znodes: znodes.collect(),
+            over: BTreeSet::new(),
             privileged,
         }
     }
@@ -119,34 +97,27 @@ impl ReferenceTree {
             Op::Create(path, mode) => {
                 let above = parent(path);
                 self.permitted(client, above)?;
-                let parent = self.znodes.get_mut(above).ok_or(ErrorCode::NoNode)?;
+                let parent = &self.znodes[above];
                 let (ephemeral, sequential) = match mode {
                     CreateMode::Persistent => (false, false),
                     CreateMode::Ephemeral => (true, false),
                     CreateMode::PersistentSequential => (false, true),
                     CreateMode::EphemeralSequential => (true, true),
                     // No script creates these. Container and TTL znodes exist from the start.
-                    CreateMode::Container
-                    | CreateMode::SequentialContainer
-                    | CreateMode::Ttl(_)
-                    | CreateMode::SequentialTtl(_)
-                    | CreateMode::Other(_) => return Err(ErrorCode::Unimplemented),
+                    _ => return Err(ErrorCode::Unimplemented),
                 };
                 let path = if sequential {
                     format!("{path}{:010}", parent.created)
                 } else {
                     path.to_owned()
                 };
-                let has_owner = parent.owner.is_some();
                 if self.znodes.contains_key(&path) {
                     return Err(ErrorCode::NodeExists);
                 }
-                if has_owner {
+                if parent.owner.is_some() {
                     return Err(ErrorCode::NoChildrenForEphemerals);
                 }
-                if let Some(parent) = self.znodes.get_mut(above) {
-                    parent.created += 1;
-                }
+                self.expected(above, -1)?.created += 1;
                 let znode = Znode::new(data, ephemeral.then_some(client));
                 self.znodes.insert(path.clone(), znode);
                 Ok(Ret::Path(path))

@@ -21,19 +21,16 @@ pub enum Access {
 /// The identity of a privileged client.
 static PRIVILEGED: LazyLock<AuthId> = LazyLock::new(|| AuthId::new("digest", "insider:hash"));
 
-/// The identities of a privileged client and of any other client.
+/// The identities of an ordinary client and of a privileged client.
 static IDENTITIES: LazyLock<[Identities; 2]> =
-    LazyLock::new(|| [[PRIVILEGED.clone()].into(), Identities::default()]);
+    LazyLock::new(|| [Identities::default(), [PRIVILEGED.clone()].into()]);
 
 impl Access {
     fn acl(self) -> AclList {
+        let (perms, who) = (Perms::ALL, PRIVILEGED.clone());
         match self {
             Self::Public => acl::open_unsafe(),
-            Self::Restricted => [Acl {
-                perms: Perms::ALL,
-                who: PRIVILEGED.clone(),
-            }]
-            .into(),
+            Self::Restricted => [Acl { perms, who }].into(),
         }
     }
 }
@@ -100,13 +97,10 @@ pub enum Op {
 impl Op {
     /// Returns whether the client's server handles the operation without the leader.
     pub fn is_read(&self) -> bool {
+        use Op::{Children, Exists, Get, Unwatch, Watch};
         matches!(
             self,
-            Self::Get(..)
-                | Self::Exists(..)
-                | Self::Children(..)
-                | Self::Watch(..)
-                | Self::Unwatch(..)
+            Get(..) | Exists(..) | Children(..) | Watch(..) | Unwatch(..)
         )
     }
 
@@ -198,13 +192,14 @@ pub struct Script {
 }
 
 impl Script {
+    /// Sets the operations that the client sends.
+    const fn sends(self, ops: &'static [Op]) -> Self {
+        Self { ops, ..self }
+    }
+
     /// Returns the client's authenticated identities.
     pub fn identities(&self) -> &'static Identities {
-        if self.is_privileged {
-            &IDENTITIES[0]
-        } else {
-            &IDENTITIES[1]
-        }
+        &IDENTITIES[usize::from(self.is_privileged)]
     }
 }
 
@@ -259,29 +254,30 @@ impl PartialEq for Scenario {
 
 impl Eq for Scenario {}
 
-const fn script(server: u8, window: u8, ops: &'static [Op]) -> Script {
+/// Returns a client that starts on `server`, has up to `window` requests in flight, and reconnects.
+const fn client(server: u8, window: u8) -> Script {
     Script {
         server,
-        ops,
+        ops: &[],
         window,
         returns: true,
         is_privileged: false,
     }
 }
 
-/// Returns the script of a client that does not reconnect.
-const fn without_reconnect(server: u8, window: u8, ops: &'static [Op]) -> Script {
+/// Returns a client that does not reconnect.
+const fn without_reconnect(server: u8, window: u8) -> Script {
     Script {
         returns: false,
-        ..script(server, window, ops)
+        ..client(server, window)
     }
 }
 
-/// Makes a client privileged.
-const fn privileged(script: Script) -> Script {
+/// Returns a privileged client that does not reconnect.
+const fn privileged(server: u8, window: u8) -> Script {
     Script {
         is_privileged: true,
-        ..script
+        ..without_reconnect(server, window)
     }
 }
 
@@ -315,8 +311,8 @@ pub const ALL: &[Scenario] = &[
         name: "registers",
         about: "pipelined writes and reads of one znode",
         clients: &[
-            script(2, 2, &[Set("/a", -1), Get("/a", false)]),
-            without_reconnect(3, 2, &[Set("/a", -1), Sync("/a"), Get("/a", false)]),
+            client(2, 2).sends(&[Set("/a", -1), Get("/a", false)]),
+            without_reconnect(3, 2).sends(&[Set("/a", -1), Sync("/a"), Get("/a", false)]),
         ],
         ..EMPTY
     },
@@ -324,29 +320,25 @@ pub const ALL: &[Scenario] = &[
         name: "conditional",
         about: "two clients write with the same expected version, and one deletes",
         clients: &[
-            script(1, 1, &[Set("/a", 0), Delete("/a", 1)]),
-            without_reconnect(2, 1, &[Set("/a", 0), Set("/a", 1)]),
+            client(1, 1).sends(&[Set("/a", 0), Delete("/a", 1)]),
+            without_reconnect(2, 1).sends(&[Set("/a", 0), Set("/a", 1)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "moves",
         about: "a client loses its connection while it writes and reads its own write",
-        clients: &[script(
-            2,
-            2,
-            &[Delete("/a", -1), Get("/a", false), Create("/a", PERSISTENT)],
-        )],
+        clients: &[client(2, 2).sends(&[
+            Delete("/a", -1),
+            Get("/a", false),
+            Create("/a", PERSISTENT),
+        ])],
         ..EMPTY
     },
     Scenario {
         name: "streams",
         about: "forwarded writes are acknowledged and retransmitted across leader changes",
-        clients: &[script(
-            2,
-            3,
-            &[Set("/a", -1), Set("/a", -1), Get("/a", false)],
-        )],
+        clients: &[client(2, 3).sends(&[Set("/a", -1), Set("/a", -1), Get("/a", false)])],
         streams: true,
         ..EMPTY
     },
@@ -354,8 +346,8 @@ pub const ALL: &[Scenario] = &[
         name: "watches",
         about: "one client watches a znode that another client changes",
         clients: &[
-            script(2, 1, &[Get("/a", true), Get("/a", false)]),
-            without_reconnect(3, 2, &[Set("/a", -1), Delete("/a", -1)]),
+            client(2, 1).sends(&[Get("/a", true), Get("/a", false)]),
+            without_reconnect(3, 2).sends(&[Set("/a", -1), Delete("/a", -1)]),
         ],
         ..EMPTY
     },
@@ -363,16 +355,12 @@ pub const ALL: &[Scenario] = &[
         name: "children",
         about: "one client watches for a new znode and for the children of its parent",
         clients: &[
-            script(2, 2, &[Exists("/a/b", true), Children("/a", true)]),
-            without_reconnect(
-                1,
-                2,
-                &[
-                    Children("/a", true),
-                    Create("/a/b", PERSISTENT),
-                    Delete("/a/b", -1),
-                ],
-            ),
+            client(2, 2).sends(&[Exists("/a/b", true), Children("/a", true)]),
+            without_reconnect(1, 2).sends(&[
+                Children("/a", true),
+                Create("/a/b", PERSISTENT),
+                Delete("/a/b", -1),
+            ]),
         ],
         ..EMPTY
     },
@@ -380,8 +368,8 @@ pub const ALL: &[Scenario] = &[
         name: "ephemerals",
         about: "a session ends while it creates ephemerals that another client reads",
         clients: &[
-            script(2, 2, &[Create("/a/e", EPHEMERAL), Create("/f", EPHEMERAL)]),
-            without_reconnect(3, 1, &[Exists("/f", false), Children("/a", false)]),
+            client(2, 2).sends(&[Create("/a/e", EPHEMERAL), Create("/f", EPHEMERAL)]),
+            without_reconnect(3, 1).sends(&[Exists("/f", false), Children("/a", false)]),
         ],
         ..EMPTY
     },
@@ -389,23 +377,15 @@ pub const ALL: &[Scenario] = &[
         name: "locks",
         about: "two clients queue for a lock, and one closes its session",
         clients: &[
-            script(
-                2,
-                2,
-                &[
-                    Create("/a/n-", CreateMode::EphemeralSequential),
-                    Children("/a", true),
-                    Close,
-                ],
-            ),
-            without_reconnect(
-                3,
-                1,
-                &[
-                    Create("/a/n-", CreateMode::EphemeralSequential),
-                    Children("/a", true),
-                ],
-            ),
+            client(2, 2).sends(&[
+                Create("/a/n-", CreateMode::EphemeralSequential),
+                Children("/a", true),
+                Close,
+            ]),
+            without_reconnect(3, 1).sends(&[
+                Create("/a/n-", CreateMode::EphemeralSequential),
+                Children("/a", true),
+            ]),
         ],
         ..EMPTY
     },
@@ -413,16 +393,12 @@ pub const ALL: &[Scenario] = &[
         name: "sequential",
         about: "sequential znodes are created and deleted",
         clients: &[
-            script(
-                2,
-                1,
-                &[
-                    Create("/a/n-", SEQUENTIAL),
-                    Delete("/a/n-0000000000", -1),
-                    Create("/a/n-", SEQUENTIAL),
-                ],
-            ),
-            without_reconnect(1, 1, &[Create("/a/n-", SEQUENTIAL)]),
+            client(2, 1).sends(&[
+                Create("/a/n-", SEQUENTIAL),
+                Delete("/a/n-0000000000", -1),
+                Create("/a/n-", SEQUENTIAL),
+            ]),
+            without_reconnect(1, 1).sends(&[Create("/a/n-", SEQUENTIAL)]),
         ],
         ..EMPTY
     },
@@ -430,26 +406,18 @@ pub const ALL: &[Scenario] = &[
         name: "multis",
         about: "multis create or delete two znodes, and another client can make their check fail",
         clients: &[
-            script(
-                2,
-                1,
-                &[
-                    Multi(&[
-                        Create("/p", PERSISTENT),
-                        Set("/a", 0),
-                        Create("/q", PERSISTENT),
-                    ]),
-                    Exists("/p", false),
-                ],
-            ),
-            without_reconnect(
-                3,
-                1,
-                &[
+            client(2, 1).sends(&[
+                Multi(&[
+                    Create("/p", PERSISTENT),
                     Set("/a", 0),
-                    Multi(&[Check("/a", 1), Delete("/p", -1), Delete("/q", -1)]),
-                ],
-            ),
+                    Create("/q", PERSISTENT),
+                ]),
+                Exists("/p", false),
+            ]),
+            without_reconnect(3, 1).sends(&[
+                Set("/a", 0),
+                Multi(&[Check("/a", 1), Delete("/p", -1), Delete("/q", -1)]),
+            ]),
         ],
         atomic: &["/p", "/q"],
         ..EMPTY
@@ -458,8 +426,8 @@ pub const ALL: &[Scenario] = &[
         name: "persistent",
         about: "one client has a persistent watch on a znode that another client changes repeatedly",
         clients: &[
-            script(2, 1, &[Watch("/a", Persistent), Get("/a", false)]),
-            without_reconnect(3, 2, &[Set("/a", -1), Create("/a/b", PERSISTENT)]),
+            client(2, 1).sends(&[Watch("/a", Persistent), Get("/a", false)]),
+            without_reconnect(3, 2).sends(&[Set("/a", -1), Create("/a/b", PERSISTENT)]),
         ],
         ..EMPTY
     },
@@ -467,16 +435,12 @@ pub const ALL: &[Scenario] = &[
         name: "recursive",
         about: "one client adds and removes a recursive watch",
         clients: &[
-            script(
-                2,
-                2,
-                &[
-                    Watch("/a", Recursive),
-                    Get("/a", true),
-                    Unwatch("/a", Recursive),
-                ],
-            ),
-            without_reconnect(3, 2, &[Create("/a/b", PERSISTENT), Set("/a", -1)]),
+            client(2, 2).sends(&[
+                Watch("/a", Recursive),
+                Get("/a", true),
+                Unwatch("/a", Recursive),
+            ]),
+            without_reconnect(3, 2).sends(&[Create("/a/b", PERSISTENT), Set("/a", -1)]),
         ],
         ..EMPTY
     },
@@ -484,8 +448,8 @@ pub const ALL: &[Scenario] = &[
         name: "containers",
         about: "a container loses its last child while it gains another; a second container is new",
         clients: &[
-            script(2, 2, &[Create("/c/x", PERSISTENT), Delete("/c/x", -1)]),
-            without_reconnect(3, 1, &[Create("/c/y", PERSISTENT), Exists("/d", false)]),
+            client(2, 2).sends(&[Create("/c/x", PERSISTENT), Delete("/c/x", -1)]),
+            without_reconnect(3, 1).sends(&[Create("/c/y", PERSISTENT), Exists("/d", false)]),
         ],
         expiring: &[
             ("/c", ExpiringKind::Container),
@@ -497,8 +461,8 @@ pub const ALL: &[Scenario] = &[
         name: "ttl",
         about: "a TTL znode is updated while it is about to expire",
         clients: &[
-            script(2, 1, &[Set("/t", -1), Exists("/t", false)]),
-            without_reconnect(3, 1, &[Create("/t/x", PERSISTENT)]),
+            client(2, 1).sends(&[Set("/t", -1), Exists("/t", false)]),
+            without_reconnect(3, 1).sends(&[Create("/t/x", PERSISTENT)]),
         ],
         expiring: &[("/t", ExpiringKind::Ttl)],
         ..EMPTY
@@ -507,12 +471,8 @@ pub const ALL: &[Scenario] = &[
         name: "locals",
         about: "a client with a local session writes and fails to create an ephemeral",
         clients: &[
-            script(
-                2,
-                2,
-                &[Set("/a", -1), Create("/a/e", EPHEMERAL), Set("/a", -1)],
-            ),
-            without_reconnect(3, 1, &[Set("/a", -1), Children("/a", false)]),
+            client(2, 2).sends(&[Set("/a", -1), Create("/a/e", EPHEMERAL), Set("/a", -1)]),
+            without_reconnect(3, 1).sends(&[Set("/a", -1), Children("/a", false)]),
         ],
         sessions: Sessions::Local,
         ..EMPTY
@@ -521,8 +481,8 @@ pub const ALL: &[Scenario] = &[
         name: "upgrades",
         about: "a local session becomes global when it creates an ephemeral",
         clients: &[
-            script(2, 2, &[Set("/a", -1), Create("/a/e", EPHEMERAL), Close]),
-            without_reconnect(3, 1, &[Get("/a", false), Children("/a", false)]),
+            client(2, 2).sends(&[Set("/a", -1), Create("/a/e", EPHEMERAL), Close]),
+            without_reconnect(3, 1).sends(&[Get("/a", false), Children("/a", false)]),
         ],
         sessions: Sessions::Upgraded,
         ..EMPTY
@@ -531,12 +491,8 @@ pub const ALL: &[Scenario] = &[
         name: "secrets",
         about: "a watcher loses read permission on a znode that then changes",
         clients: &[
-            script(2, 1, &[Get("/a", true), Exists("/a", false)]),
-            privileged(without_reconnect(
-                3,
-                2,
-                &[Permit("/a", Restricted), Set("/a", -1)],
-            )),
+            client(2, 1).sends(&[Get("/a", true), Exists("/a", false)]),
+            privileged(3, 2).sends(&[Permit("/a", Restricted), Set("/a", -1)]),
         ],
         ..EMPTY
     },
@@ -544,52 +500,40 @@ pub const ALL: &[Scenario] = &[
         name: "reopened",
         about: "a watcher loses and regains read permission while the znode changes",
         clients: &[
-            script(2, 1, &[Children("/a", true), Exists("/a", false)]),
-            privileged(without_reconnect(
-                3,
-                2,
-                &[
-                    Permit("/a", Restricted),
-                    Create("/a/b", PERSISTENT),
-                    Permit("/a", Public),
-                    Delete("/a/b", -1),
-                ],
-            )),
+            client(2, 1).sends(&[Children("/a", true), Exists("/a", false)]),
+            privileged(3, 2).sends(&[
+                Permit("/a", Restricted),
+                Create("/a/b", PERSISTENT),
+                Permit("/a", Public),
+                Delete("/a/b", -1),
+            ]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "pipelined",
         about: "one client sends six requests without waiting for responses",
-        clients: &[script(
-            2,
-            6,
-            &[
-                Create("/a/b", PERSISTENT),
-                Exists("/a/b", true),
-                Set("/a/b", -1),
-                Children("/a", true),
-                Watch("/a", Recursive),
-                Get("/a/b", true),
-            ],
-        )],
+        clients: &[client(2, 6).sends(&[
+            Create("/a/b", PERSISTENT),
+            Exists("/a/b", true),
+            Set("/a/b", -1),
+            Children("/a", true),
+            Watch("/a", Recursive),
+            Get("/a/b", true),
+        ])],
         ..EMPTY
     },
     Scenario {
         name: "withdrawn",
         about: "one client pipelines a watch, its removal, a delete and a read",
-        clients: &[script(
-            2,
-            6,
-            &[
-                Watch("/a", Persistent),
-                Set("/a", -1),
-                Unwatch("/a", Persistent),
-                Delete("/a", -1),
-                Sync("/a"),
-                Get("/a", true),
-            ],
-        )],
+        clients: &[client(2, 6).sends(&[
+            Watch("/a", Persistent),
+            Set("/a", -1),
+            Unwatch("/a", Persistent),
+            Delete("/a", -1),
+            Sync("/a"),
+            Get("/a", true),
+        ])],
         zab_proposes: true,
         ..EMPTY
     },
@@ -597,17 +541,13 @@ pub const ALL: &[Scenario] = &[
         name: "dependent",
         about: "operations in a multi depend on earlier ones, and reads follow them",
         clients: &[
-            script(
-                2,
-                3,
-                &[
-                    Multi(&[Create("/p", PERSISTENT), Check("/p", 0), Set("/p", 0)]),
-                    Exists("/p", false),
-                    Multi(&[Set("/p", 1), Check("/p", 2), Delete("/p", 2)]),
-                    Exists("/p", false),
-                ],
-            ),
-            without_reconnect(3, 1, &[Set("/p", -1)]),
+            client(2, 3).sends(&[
+                Multi(&[Create("/p", PERSISTENT), Check("/p", 0), Set("/p", 0)]),
+                Exists("/p", false),
+                Multi(&[Set("/p", 1), Check("/p", 2), Delete("/p", 2)]),
+                Exists("/p", false),
+            ]),
+            without_reconnect(3, 1).sends(&[Set("/p", -1)]),
         ],
         ..EMPTY
     },
@@ -615,12 +555,8 @@ pub const ALL: &[Scenario] = &[
         name: "subtrees",
         about: "a client deletes a subtree while another client extends and restricts it",
         clients: &[
-            script(2, 1, &[DeleteAll("/a", 3), Exists("/a", false)]),
-            privileged(without_reconnect(
-                3,
-                1,
-                &[Create("/a/d", PERSISTENT), Permit("/a/b", Restricted)],
-            )),
+            client(2, 1).sends(&[DeleteAll("/a", 3), Exists("/a", false)]),
+            privileged(3, 1).sends(&[Create("/a/d", PERSISTENT), Permit("/a/b", Restricted)]),
         ],
         znodes: &["/a", "/a/b", "/a/b/c"],
         atomic: &["/a/b", "/a/b/c"],
@@ -630,8 +566,8 @@ pub const ALL: &[Scenario] = &[
         name: "idempotent",
         about: "two clients use createIfNotExists and tryRemove on the same znode",
         clients: &[
-            script(2, 1, &[CreateMissing("/b"), TryDelete("/b", 0)]),
-            without_reconnect(3, 1, &[CreateMissing("/b"), Set("/b", 0)]),
+            client(2, 1).sends(&[CreateMissing("/b"), TryDelete("/b", 0)]),
+            without_reconnect(3, 1).sends(&[CreateMissing("/b"), Set("/b", 0)]),
         ],
         ..EMPTY
     },
@@ -643,24 +579,10 @@ pub const ALL: &[Scenario] = &[
 /// Panics if there is no such scenario.
 pub const fn named(name: &str) -> &'static Scenario {
     let mut index = 0;
-    while !same(ALL[index].name.as_bytes(), name.as_bytes()) {
+    while !ALL[index].name.eq_ignore_ascii_case(name) {
         index += 1;
     }
     &ALL[index]
-}
-
-const fn same(one: &[u8], two: &[u8]) -> bool {
-    if one.len() != two.len() {
-        return false;
-    }
-    let mut index = 0;
-    while index < one.len() {
-        if one[index] != two[index] {
-            return false;
-        }
-        index += 1;
-    }
-    true
 }
 
 /// Returns the scenario called `name`, if there is one.

@@ -92,7 +92,7 @@ pub struct Late {
 }
 
 /// The state of a client's library and script.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Client {
     /// The current connection, if any.
     pub connection: Option<Connection>,
@@ -135,8 +135,9 @@ pub struct Ghost {
     pub change_hidden: bool,
 }
 
-/// The remaining part of each budget.
+/// The remaining part of each budget in [`Bounds`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the fields are documented in `Bounds`")]
 pub struct Budget {
     pub elections: u8,
     pub crashes: u8,
@@ -170,6 +171,23 @@ impl World {
         self.servers[usize::from(id.0) - 1]
     }
 
+    /// Returns the service of the server `id`, or `None` while the server is down.
+    pub fn service(&self, id: ServerId) -> Option<&'static Service> {
+        self.server(id).get().service.as_ref()
+    }
+
+    /// Returns the sessions that are open in the tree of the server `id`.
+    pub fn sessions(&self, id: ServerId) -> impl Iterator<Item = SessionId> + use<> {
+        let tree = self.service(id).map(Service::tree);
+        tree.into_iter()
+            .flat_map(|tree| tree.sessions().keys())
+            .copied()
+    }
+
+    /// Returns the ghost state of each client.
+    pub fn ghosts(&self) -> impl Iterator<Item = &Ghost> {
+        self.clients.iter().map(|client| &client.ghost)
+    }
     /// Returns the ids of all servers.
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.servers.len() as u8).map(ServerId)
@@ -177,10 +195,8 @@ impl World {
 
     /// Adds a datagram to the network, unless it is already there.
     pub fn send(&mut self, envelope: Interned<Envelope>) {
-        let index = self
-            .network
-            .binary_search_by_key(&envelope.order(), |e| e.order());
-        if let Err(index) = index {
+        let network = &self.network;
+        if let Err(index) = network.binary_search_by_key(&envelope.order(), |e| e.order()) {
             self.network.insert(index, envelope);
         }
     }
@@ -189,22 +205,13 @@ impl World {
 impl Budget {
     /// Returns the initial budgets for `bounds`.
     pub fn of(bounds: &Bounds) -> Self {
-        let Bounds {
-            elections,
-            crashes,
-            reconnects,
-            expirations,
-            snapshots,
-            sweeps,
-            ..
-        } = *bounds;
         Self {
-            elections,
-            crashes,
-            reconnects,
-            expirations,
-            snapshots,
-            sweeps,
+            elections: bounds.elections,
+            crashes: bounds.crashes,
+            reconnects: bounds.reconnects,
+            expirations: bounds.expirations,
+            snapshots: bounds.snapshots,
+            sweeps: bounds.sweeps,
         }
     }
 }

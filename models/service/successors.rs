@@ -6,10 +6,10 @@ use super::actions::host;
 use super::client::{Receiver, SET_WATCHES, Violations, xid};
 use super::committed::deletes_unused;
 use super::oracle::{Log, Transaction};
-use super::record::{data, deletion, expiry, slot};
+use super::record::{RequestLog, data, deletion, expiry, slot};
 use super::script::{Op, WatchKind};
 use super::state::{Client, Connection, Envelope, Late, Waiting, World};
-use super::transition::{Input, LocalStep};
+use super::transition::Input;
 use super::{ADDRESS, Action, CONNECTIONS, Model, SWEEP_MS};
 use jute::{ConnectRequest, Request, SetWatches};
 use search::intern::Interned;
@@ -24,58 +24,47 @@ use znode::{SessionId, TxnBody};
 impl Model {
     /// Returns the state after an enabled action.
     pub(super) fn act(&self, world: &World, action: Action) -> World {
-        self.act_and_explain(world, action, &mut Violations::Recorded)
+        self.act_and_explain(world, action).0
     }
 
-    /// Takes a step and describes each violation that a client detects in it.
-    pub(super) fn violations(&self, world: &World, action: Action) -> Vec<(&'static str, String)> {
-        let mut violations = Violations::Explained(Vec::new());
-        self.act_and_explain(world, action, &mut violations);
-        match violations {
-            Violations::Explained(descriptions) => descriptions,
-            Violations::Recorded => Vec::new(),
-        }
-    }
-
-    fn act_and_explain(&self, world: &World, action: Action, violations: &mut Violations) -> World {
-        let mut next = world.clone();
-        self.spend(&mut next, &action);
+    /// Returns the state after an enabled action, and each violation that a client detects in
+    /// that step.
+    pub(super) fn act_and_explain(&self, world: &World, action: Action) -> (World, Violations) {
+        let (mut next, mut violations) = (world.clone(), Violations::new());
+        let world = &mut next;
+        self.spend(world, &action);
         match action {
-            Action::Connect { client, server } => self.connect(&mut next, client, server),
-            Action::Send { client, .. } => self.send(&mut next, client),
-            Action::Receive { client, .. } => self.receive(&mut next, client, violations),
-            Action::Disconnect { client, late } => self.disconnect(&mut next, client, late),
-            Action::DetectCrash(client) => self.change(&mut next, client, |c| c.connection = None),
-            Action::DeliverLate { client, index } => self.deliver_late(&mut next, client, index),
+            Action::Connect { client, server } => self.connect(world, client, server),
+            Action::Send { client, .. } => self.send(world, client),
+            Action::Receive { client, .. } => self.receive(world, client, &mut violations),
+            Action::Disconnect { client, late } => self.disconnect(world, client, late),
+            Action::DetectCrash(client) => self.change(world, client, |c| c.connection = None),
+            Action::DeliverLate { client, index } => self.deliver_late(world, client, index),
             Action::Deliver(envelope) => {
                 let Envelope { src, dst, message } = envelope.get();
-                self.input(&mut next, *dst, &Input::Peer(*src, message.clone()));
+                self.input(world, *dst, &Input::Peer(*src, message.clone()));
             }
-            Action::Commit(_) => self.commit(&mut next),
+            Action::Commit(_) => self.commit(world),
             Action::LearnCommit { server, .. } => {
-                self.notify_commit(&mut next, server);
+                self.notify_commit(world, server);
             }
-            Action::Elect { server, kept } => self.elect(&mut next, server, kept),
-            Action::Follow(server) => self.follow(&mut next, server),
-            Action::LoseLeader(server) => self.input(&mut next, server, &Input::Looks),
+            Action::Elect { server, kept } => self.elect(world, server, kept),
+            Action::Follow(server) => self.follow(world, server),
+            Action::LoseLeader(server) => self.input(world, server, &Input::Looks),
             Action::InstallSnapshot(server) => {
-                let zxid = next.log.last();
-                if let Some(tree) = self.history(next.log).tree(zxid) {
-                    self.input(
-                        &mut next,
-                        server,
-                        &Input::InstallsSnapshot(zxid, tree.clone()),
-                    );
+                let zxid = world.log.last();
+                if let Some(tree) = self.history(world.log).tree(zxid) {
+                    self.input(world, server, &Input::InstallsSnapshot(zxid, tree.clone()));
                 }
             }
-            Action::Crash(server) => self.crash(&mut next, server),
-            Action::Restart(server) => self.restart(&mut next, server),
-            Action::Expire(client) => self.expire(&mut next, client),
-            Action::Sweep => self.sweep(&mut next),
-            Action::Retransmit(server) => self.input(&mut next, server, &Input::Retransmits),
+            Action::Crash(server) => self.crash(world, server),
+            Action::Restart(server) => self.restart(world, server),
+            Action::Expire(client) => self.expire(world, client),
+            Action::Sweep => self.sweep(world),
+            Action::Retransmit(server) => self.input(world, server, &Input::Retransmits),
         }
-        self.settle(&mut next, violations);
-        next
+        self.settle(world, &mut violations);
+        (next, violations)
     }
 
     fn spend(&self, world: &mut World, action: &Action) {
@@ -90,19 +79,7 @@ impl Model {
             Action::Expire(_) => budget.expirations -= 1,
             Action::InstallSnapshot(_) => budget.snapshots -= 1,
             Action::Sweep => budget.sweeps -= 1,
-            Action::Connect { .. }
-            | Action::Elect { .. }
-            | Action::Send { .. }
-            | Action::Receive { .. }
-            | Action::Disconnect { .. }
-            | Action::DetectCrash(_)
-            | Action::DeliverLate { .. }
-            | Action::Deliver(_)
-            | Action::Commit(_)
-            | Action::LearnCommit { .. }
-            | Action::Follow(_)
-            | Action::Restart(_)
-            | Action::Retransmit(_) => {}
+            _ => {}
         }
     }
 
@@ -132,7 +109,7 @@ impl Model {
     fn is_obsolete(&self, world: &World, envelope: Interned<Envelope>) -> bool {
         let Envelope { src, dst, message } = envelope.get();
         let awaits = |origin: ServerId, leader: ServerId, stream| {
-            let service = world.server(origin).get().service.as_ref();
+            let service = world.service(origin);
             service.is_some_and(|s| s.stream() == Some(stream) && s.leader(origin) == Some(leader))
         };
         match message {
@@ -156,29 +133,33 @@ impl Model {
         }
     }
 
-    pub(super) fn change(
+    /// Changes the state of a client, and returns the result of `change`.
+    pub(super) fn change<T>(
         &self,
         world: &mut World,
         client: usize,
-        change: impl FnOnce(&mut Client),
-    ) {
+        change: impl FnOnce(&mut Client) -> T,
+    ) -> T {
         let mut state = world.clients[client].get().clone();
-        change(&mut state);
+        let result = change(&mut state);
         world.clients[client] = self.clients.intern(state);
+        result
+    }
+
+    fn change_record(&self, world: &mut World, change: impl FnOnce(&mut RequestLog)) {
+        let mut record = world.record.get().clone();
+        change(&mut record);
+        world.record = self.records.intern(record);
     }
 
     /// Passes an input to a server and applies its outputs to the world.
     pub(super) fn input(&self, world: &mut World, id: ServerId, input: &Input) {
-        let LocalStep {
-            after,
-            to_clients,
-            sent,
-        } = self.step(id, world.server(id), input);
-        world.servers[usize::from(id.0) - 1] = *after;
-        for envelope in sent {
+        let step = self.step(id, world.server(id), input);
+        world.servers[usize::from(id.0) - 1] = step.after;
+        for envelope in &step.sent {
             world.send(*envelope);
         }
-        for (connection, output) in to_clients {
+        for (connection, output) in &step.to_clients {
             let is_theirs = |client: &Interned<Client>| {
                 let own = client.get().connection.as_ref();
                 own.is_some_and(|own| own.id == *connection)
@@ -193,7 +174,7 @@ impl Model {
         }
         if self.leads(world, id) {
             let log = world.log.get();
-            let in_flight = after.copy.history.after(log.last()).cloned().collect();
+            let in_flight = step.after.copy.history.after(log.last()).cloned().collect();
             if in_flight != log.in_flight {
                 world.log = self.logs.intern(Log {
                     in_flight,
@@ -215,9 +196,9 @@ impl Model {
 
     /// Notifies a server of the next commit. Returns whether there was one.
     pub(super) fn notify_commit(&self, world: &mut World, server: ServerId) -> bool {
-        let next = self.next_commit(world, server).cloned();
-        if let Some(entry) = next.clone() {
-            self.input(world, server, &Input::Committed(entry));
+        let next = self.next_commit(world, server);
+        if let Some(entry) = next {
+            self.input(world, server, &Input::Committed(entry.clone()));
         }
         next.is_some()
     }
@@ -244,10 +225,7 @@ impl Model {
             server,
             opened: false,
             unread: SmallVec::new(),
-            waiting: sets_watches
-                .then_some(Waiting::SetWatches)
-                .into_iter()
-                .collect(),
+            waiting: SmallVec::from_iter(sets_watches.then_some(Waiting::SetWatches)),
             severed: false,
         });
         let (session, seen) = (state.session, state.seen);
@@ -276,14 +254,11 @@ impl Model {
             recursive: of_kind(WatchKind::Recursive),
         });
         world.clients[client] = self.clients.intern(state);
+        let identities = self.scenario().clients[client].identities();
         let input = ClientInput::Connect {
             request,
             from: ADDRESS,
-            auth_ids: self.scenario().clients[client]
-                .identities()
-                .iter()
-                .cloned()
-                .collect(),
+            auth_ids: identities.iter().cloned().collect(),
         };
         self.input(world, server, &Input::Client(id, input));
         if sets_watches {
@@ -307,9 +282,7 @@ impl Model {
             _ => !op.is_read(),
         };
         if counts {
-            let mut record = world.record.get().clone();
-            record.sent(slot(client, number));
-            world.record = self.records.intern(record);
+            self.change_record(world, |record| record.sent(slot(client, number)));
         }
         self.change(world, client, |client| client.sent += 1);
         (number, op.request(data(client, number)))
@@ -317,13 +290,11 @@ impl Model {
 
     pub(super) fn send(&self, world: &mut World, client: usize) {
         let (number, request) = self.next_request(world, client);
-        let mut to = None;
-        self.change(world, client, |client| {
-            if let Some(connection) = &mut client.connection {
-                let behind = !connection.waiting.is_empty();
-                connection.waiting.push(Waiting::Op { number, behind });
-                to = Some((connection.server, connection.id));
-            }
+        let to = self.change(world, client, |client| {
+            let connection = client.connection.as_mut()?;
+            let behind = !connection.waiting.is_empty();
+            connection.waiting.push(Waiting::Op { number, behind });
+            Some((connection.server, connection.id))
         });
         if let Some((server, id)) = to {
             self.ask(world, server, id, xid(number), request);
@@ -357,17 +328,10 @@ impl Model {
         });
         let requests = requests.collect();
         self.change(world, client, |client| {
-            if let Some(Connection {
-                id,
-                server,
-                severed,
-                ..
-            }) = client.connection.take()
-                && !severed
-            {
+            if let Some(connection) = client.connection.take().filter(|c| !c.severed) {
                 client.late.push(Late {
-                    id,
-                    server,
+                    id: connection.id,
+                    server: connection.server,
                     requests,
                 });
             }
@@ -375,27 +339,16 @@ impl Model {
     }
 
     pub(super) fn deliver_late(&self, world: &mut World, client: usize, index: usize) {
-        let mut arrived = None;
-        self.change(world, client, |client| {
-            let late = &mut client.late[index];
-            let (server, id) = (late.server, late.id);
-            let request = if late.requests.is_empty() {
-                None
-            } else {
-                Some(late.requests.remove(0))
-            };
-            if request.is_none() {
+        let Late { id, server, .. } = world.clients[client].late[index];
+        let input = self.change(world, client, |client| {
+            if client.late[index].requests.is_empty() {
                 client.late.remove(index);
+                return ClientInput::Disconnected;
             }
-            arrived = Some((server, id, request));
+            let (xid, request) = client.late[index].requests.remove(0);
+            ClientInput::Request { xid, request }
         });
-        match arrived {
-            Some((server, id, Some((xid, request)))) => self.ask(world, server, id, xid, request),
-            Some((server, id, None)) => {
-                self.input(world, server, &Input::Client(id, ClientInput::Disconnected));
-            }
-            None => {}
-        }
+        self.input(world, server, &Input::Client(id, input));
     }
 
     pub(super) fn elect(&self, world: &mut World, server: ServerId, kept: usize) {
@@ -439,9 +392,7 @@ impl Model {
         let Some(leader) = world.log.leader else {
             return;
         };
-        let service = world.server(leader).get().service.as_ref();
-        let sessions = service.map(|service| service.tree().sessions().keys().copied());
-        let others = sessions.into_iter().flatten().filter(|s| *s != session);
+        let others = world.sessions(leader).filter(|other| *other != session);
         let input = Input::SessionTimeout(session, others.collect());
         self.input(world, leader, &input);
         let ends = |entry: &Transaction| {
@@ -449,9 +400,7 @@ impl Model {
             entry.txn.session == session && entry.txn.cxid == NO_CXID && closes
         };
         if world.log.in_flight.iter().any(ends) {
-            let mut record = world.record.get().clone();
-            record.sent(expiry(client));
-            world.record = self.records.intern(record);
+            self.change_record(world, |record| record.sent(expiry(client)));
         }
     }
 
@@ -461,7 +410,7 @@ impl Model {
         };
         // The clocks of all servers advance together.
         let time = self.now_ms(world);
-        for server in world.ids().collect::<Vec<_>>() {
+        for server in world.ids() {
             let input = if server == leader {
                 Input::Sweeps(time)
             } else {
@@ -469,14 +418,12 @@ impl Model {
             };
             self.input(world, server, &input);
         }
-        let mut record = world.record.get().clone();
         for (index, (path, _)) in self.scenario().expiring.iter().enumerate() {
-            let mut in_flight = world.log.in_flight.iter();
+            let mut in_flight = world.log.get().in_flight.iter();
             if in_flight.any(|entry| deletes_unused(entry) == Some(path)) {
-                record.sent(deletion(index));
+                self.change_record(world, |record| record.sent(deletion(index)));
             }
         }
-        world.record = self.records.intern(record);
     }
 
     /// Returns the current time. Time advances only with sweeps, so it adds no states.

@@ -6,7 +6,7 @@ use super::hooks::Mutant;
 use super::oracle::{BelievedRole, Oracle, Transaction};
 use super::script::Sessions;
 use super::state::{Envelope, Server};
-use super::{Model, oracle};
+use super::{FIRST_LEADER, Model, oracle};
 use search::intern::{Interned, fingerprint};
 use service::clock::Time;
 use service::replication::{Replication, settle};
@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use stateright::actor::Id;
 use std::sync::Arc;
 use std::time::Duration;
-use types::{Epoch, ServerId, Zxid};
+use types::{ServerId, Zxid};
 use zab::{History, Payload, Snapshot};
 use znode::{SessionId, Tree};
 
@@ -71,7 +71,7 @@ const EXPIRY_TICKS: usize = 3;
 
 impl Model {
     /// Returns the configuration of a server in one of its incarnations.
-    pub fn config(&self, sid: ServerId, incarnation: u64) -> Config {
+    pub(super) fn config(&self, sid: ServerId, incarnation: u64) -> Config {
         let mut config = Config::new(sid, incarnation, Duration::from_millis(2));
         // The session timeout is one tick, so a session expires at its second inactive tick.
         config.session_tick = Duration::from_millis(1);
@@ -88,7 +88,7 @@ impl Model {
     }
 
     /// Returns the result of passing `input` to a server, from the cache if possible.
-    pub fn step(
+    pub(super) fn step(
         &self,
         id: ServerId,
         server: Interned<Server>,
@@ -115,9 +115,7 @@ impl Model {
         }
         let config = self.config(id, server.incarnation);
         let mut env = Env::new(&config);
-        if matches!(input, Input::Retransmits) {
-            server.retransmit_timer = false;
-        }
+        server.retransmit_timer &= !matches!(input, Input::Retransmits);
         self.take(id, &mut server, &mut env, input);
         let (mut to_clients, mut sent) = (SmallVec::new(), SmallVec::new());
         for effect in env.out {
@@ -152,25 +150,14 @@ impl Model {
             Input::Starts(now_ms) => {
                 let snapshot = server.copy.history.snapshot();
                 server.copy.committed = snapshot.zxid;
-                let mut service = Service::new(snapshot.state.clone(), snapshot.zxid);
-                service.on_clock(time(*now_ms));
-                server.service = Some(service);
+                server.service = Some(start(snapshot.state.clone(), snapshot.zxid, *now_ms));
             }
             Input::Leads(_) | Input::Follows(..) => {
                 // A server passes through LOOKING whenever it changes its role.
                 server.copy.role = BelievedRole::Looking;
                 rest(id, server, env);
             }
-            Input::Client(..)
-            | Input::Peer(..)
-            | Input::Committed(_)
-            | Input::Looks
-            | Input::InstallsSnapshot(..)
-            | Input::SessionTimeout(..)
-            | Input::LocalSessionTimeout(_)
-            | Input::Sweeps(_)
-            | Input::Clock(_)
-            | Input::Retransmits => {}
+            _ => {}
         }
         let Server { copy, service, .. } = server;
         let Some(service) = service else { return };
@@ -184,15 +171,10 @@ impl Model {
                 }
                 copy.committed = entry.zxid;
             }
-            Input::Leads(log) | Input::Follows(_, log) => {
-                copy.adopt(log, log.initial);
-                copy.epoch = log.epoch;
-                copy.role = match input {
-                    Input::Follows(leader, _) => BelievedRole::Following(*leader),
-                    _ => BelievedRole::Leading,
-                };
+            Input::Follows(leader, log) => copy.join(log, BelievedRole::Following(*leader)),
+            Input::Leads(log) => {
+                copy.join(log, BelievedRole::Leading);
                 if self.scenario().zab_proposes
-                    && copy.role == BelievedRole::Leading
                     && let Some(txn) = ZooKeeper::noop()
                 {
                     Oracle { me: id, copy }.propose(Arc::unwrap_or_clone(txn));
@@ -222,32 +204,30 @@ impl Model {
     }
 
     /// Returns the initial state of a server, which has applied all of `log`.
-    pub fn first(&self, id: ServerId, leader: ServerId, log: &oracle::Log) -> Server {
+    pub(super) fn initial_server(&self, id: ServerId, log: &oracle::Log) -> Server {
         let mut server = Server {
-            copy: oracle::Copy {
-                history: History::default(),
-                committed: Zxid::ZERO,
-                epoch: Epoch(0),
-                role: BelievedRole::Looking,
-            },
-            service: Some(Service::new(Tree::default(), Zxid::ZERO)),
+            copy: oracle::Copy::default(),
+            service: Some(start(Tree::default(), Zxid::ZERO, 0)),
             incarnation: FIRST_INCARNATION,
             retransmit_timer: false,
         };
-        // The service measures time from its first clock reading.
-        server.service.iter_mut().for_each(|s| s.on_clock(time(0)));
         let config = self.config(id, server.incarnation);
         let mut env = Env::new(&config);
-        let input = if id == leader {
-            Input::Leads(log.clone())
-        } else {
-            Input::Follows(leader, log.clone())
+        let input = match id {
+            FIRST_LEADER => Input::Leads(log.clone()),
+            _ => Input::Follows(FIRST_LEADER, log.clone()),
         };
         self.take(id, &mut server, &mut env, &input);
         server
     }
 }
 
+/// Starts a service at the time `now_ms`. The service measures time from its first clock reading.
+fn start(tree: Tree, applied: Zxid, now_ms: i64) -> Service {
+    let mut service = Service::new(tree, applied);
+    service.on_clock(time(now_ms));
+    service
+}
 /// Passes a client input to the service. If a read view could serve the request, asserts that the
 /// view gives the same response and that the service's state does not change. Views therefore need
 /// no action of their own.

@@ -209,7 +209,7 @@ fn find(
     if model == service::NAME {
         let mutants = service::mutants::ALL
             .iter()
-            .map(|m| (m.name, m.case().mutant));
+            .map(|m| (m.name, m.mutant));
         let ids = service::invariants::ALL
             .iter()
             .map(|invariant| invariant.id);

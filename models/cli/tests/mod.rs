@@ -62,20 +62,19 @@ fn printed_command_opens_the_same_bounds_variant_and_invariant() {
 
 #[test]
 fn printed_command_opens_the_same_model_of_the_service() {
-    for mutant in service::mutants::ALL {
-        let case = mutant.case();
+    for case in service::mutants::ALL {
         let (name, Target::Service(bounds)) = opened(service::NAME, &case.model().info().flags)
         else {
             panic!("{}: not the service", mutant.name);
         };
-        let again = select::open_service(name.as_deref(), bounds).expect(mutant.name);
+        let again = select::open_service(name.as_deref(), bounds).expect(case.name);
         let found = (again.bounds, again.mutant);
-        assert_eq!(found, (case.bounds, case.mutant), "{}", mutant.name);
+        assert_eq!(found, (case.bounds, case.mutant), "{}", case.name);
         let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
         assert!(
             again.info().invariants.iter().any(checks),
             "{}",
-            mutant.name
+            case.name
         );
     }
     for bounds in service::BOUNDS {

@@ -161,8 +161,7 @@ fn zab_explanations_agree_with_the_predicates() {
 #[test]
 fn service_explanations_agree_with_the_predicates() {
     let ids: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
-    for mutant in service::mutants::ALL {
-        let case = mutant.case();
+    for case in service::mutants::ALL {
         let model = service::Model::new(case.bounds, case.mutant, &ids, false);
         let limits = Limits {
             stop_at_first: false,
@@ -170,11 +169,6 @@ fn service_explanations_agree_with_the_predicates() {
             ..LIMITS
         };
         let look = |world: &_, _| {
-            for invariant in service::invariants::ALL {
-                let holds = (invariant.holds)(&model, world);
-                let why = (invariant.explain)(&model, world);
-                assert_eq!(why.is_none(), holds, "{}: {why:?}", invariant.id);
-            }
             for id in &ids {
                 let why = model.explain(id, None, world);
                 assert_eq!(

@@ -4,7 +4,7 @@ mod pairs;
 mod reductions;
 
 use crate::service::bounds::Bounds;
-use crate::service::{BOUNDS, Model, NAME, invariants, mutants, script, unmodified};
+use crate::service::{BOUNDS, Model, NAME, diagnosis, invariants, mutants, record, unmodified};
 use search::engine::{self, End, Limits, Outcome, Progress};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -20,15 +20,38 @@ fn explore(model: &Model, threads: usize) -> Outcome {
 }
 
 fn of(scenario: &str) -> Bounds {
-    Bounds::new(script::find(scenario).expect("it is there"))
+    Bounds::of(scenario, &[])
+}
+
+impl Bounds {
+    /// Returns these bounds with the reductions disabled.
+    fn without_reductions(self) -> Self {
+        Self {
+            unreduced: true,
+            ..self
+        }
+    }
+
+    /// Returns whether these bounds include every run that `other` includes.
+    fn covers(&self, other: &Self) -> bool {
+        self.scenario == other.scenario
+            && self.servers == other.servers
+            && self.unreduced == other.unreduced
+            && self.operations >= other.operations
+            && self.elections >= other.elections
+            && self.crashes >= other.crashes
+            && self.reconnects >= other.reconnects
+            && self.expirations >= other.expirations
+            && self.snapshots >= other.snapshots
+            && self.sweeps >= other.sweeps
+    }
 }
 
 #[test]
 fn every_service_mutant_is_caught_and_the_unmodified_service_passes() {
-    for mutant in mutants::ALL {
-        let case = mutant.case();
+    for case in mutants::ALL {
         let caught = explore(&case.model(), 2);
-        let (name, bounds) = (mutant.name, case.bounds);
+        let (name, bounds) = (case.name, case.bounds);
         assert_eq!(caught.end, End::Violation, "{name} survives {bounds}");
         let outcome = explore(&unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "unmodified service in {bounds}");
@@ -48,12 +71,28 @@ fn every_invariant_of_the_service_has_a_mutant() {
 #[test]
 fn default_bounds_cover_every_service_mutant() {
     for mutant in mutants::ALL {
-        let bounds = mutant.case().bounds;
+        let bounds = mutant.bounds;
         let covered = BOUNDS.iter().any(|default| default.covers(&bounds));
         assert!(covered, "{}: no default bounds cover {bounds}", mutant.name);
     }
 }
 
+#[test]
+fn linearizability_violation_names_the_deletion_of_an_unused_znode() {
+    let model = unmodified(of("ttl"));
+    let (mut world, mut requests) = (model.first.clone(), record::RequestLog::new(2));
+    requests.sent(record::deletion(0));
+    requests.sent(record::expiry(1));
+    requests.sent(record::slot(0, 0));
+    requests.returned(record::slot(0, 0), super::reference::Ret::Version(7));
+    world.record = model.records.intern(requests);
+    let why = diagnosis::writes_linearizable(&model, &world).expect("no set returns version 7");
+    assert!(
+        why.contains("the leader's deletion of the unused /t"),
+        "{why}"
+    );
+    assert!(why.contains("client 2's expiry"), "{why}");
+}
 #[test]
 fn service_state_counts_do_not_depend_on_the_number_of_threads() {
     let bounds = of("watches").with(1, 0, 0, 0);

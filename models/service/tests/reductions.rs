@@ -6,7 +6,6 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::service::bounds::Bounds;
-use crate::service::record::SLOTS;
 use crate::service::state::World;
 use crate::service::successors::has_unread;
 use crate::service::{Action, Model, mutants, script, unmodified};
@@ -75,7 +74,7 @@ fn no_reduction_changes_a_verdict_of_the_service() {
 fn every_mutant_of_the_service_is_caught_without_reductions_too() {
     let mut too_large = Vec::new();
     for mutant in mutants::ALL {
-        let mut case = mutant.case();
+        let mut case = *mutant;
         case.bounds = case.bounds.without_reductions();
         match explore(&case.model()) {
             None => too_large.push(mutant.name),
@@ -98,9 +97,9 @@ fn observed(world: &World) -> String {
     let committed: Vec<_> = scripted
         .map(|entry| (entry.zxid, entry.txn.to_owned()))
         .collect();
-    let slots = 0..world.clients.len() * usize::from(SLOTS);
-    let results: BTreeMap<_, _> = slots
-        .filter_map(|slot| Some((slot, world.record.get().ret(slot)?)))
+    let requests = world.record.get().sent_requests();
+    let results: BTreeMap<_, _> = requests
+        .filter_map(|(slot, request)| Some((slot, request.ret.as_ref()?)))
         .collect();
     let clients = world.clients.iter().map(|client| {
         let client = client.get();
