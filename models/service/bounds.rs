@@ -51,6 +51,7 @@ pub(super) enum Fault {
     Snapshot,
     Sweep,
 }
+
 /// The bounds of the service model. Each budget is a total for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {

@@ -43,6 +43,7 @@ pub fn slot(client: usize, number: u8) -> usize {
 pub fn of_slot(slot: usize) -> (usize, usize) {
     (slot / usize::from(SLOTS), slot % usize::from(SLOTS))
 }
+
 /// Returns the slot for the expiry of a client's session.
 pub fn expiry(client: usize) -> usize {
     slot(client, SLOTS - 1)

@@ -188,6 +188,7 @@ impl World {
     pub fn ghosts(&self) -> impl Iterator<Item = &Ghost> {
         self.clients.iter().map(|client| &client.ghost)
     }
+
     /// Returns the ids of all servers.
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.servers.len() as u8).map(ServerId)

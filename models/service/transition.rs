@@ -228,6 +228,7 @@ fn start(tree: Tree, applied: Zxid, now_ms: i64) -> Service {
     service.on_clock(time(now_ms));
     service
 }
+
 /// Passes a client input to the service. If a read view could serve the request, asserts that the
 /// view gives the same response and that the service's state does not change. Views therefore need
 /// no action of their own.

@@ -93,6 +93,7 @@ fn linearizability_violation_names_the_deletion_of_an_unused_znode() {
     );
     assert!(why.contains("client 2's expiry"), "{why}");
 }
+
 #[test]
 fn service_state_counts_do_not_depend_on_the_number_of_threads() {
     let bounds = of("watches").with(1, 0, 0, 0);

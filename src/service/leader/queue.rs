@@ -41,6 +41,7 @@ pub(crate) struct Queue<T> {
 
 /// A write with its session and its size in bytes.
 type Item<T> = (SessionId, usize, T);
+
 impl<T: Clone> Queue<T> {
     pub(crate) fn new() -> Self {
         Self {

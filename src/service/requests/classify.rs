@@ -89,6 +89,7 @@ impl Operation {
             _ => false,
         }
     }
+
     fn weight(&self) -> usize {
         match self {
             Self::Create { path, data, .. }

@@ -27,6 +27,7 @@ pub fn permit(node: &Node<'_>, perms: Perms, auth: &Identities) -> Result<(), Er
     let permits = acl::permits(node.acl, perms, auth);
     permits.then_some(()).ok_or(ErrorCode::NoAuth)
 }
+
 /// Returns the stat that clients see for the znode at `path`.
 pub fn stat(tree: &Tree, path: &str, node: &Node<'_>) -> Stat {
     shown(tree, path, node.stat())

@@ -20,6 +20,7 @@ pub struct Handshake {
     /// The identities from the client's TLS certificate.
     pub auth_ids: Vec<AuthId>,
 }
+
 /// An open connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Connection {
