@@ -5,7 +5,7 @@
 use super::error::Error;
 use super::read::{Journal, JournalRecord};
 use super::recovery;
-use journal::digest;
+use journal::message_digest;
 use service::replica::State;
 use service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Out};
@@ -44,8 +44,7 @@ pub struct MessageId {
 
 impl MessageId {
     pub fn new(from: ServerId, to: ServerId, message: &PeerMsg) -> Self {
-        let bytes = postcard::to_stdvec(message).expect("a message can be encoded");
-        let digest = digest(0, &bytes);
+        let digest = message_digest(message);
         Self { from, to, digest }
     }
 }

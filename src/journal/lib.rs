@@ -15,7 +15,6 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use postcard::ser_flavors::Flavor;
 use serde::{Deserialize, Serialize};
 use service::replica::Timer;
 use service::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
@@ -86,10 +85,8 @@ impl ChainDigests {
     #[must_use]
     pub fn after_actions(self, out: &Out<Replica>, scratch: &mut Vec<u8>) -> Self {
         scratch.clear();
-        for command in out.iter() {
-            if let Some(action) = Action::of(command) {
-                encode(&action, scratch);
-            }
+        for action in out.iter().filter_map(Action::of) {
+            encode(&action, scratch);
         }
         let actions = digest(self.actions, scratch);
         Self { actions, ..self }
@@ -146,10 +143,12 @@ impl<'a> Action<'a> {
                 message => Self::Send(number(*to), message),
             },
             Command::Send(to, Msg::ToClient(output)) => Self::ToClient(number(*to), output),
-            Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None, // Only logged.
+            // Warnings and outcomes are only logged. The other messages are inputs, which the actor
+            // never sends.
+            Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None,
             Command::Send(_, Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_)) => {
                 return None;
-            } // These are inputs, which the actor never sends.
+            }
             Command::SetTimer(timer, range) => Self::SetTimer(*timer, range.start, range.end),
             Command::CancelTimer(timer) => Self::CancelTimer(*timer),
             Command::Save(storage) => Self::Save(
@@ -173,17 +172,25 @@ pub fn digest(seed: u64, bytes: &[u8]) -> u64 {
         let product = u128::from(state ^ word) * u128::from(FACTOR);
         (product as u64) ^ ((product >> 64) as u64) ^ word.rotate_left(29)
     };
-    let mut words = bytes.chunks_exact(8);
+    let (words, rest) = bytes.as_chunks();
     let mut state = fold(seed ^ FACTOR, bytes.len() as u64);
-    for word in &mut words {
-        state = fold(state, u64::from_le_bytes(word.try_into().expect("8 bytes")));
+    for word in words {
+        state = fold(state, u64::from_le_bytes(*word));
     }
     let mut last = [0; 8];
-    last[..words.remainder().len()].copy_from_slice(words.remainder());
+    last[..rest.len()].copy_from_slice(rest);
     fold(fold(state, u64::from_le_bytes(last)), FACTOR)
 }
 
+/// Returns the digest of a message between servers.
+pub fn message_digest(message: &PeerMsg) -> u64 {
+    let mut bytes = Vec::new();
+    encode(message, &mut bytes);
+    digest(0, &bytes)
+}
+
 /// Appends the magic bytes, the version and the header frame to `file`.
+#[inline] // Only a program that writes journals compiles the encoder.
 pub fn push_start(file: &mut Vec<u8>, header: &Header) {
     file.extend(MAGIC);
     file.extend(VERSION.to_be_bytes());
@@ -199,6 +206,7 @@ pub struct OpenRecord {
 }
 
 /// Appends the start of a record. `at` is the time in nanoseconds since the Unix epoch.
+#[inline] // Only a program that writes journals compiles the encoder.
 pub fn begin_record(file: &mut Vec<u8>, at: u64, input: &Input) -> OpenRecord {
     let start = begin_frame(file);
     file.extend(at.to_be_bytes());
@@ -241,29 +249,8 @@ fn end_frame(file: &mut [u8], start: usize) {
 }
 
 fn encode(value: &impl Serialize, bytes: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(value, Append(bytes))
+    *bytes = postcard::to_extend(value, std::mem::take(bytes))
         .expect("journal values are serializable, and appending to a Vec cannot fail");
-}
-
-/// A postcard output that appends to a vector.
-struct Append<'a>(&'a mut Vec<u8>);
-
-impl Flavor for Append<'_> {
-    type Output = ();
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }
 
 /// The result of reading a frame.
@@ -293,10 +280,8 @@ pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
         return Frame::Corrupt("the length field of the record is corrupt");
     }
     let length = u64::from_be_bytes(length.try_into().expect("8 bytes"));
-    let Some((content, rest)) = usize::try_from(length)
-        .ok()
-        .and_then(|length| rest.split_at_checked(length))
-    else {
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
+    let Some((content, rest)) = rest.split_at_checked(length) else {
         return Frame::Torn;
     };
     if simd_adler32::adler32(&content).to_be_bytes() != *checksum {
