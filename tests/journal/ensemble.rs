@@ -1,9 +1,8 @@
 //! Starts real servers that write journals, and sends them writes and reconfigurations.
 
-use jute::{
-    ConnectRequest, CreateMode, Reconfiguration, Reply, Request, Response, decode_connect_response,
-    decode_reply, encode_connect, encode_request,
-};
+use client::Connection;
+use client::requests::create;
+use jute::{Reconfiguration, Request, Response};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -12,8 +11,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use support::free_port;
 use tempfile::TempDir;
-use types::Zxid;
-use znode::{Acl, AuthId, Perms, SessionId};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -108,9 +105,18 @@ impl Ensemble {
         self.try_command(server, command).unwrap()
     }
 
-    fn try_command(&self, server: usize, command: &str) -> io::Result<String> {
-        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports[server - 1]))?;
+    fn connect(&self, server: usize) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports[server - 1]))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
+        Ok(stream)
+    }
+
+    fn open_session(&self, server: usize) -> Connection {
+        self.connect(server).and_then(Connection::open).unwrap()
+    }
+
+    fn try_command(&self, server: usize, command: &str) -> io::Result<String> {
+        let mut stream = self.connect(server)?;
         stream.write_all(command.as_bytes())?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
@@ -156,21 +162,17 @@ impl Ensemble {
 
     /// Creates `count` znodes through a server, with up to 16 requests in flight.
     pub fn write(&self, server: usize, prefix: &str, count: usize) {
-        let mut client = Client::connect(self.ports[server - 1]);
-        let paths: Vec<_> = (0..count).map(|i| format!("/{prefix}-{i}")).collect();
-        for some in paths.chunks(16) {
-            let requests: Vec<_> = some.iter().map(|path| create(path)).collect();
-            requests.iter().for_each(|request| client.send(request));
-            for request in &requests {
-                let reply = client.receive(request);
-                assert!(reply.result.is_ok(), "{reply:?}");
-            }
+        let mut client = self.open_session(server);
+        let paths = (0..count).map(|i| format!("/{prefix}-{i}"));
+        let requests: Vec<_> = paths.map(|path| create(&path, path.as_bytes())).collect();
+        for batch in requests.chunks(16) {
+            client.call_batch(batch).unwrap();
         }
     }
 
     /// Sends a reconfiguration to a server and returns the new membership.
     pub fn reconfigure(&self, server: usize, joining: &[usize], leaving: &str) -> String {
-        let mut client = Client::connect(self.ports[server - 1]);
+        let mut client = self.open_session(server);
         let superuser = Request::Auth {
             scheme: "digest".to_owned(),
             auth: b"super:test".to_vec().into(),
@@ -182,10 +184,8 @@ impl Ensemble {
             members: String::new(),
             version: -1,
         });
-        client.send(&superuser);
-        assert_eq!(client.receive(&superuser).result, Ok(Response::Empty));
-        client.send(&request);
-        match client.receive(&request).result {
+        assert_eq!(client.call(&superuser).unwrap().result, Ok(Response::Empty));
+        match client.call(&request).unwrap().result {
             Ok(Response::Data(data, _)) => String::from_utf8(data.to_vec()).unwrap(),
             other => panic!("{other:?}"),
         }
@@ -208,65 +208,5 @@ impl Drop for Ensemble {
             let _ = process.kill();
             let _ = process.wait();
         }
-    }
-}
-
-/// A client with an open session.
-struct Client {
-    stream: TcpStream,
-    xid: i32,
-}
-
-impl Client {
-    fn connect(port: u16) -> Self {
-        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: Zxid::ZERO,
-            timeout_ms: 4000,
-            session: SessionId(0),
-            password: vec![0; 16].into(),
-            read_only: Some(false),
-        };
-        stream.write_all(&encode_connect(&request)).unwrap();
-        let response = decode_connect_response(&read_message(&mut stream)).unwrap();
-        assert_ne!(response.session, SessionId(0));
-        Self { stream, xid: 0 }
-    }
-
-    fn send(&mut self, request: &Request) {
-        self.xid += 1;
-        let bytes = encode_request(self.xid, request);
-        self.stream.write_all(&bytes).unwrap();
-    }
-
-    fn receive(&mut self, request: &Request) -> Reply {
-        decode_reply(&read_message(&mut self.stream), request).unwrap()
-    }
-}
-
-fn read_message(stream: &mut TcpStream) -> Vec<u8> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).unwrap();
-    let mut message = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut message).unwrap();
-    message
-}
-
-fn create(path: &str) -> Request {
-    let anyone = AuthId {
-        scheme: "world".to_owned(),
-        id: "anyone".to_owned(),
-    };
-    Request::Create {
-        path: path.to_owned(),
-        data: path.as_bytes().to_vec().into(),
-        acl: vec![Acl {
-            perms: Perms::ALL,
-            who: anyone,
-        }],
-        mode: CreateMode::Persistent,
-        with_stat: false,
     }
 }
