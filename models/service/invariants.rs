@@ -16,8 +16,8 @@ use znode::{ErrorCode, TxnBody};
 pub struct Invariant {
     /// The name of the invariant in `spec/invariants.toml`.
     pub id: &'static str,
-    /// Names the clients, servers and values that violate the invariant. Returns `None` if the state
-    /// shows no violation.
+    /// Names the clients, servers and values that violate the invariant. Returns `None` if the
+    /// state shows no violation.
     pub(super) violation: fn(&Model, &World) -> Option<String>,
     /// The name of the witness.
     pub witness_id: &'static str,

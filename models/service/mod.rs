@@ -23,7 +23,7 @@ mod oracle;
 mod record;
 mod reference;
 pub mod script;
-pub mod state;
+pub(crate) mod state;
 mod successors;
 #[cfg(test)]
 mod tests;

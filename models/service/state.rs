@@ -137,7 +137,6 @@ pub struct Ghost {
 
 /// The remaining part of each budget in [`Bounds`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "the fields are documented in `Bounds`")]
 pub struct Budget {
     pub elections: u8,
     pub crashes: u8,

@@ -488,43 +488,36 @@ impl Service {
 
     /// Handles a message from the service on another server. Zab's messages are ignored.
     pub fn on_peer(&mut self, env: &mut Env, from: ServerId, message: PeerMsg) {
-        match (&mut self.role, message) {
-            (ServingRole::Leader(leading), PeerMsg::Forward(message)) => {
-                let response = leading.on_forward(env.config, from, message);
-                env.send_to_peer(from, response);
-            }
-            (ServingRole::Leader(leading), PeerMsg::DigestMismatch { zxid }) => {
-                leading.on_digest_mismatch(from, zxid);
-            }
-            (
-                _,
+        match &mut self.role {
+            ServingRole::Leader(leading) => match message {
+                PeerMsg::Forward(message) => {
+                    let response = leading.on_forward(env.config, from, message);
+                    env.send_to_peer(from, response);
+                }
+                PeerMsg::DigestMismatch { zxid } => leading.on_digest_mismatch(from, zxid),
                 PeerMsg::Touch {
                     sessions,
                     ticks_ago,
-                },
-            ) => self.on_touch(sessions, ticks_ago),
-            (ServingRole::Learner { leader, .. }, _) if *leader != from => {}
-            (ServingRole::Learner { outbox, .. }, PeerMsg::Accepted { stream, through }) => {
-                if stream == self.stream
-                    && let Some(message) = outbox.on_accepted(through)
-                {
-                    env.send_to_peer(from, PeerMsg::Forward(message));
+                } => self.on_touch(sessions, ticks_ago),
+                _ => {} // The other messages are for learners.
+            },
+            ServingRole::Learner { leader, outbox } if *leader == from => match message {
+                PeerMsg::Accepted { stream, through } if stream == self.stream => {
+                    if let Some(message) = outbox.on_accepted(through) {
+                        env.send_to_peer(from, PeerMsg::Forward(message));
+                    }
                 }
-            }
-            // Either the leader has lost its state for the stream, or it mistook a stream from an
-            // earlier incarnation for a newer one. The outcome of the forwarded writes is unknown, so
-            // the serving period ends and the clients reconnect.
-            (ServingRole::Learner { .. }, PeerMsg::StreamRejected { stream })
-                if stream == self.stream =>
-            {
-                self.end(env)
-            }
-            (ServingRole::Learner { .. }, PeerMsg::DeclineLeadership { epoch }) => {
-                self.declining = Some(Declining::since(epoch));
-            }
-            // The message is for another role or an earlier stream. Its sender will learn about the
-            // current leader through Zab.
-            _ => {}
+                // Either the leader has lost its state for the stream, or it mistook a stream from
+                // an earlier incarnation for a newer one. The outcome of the forwarded writes is
+                // unknown, so the serving period ends and the clients reconnect.
+                PeerMsg::StreamRejected { stream } if stream == self.stream => self.end(env),
+                PeerMsg::DeclineLeadership { epoch } => {
+                    self.declining = Some(Declining::since(epoch));
+                }
+                _ => {} // The message is for a leader, or about an earlier stream.
+            },
+            // The sender will learn about the current leader through Zab.
+            ServingRole::Learner { .. } | ServingRole::NotServing => {}
         }
     }
 

@@ -47,8 +47,8 @@ pub(crate) fn prepare(
     }
     let now = agreed(tree).unwrap_or_else(|| configured.clone());
     let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
-    // A membership from the configuration file has no version. It uses the zxid of the transaction that
-    // wrote it to the znode.
+    // A membership from the configuration file has no version. It uses the zxid of the transaction
+    // that wrote it to the znode.
     let version = now.version().unwrap_or(node.mzxid);
     if requested.version != -1 && Zxid(requested.version as u64) != version {
         return Err(ErrorCode::BadVersion);
@@ -62,7 +62,7 @@ pub(crate) fn prepare(
         // ZooKeeper would accept this membership, so its next check is the permission.
         prepare::permit(&node, Perms::WRITE, requester)?;
     }
-    // The error code does not tell the operator what is wrong, so the details are logged.
+    // The error code does not show what is wrong, so the details are logged.
     let mut reject = |problem: MembersError| {
         env.warn("rejected reconfiguration", problem);
         ErrorCode::BadArguments

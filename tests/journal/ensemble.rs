@@ -164,7 +164,8 @@ impl Ensemble {
     pub fn write(&self, server: usize, prefix: &str, count: usize) {
         let mut client = self.open_session(server);
         let paths = (0..count).map(|i| format!("/{prefix}-{i}"));
-        let requests: Vec<_> = paths.map(|path| create(&path, path.as_bytes())).collect();
+        let request = |path: String| create(path.clone(), path.into_bytes());
+        let requests: Vec<_> = paths.map(request).collect();
         for batch in requests.chunks(16) {
             client.call_batch(batch).unwrap();
         }

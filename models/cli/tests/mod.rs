@@ -65,7 +65,7 @@ fn printed_command_opens_the_same_model_of_the_service() {
     for case in service::mutants::ALL {
         let (name, Target::Service(bounds)) = opened(service::NAME, &case.model().info().flags)
         else {
-            panic!("{}: not the service", mutant.name);
+            panic!("{}: not the service", case.name);
         };
         let again = select::open_service(name.as_deref(), bounds).expect(case.name);
         let found = (again.bounds, again.mutant);

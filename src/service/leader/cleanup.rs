@@ -19,7 +19,8 @@ pub fn is_unused(config: &Config, clock: &Clock, tree: &Tree, path: &str) -> boo
     let never_used_ms = config.container_never_used_ms;
     match node.lifetime() {
         Lifetime::Persistent | Lifetime::Ephemeral => false,
-        // A new container is kept until it has had a child, or until the configured time has passed.
+        // A new container is kept until it has had a child, or until the configured time has
+        // passed.
         Lifetime::Container => {
             let was_used = node.cversion > 0;
             mutant!(config.hooks, was_used = condition(ContainerWasUsed));

@@ -94,8 +94,8 @@ impl LeaderState {
         if config.members.is_some() {
             waiting.push(Queued::Members);
         }
-        // A data directory from ZooKeeper can contain ephemerals whose session does not exist. Nothing else
-        // would ever delete them.
+        // A data directory from ZooKeeper can contain ephemerals whose session does not exist.
+        // Nothing else would ever delete them.
         for session in tree.owners_without_session() {
             waiting.push(Queued::Expired { session });
         }

@@ -150,8 +150,9 @@ pub enum Read {
     Request(Request),
     /// Closes a local session, which needs no transaction.
     EndLocal,
-    /// A request whose result does not depend on the tree: it is invalid, or it is an authentication
-    /// request that arrived during the handshake. The result is still sent in request order.
+    /// A request whose result does not depend on the tree: it is invalid, or it is an
+    /// authentication request that arrived during the handshake. The result is still sent in
+    /// request order.
     Decided(Result<Response, ErrorCode>),
 }
 
