@@ -74,6 +74,13 @@ fn shard_runs_its_share_of_the_seeds() {
 }
 
 #[test]
+fn simulation_that_reaches_its_time_limit_is_incomplete() {
+    let (text, code) = check("simulate zab --runs 1000000000 --max-time 1 --threads 1");
+    assert!(text.contains("INCOMPLETE: zab, seeds 1 to "), "{text}");
+    assert_eq!(code, Some(1));
+}
+
+#[test]
 fn invalid_arguments_are_rejected_with_a_hint() {
     for (arguments, expected) in [
         (
@@ -121,11 +128,12 @@ fn merged_shards_are_reported_as_one_simulation() {
     assert_eq!(code, Some(0));
 
     for [one, other] in [[0, 1], [0, 2], [1, 2]] {
-        let (missing, _) = check(&format!("merge {} {}", files[one], files[other]));
+        let (missing, code) = check(&format!("merge {} {}", files[one], files[other]));
         assert!(
-            missing.contains("STOPPED: ensemble, seeds 1 to 230"),
+            missing.contains("INCOMPLETE: ensemble, seeds 1 to 230"),
             "{missing}"
         );
+        assert_eq!(code, Some(1));
     }
     let (twice, code) = check(&format!("merge {0} {0}", files[0]));
     assert!(twice.contains("occurs twice"), "{twice}");

@@ -123,7 +123,7 @@ impl AllBounds {
         }
         let shared = self.shared.unwrap_or(DEFAULT);
         let bounds = self.unbounded.unwrap_or_default().of(shared);
-        if shared != bounds.shared() {
+        if shared != bounds.shared {
             return Err(Error::usage(
                 "the unbounded model has no budgets. It accepts --servers, --observers, --weights, \
                  --pending-saves and --unreduced. With --snapshots 1, --disk-errors 1, --wipes 1 or \

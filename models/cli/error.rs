@@ -29,6 +29,8 @@ pub enum Error {
     #[error(transparent)]
     Journal(#[from] replay::Error),
     #[error(transparent)]
+    Simulation(#[from] models::simulate::Error),
+    #[error(transparent)]
     Distributed(#[from] distributed::Error),
 }
 

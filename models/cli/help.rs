@@ -100,7 +100,7 @@ Examples:
   check simulate zab --runs 50000 --shard 2/8
   check simulate zab --mutant zk4643 --invariant committed_survives
 
-Exit code: 1 if an invariant is violated or an expected kind of event never occurred. With --mutant: 0 if a violation is found, otherwise 1.";
+Exit code: 1 if an invariant is violated, if an expected kind of event never occurred, or if a limit or a signal stopped the simulation. With --mutant: 0 if a violation is found, otherwise 1.";
 
 pub const MERGE: &str = "\
 Examples:
@@ -108,7 +108,7 @@ Examples:
   check simulate zab --runs 200 --shard 2/2 --results two.json
   check merge one.json two.json            report both shards as one simulation
 
-Exit code: the same as for check simulate.";
+Exit code: the same as for check simulate. It is also 1 if a shard is missing.";
 
 pub const LIVE: &str = "\
 Examples:

@@ -34,7 +34,6 @@ use explore::output::{OutputFiles, OutputOptions};
 use limits::{BasicLimits, SearchLimits};
 use models::simulate;
 use report::{json, list};
-use search::engine::Limits;
 use select::Plan;
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -258,10 +257,8 @@ impl Cli {
                 options,
                 files,
                 limits,
-            } => simulate::simulate(&options, limits.get(), &files).map_err(Error::Usage),
-            Command::Merge { results, files } => {
-                simulate::merge(&results, Limits::none(1), &files).map_err(Error::Usage)
-            }
+            } => Ok(simulate::simulate(&options, limits.get(), &files)?),
+            Command::Merge { results, files } => Ok(simulate::merge(&results, &files)?),
             Command::Explore {
                 model,
                 port,

@@ -68,10 +68,3 @@ pub enum FormatError {
     #[error("the trace is corrupt: {0}")]
     Corrupt(#[source] serde_json::Error),
 }
-
-/// Lets commands, which report every error as a message, use `?`.
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        error.to_string()
-    }
-}

@@ -1,199 +1,97 @@
-//! Splits the runs of one model into batches, executes them, and reports the result.
+//! Describes the runs of one model, and reports their result.
 
-use super::merge::{Settings, ShardResult};
+use super::error::Error;
+use super::simulation::{self, Simulation};
 use super::stats::Stats;
-use super::workers::{self, Progress};
-use super::{DEFAULT_STEPS, Options, Simulation, find, report};
+use crate::service;
 use console::outln;
+use display::conclusion::{Conclusion, Verdict};
+use display::table::{grouped, rate, seconds};
+use display::unknown::unknown;
 use explore::output::OutputFiles;
-use explore::run;
-use search::engine::Limits;
-use std::fmt;
-use std::io::Write as _;
+use serde::{Deserialize, Serialize};
 use std::ops::Range;
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use types::shard::Shard;
 
-/// The verdict of a simulation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SimulationVerdict {
-    Passed,
-    /// A run of a mutant failed, as expected.
-    Found,
-    /// All runs of a mutant finished without a failure.
-    NotFound,
-    /// The simulation of a mutant stopped early without a failure.
-    NotFoundYet,
-    /// A run of the unmodified code failed.
-    Failed,
-    /// An expected kind of event never occurred, so part of the code was not tested.
-    MissingEvents,
-    /// The simulation stopped before its last run.
-    Stopped,
-}
+/// The models that can be simulated, each with its default number of runs.
+pub const MODELS: &[(&str, u64)] = &[
+    ("election", 10_000),
+    ("zab", 8_000),
+    ("ensemble", 4_000),
+    ("replaced", 4_000),
+    ("alone", 4_000),
+    (service::NAME, 30_000),
+];
 
-impl SimulationVerdict {
-    pub fn of(stats: &Stats, planned: u64, has_missing_events: bool, is_mutant: bool) -> Self {
-        match stats.failed_seed {
-            Some(_) if is_mutant => Self::Found,
-            Some(_) => Self::Failed,
-            None if is_mutant && stats.runs < planned => Self::NotFoundYet,
-            None if is_mutant => Self::NotFound,
-            None if stats.runs < planned => Self::Stopped,
-            None if has_missing_events => Self::MissingEvents,
-            None => Self::Passed,
-        }
-    }
+/// The default for `--steps`.
+pub const DEFAULT_STEPS: usize = 1000;
 
-    pub fn is_success(self) -> bool {
-        match self {
-            Self::Passed | Self::Found | Self::Stopped => true,
-            Self::Failed | Self::NotFound | Self::NotFoundYet | Self::MissingEvents => false,
-        }
-    }
-}
-
-impl fmt::Display for SimulationVerdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Passed => "PASSED",
-            Self::Found => "PASSED (the mutant was caught)",
-            Self::NotFound => "FAILED (the mutant was not caught; try more --runs)",
-            Self::NotFoundYet => "INCOMPLETE (the mutant was not caught so far)",
-            Self::Failed => "FAILED",
-            Self::MissingEvents => "FAILED (an expected event never occurred)",
-            Self::Stopped => "STOPPED",
-        })
-    }
+/// The settings that all shards of a simulation share.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Settings {
+    pub model: String,
+    pub mutant: Option<String>,
+    pub invariant: Option<String>,
+    /// The maximum number of steps in a run.
+    pub steps: usize,
 }
 
 /// The runs of one model.
-pub struct Plan<'a> {
-    model: &'static str,
-    simulation: Box<dyn Simulation>,
-    options: &'a Options,
-    seeds: Range<u64>,
+pub struct Plan {
+    pub settings: Settings,
+    pub simulation: Box<dyn Simulation>,
+    pub seeds: Range<u64>,
     /// The seeds of all shards.
-    all: Range<u64>,
-    /// Whether the simulation has no mutant, is not a shard, and has at least the default numbers
-    /// of runs and steps. Only then must every expected kind of event occur.
+    pub all_seeds: Range<u64>,
+    /// Whether the simulation is not a shard, and has at least the default numbers of runs and
+    /// steps. Only then must every expected kind of event occur.
     is_full_size: bool,
-    limits: Limits,
-    started: Instant,
 }
 
-/// The limits for one child process. A step needs about 2 KB and a run of the service about 500 KB,
-/// so a process stays within a few hundred megabytes.
-const MAX_STEPS_PER_PROCESS: u64 = 100_000;
-const MAX_RUNS_PER_PROCESS: u64 = 200;
-
-impl<'a> Plan<'a> {
+impl Plan {
+    /// Plans `runs` runs or the default number, starting with `seed`, or one shard of them.
     pub fn new(
-        options: &'a Options,
-        model: &'static str,
-        default_runs: u64,
-        limits: Limits,
-    ) -> Result<Self, String> {
-        let runs = options.runs.unwrap_or(default_runs);
-        let end = options
-            .seed
-            .checked_add(runs)
-            .ok_or("--seed plus --runs exceeds the largest seed")?;
-        let all = options.seed..end;
-        let is_all = options.mutant.is_none() && options.shard.is_none();
-        let is_full_size = is_all && runs >= default_runs && options.steps >= DEFAULT_STEPS;
-        Ok(Self {
+        settings: Settings,
+        seed: u64,
+        runs: Option<u64>,
+        shard: Option<Shard>,
+    ) -> Result<Self, Error> {
+        let Settings {
             model,
-            simulation: find(
-                model,
-                options.mutant.as_deref(),
-                options.invariant.as_deref(),
-            )?,
-            options,
-            seeds: options.shard.map_or(all.clone(), |shard| shard.part(&all)),
-            all,
-            is_full_size,
-            limits,
-            started: Instant::now(),
+            mutant,
+            invariant,
+            steps,
+        } = &settings;
+        let Some(&(_, default_runs)) = MODELS.iter().find(|(name, _)| name == model) else {
+            let known = MODELS.iter().map(|(name, _)| *name);
+            return Err(Error::UnknownName(unknown("model", model, known)));
+        };
+        let runs = runs.unwrap_or(default_runs);
+        let all_seeds = seed..seed.checked_add(runs).ok_or(Error::SeedOverflow)?;
+        Ok(Self {
+            simulation: simulation::find(model, mutant.as_deref(), invariant.as_deref())?,
+            is_full_size: shard.is_none() && runs >= default_runs && *steps >= DEFAULT_STEPS,
+            seeds: shard.map_or(all_seeds.clone(), |shard| shard.part(&all_seeds)),
+            all_seeds,
+            settings,
         })
     }
 
-    fn is_over(&self) -> bool {
-        let elapsed = self.started.elapsed();
-        run::interrupted() || self.limits.max_time.is_some_and(|max| elapsed >= max)
-    }
-
-    /// Makes the runs in this process and writes their statistics to standard output, for the
-    /// parent process to read.
-    pub fn run_batch(&self) -> Result<(), String> {
-        let (seeds, steps) = (self.seeds.clone(), self.options.steps);
-        let stats = self.simulation.batch(seeds, steps, &|| self.is_over());
-        let bytes = postcard::to_stdvec(&stats).map_err(|error| error.to_string())?;
-        let written = std::io::stdout().lock().write_all(&bytes);
-        written.map_err(|error| format!("cannot write the statistics: {error}"))
-    }
-
-    /// Makes the runs in child processes and prints the report. Returns whether the simulation
-    /// passed.
-    pub fn execute(&self, files: &OutputFiles) -> Result<bool, String> {
-        run::listen_for_interrupt();
-        let program = std::env::current_exe()
-            .map_err(|error| format!("cannot find this program's executable: {error}"))?;
-        let command = |seeds: &Range<u64>| {
-            let mut command = Command::new(&program);
-            command.args(["simulate", "--batch"]).args(self.settings());
-            command.args(["--seed", &seeds.start.to_string()]);
-            command.args(["--runs", &(seeds.end - seeds.start).to_string()]);
-            if let Some(max) = self.limits.max_time {
-                let left = max.saturating_sub(self.started.elapsed());
-                command.args(["--max-time", &left.as_secs().max(1).to_string()]);
-            }
-            command
-        };
-        let steps = self.options.steps.max(1) as u64;
-        let size = (MAX_STEPS_PER_PROCESS / steps).min(MAX_RUNS_PER_PROCESS);
-        let progress = Progress::default();
-        let stats = run::with_progress_line(
-            || {
-                workers::run(
-                    workers::batches(self.seeds.clone(), size),
-                    self.limits.threads,
-                    self.simulation.stats(),
-                    &progress,
-                    || self.is_over(),
-                    command,
-                )
-            },
-            || report::progress_line(self.model, &progress, self.started.elapsed()),
-        )?;
-        if let Some(file) = &self.options.results {
-            let Options {
-                mutant,
-                invariant,
-                steps,
-                ..
-            } = self.options;
-            let part = ShardResult {
-                first: self.seeds.start,
-                end: self.seeds.end,
-                of: self.all.clone(),
-                seconds: self.started.elapsed().as_secs_f64(),
-                settings: Settings {
-                    model: self.model.to_owned(),
-                    mutant: mutant.clone(),
-                    invariant: invariant.clone(),
-                    steps: *steps,
-                },
-                stats: stats.clone(),
-            };
-            part.write(file)?;
+    /// Returns the arguments of `check` that make the runs for `seeds`.
+    pub fn arguments(&self, seeds: &Range<u64>) -> String {
+        let mut arguments = format!("simulate {}", self.settings.model);
+        if let Some(mutant) = &self.settings.mutant {
+            arguments += &format!(" --mutant {mutant}");
         }
-        self.report(&stats, self.started.elapsed(), files)
-    }
-
-    /// Returns empty statistics.
-    pub fn empty_stats(&self) -> Stats {
-        self.simulation.stats()
+        if let Some(invariant) = &self.settings.invariant {
+            arguments += &format!(" --invariant {invariant}");
+        }
+        if self.settings.steps != DEFAULT_STEPS {
+            arguments += &format!(" --steps {}", self.settings.steps);
+        }
+        let (seed, runs) = (seeds.start, seeds.end - seeds.start);
+        format!("{arguments} --seed {seed} --runs {runs}")
     }
 
     /// Prints the report for `stats`. Returns whether the simulation passed.
@@ -202,78 +100,78 @@ impl<'a> Plan<'a> {
         stats: &Stats,
         elapsed: Duration,
         files: &OutputFiles,
-    ) -> Result<bool, String> {
-        console::write_stdout(format_args!("{}", report::tables(&*self.simulation, stats)));
-        let missing_events = report::missing_events(&*self.simulation, stats);
+    ) -> Result<bool, Error> {
+        outln!("{}\n", stats.tables(&*self.simulation));
+        let missing_events = stats.missing_events(&*self.simulation);
         if !missing_events.is_empty() {
             outln!("events that never occurred: {}", missing_events.join(", "));
         }
-        let missing_witnesses = report::missing_witnesses(stats);
+        let missing_witnesses = stats.missing_witnesses().join(", ");
         if !missing_witnesses.is_empty() {
-            outln!(
-                "witnesses that were never found: {}",
-                missing_witnesses.join(", ")
-            );
+            outln!("witnesses that were never found: {missing_witnesses}");
         }
         if let Some(seed) = stats.failed_seed {
-            let steps = self.options.steps;
-            let failure = self.simulation.describe(seed, steps);
-            match &failure {
-                Some(failure) => outln!("\nseed {seed}: {failure}"),
-                None => {
-                    outln!(
-                        "\nseed {seed} failed once but not when repeated; this is a bug in the simulator"
-                    )
-                }
-            }
-            files.write(failure.as_ref().map(|failure| &failure.report))?;
-            outln!("To repeat this run: {}", self.replay(seed));
+            let (text, trace) = self.simulation.describe(seed, self.settings.steps).unzip();
+            let text = text.as_deref().unwrap_or(
+                "the run failed once but not when repeated; this is a bug in the simulator",
+            );
+            outln!("\nseed {seed}: {text}");
+            files.write(trace.as_ref())?;
+            let arguments = self.arguments(&(seed..seed.saturating_add(1)));
+            outln!("To repeat this run: check {arguments}");
         }
         let planned = self.seeds.end - self.seeds.start;
         let has_missing_events = self.is_full_size && !missing_events.is_empty();
-        let verdict = SimulationVerdict::of(
+        let (verdict, remark) = verdict(
             stats,
             planned,
             has_missing_events,
-            self.options.mutant.is_some(),
+            self.settings.mutant.is_some(),
         );
-        let line = report::conclusion(&self.heading(), stats, planned, elapsed);
-        outln!("{verdict}: {line}\n");
-        Ok(verdict.is_success())
+        let conclusion = Conclusion::new(verdict, self.totals(stats, planned, elapsed) + remark);
+        conclusion.print();
+        outln!();
+        Ok(conclusion.is_passed())
     }
 
-    fn heading(&self) -> String {
-        let mutant = self.options.mutant.as_deref();
-        let mutant = mutant.map_or(String::new(), |name| format!(" with mutant {name}"));
-        let seeds = match &self.seeds {
-            none if none.is_empty() => "no seeds".to_owned(),
-            Range { start, end } => format!("seeds {start} to {}", end - 1),
+    /// Describes the runs that were made.
+    fn totals(&self, stats: &Stats, planned: u64, elapsed: Duration) -> String {
+        let mut heading = self.settings.model.clone();
+        if let Some(mutant) = &self.settings.mutant {
+            heading += &format!(" with mutant {mutant}");
+        }
+        let seeds = match planned {
+            0 => "no seeds".to_owned(),
+            _ => format!("seeds {} to {}", self.seeds.start, self.seeds.end - 1),
         };
-        format!("{}{mutant}, {seeds}", self.model)
-    }
-
-    /// Returns the command that repeats the run for `seed`.
-    fn replay(&self, seed: u64) -> String {
-        let settings = self.settings().join(" ");
-        format!("check simulate {settings} --seed {seed} --runs 1")
-    }
-
-    /// Returns the arguments that select the model, the mutant, the invariant and the step limit.
-    fn settings(&self) -> Vec<String> {
-        let mut settings = vec![self.model.to_owned()];
-        let Options {
-            mutant, invariant, ..
-        } = self.options;
-        for (option, value) in [("--mutant", mutant), ("--invariant", invariant)] {
-            settings.extend(
-                value
-                    .iter()
-                    .flat_map(|value| [option.to_owned(), value.clone()]),
-            );
+        let [mut runs, steps, longest] =
+            [stats.runs, stats.steps, stats.longest].map(|count| grouped(count as usize));
+        if stats.runs != planned {
+            runs += &format!(" of {}", grouped(planned as usize));
         }
-        if self.options.steps != DEFAULT_STEPS {
-            settings.extend(["--steps".to_owned(), self.options.steps.to_string()]);
-        }
-        settings
+        let (time, rate) = (seconds(elapsed), rate(stats.steps as usize, elapsed));
+        format!(
+            "{heading}, {seeds}: {runs} runs, {steps} steps in {time} ({rate} steps/s), {longest} steps in the longest run"
+        )
+    }
+}
+
+/// Returns the verdict of a simulation, and a remark to append to its totals.
+pub fn verdict(
+    stats: &Stats,
+    planned: u64,
+    has_missing_events: bool,
+    is_mutant: bool,
+) -> (Verdict, &'static str) {
+    match stats.failed_seed {
+        Some(_) if is_mutant => (Verdict::Passed, "; the mutant was caught"),
+        Some(_) => (Verdict::Failed, ""),
+        None if stats.runs < planned => (Verdict::Incomplete, "; no run has failed so far"),
+        None if is_mutant => (
+            Verdict::Failed,
+            "; the mutant was not caught; try more --runs",
+        ),
+        None if has_missing_events => (Verdict::Failed, "; an expected event never occurred"),
+        None => (Verdict::Passed, ""),
     }
 }

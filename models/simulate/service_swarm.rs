@@ -1,7 +1,7 @@
 //! Random walks over the service model.
 
 use super::rng::Rng;
-use super::swarm::{EventKind, Goals, RandomWalk, Swarm, kinds};
+use super::swarm::{EventKind, Goals, Labels, RandomWalk, Swarm, kinds};
 use crate::service::Mutant;
 use crate::service::bounds::Bounds;
 use crate::service::state::World;
@@ -36,7 +36,7 @@ kinds! {
 
 /// Generates service models with random bounds.
 pub struct ServiceSwarm {
-    pub variant: Mutant,
+    pub mutant: Mutant,
     /// The ids of the invariants to check.
     pub invariants: Vec<&'static str>,
 }
@@ -56,14 +56,18 @@ impl Swarm for ServiceSwarm {
             sweeps,
             ..Bounds::new(scenario).with(elections, crashes, reconnects, expirations)
         };
-        Model::new(bounds, self.variant, &self.invariants, true)
+        Model::new(bounds, self.mutant, &self.invariants, true)
+    }
+}
+
+impl Labels for ServiceSwarm {
+    fn kinds(&self) -> &'static [EventKind] {
+        KINDS
     }
 
     fn expects(&self, kind: usize) -> bool {
         // The model drops these messages as obsolete.
-        ![Event::Touch, Event::Zab]
-            .iter()
-            .any(|name| *name as usize == kind)
+        !matches!(EVENTS[kind], Event::Touch | Event::Zab)
     }
 
     fn goals(&self) -> &'static [&'static str] {
@@ -72,10 +76,6 @@ impl Swarm for ServiceSwarm {
 }
 
 impl RandomWalk for Model {
-    fn kinds() -> &'static [EventKind] {
-        KINDS
-    }
-
     fn kind(action: &Action) -> usize {
         let name = match action {
             Action::Connect { .. } => Event::Connect,
@@ -122,58 +122,21 @@ impl RandomWalk for Model {
             | Action::Crash(server)
             | Action::Restart(server)
             | Action::Retransmit(server) => [server.0, 0],
-            Action::Receive { .. }
-            | Action::Disconnect { .. }
-            | Action::DetectCrash(_)
-            | Action::DeliverLate { .. }
-            | Action::Commit(_)
-            | Action::Expire(_)
-            | Action::Sweep => [0, 0],
+            _ => [0, 0],
         }
     }
 
-    fn order(action: &Action) -> u32 {
+    fn message(action: &Action) -> Option<u32> {
         match action {
-            Action::Deliver(envelope) => envelope.number(),
-            Action::Connect { .. }
-            | Action::Send { .. }
-            | Action::Receive { .. }
-            | Action::Disconnect { .. }
-            | Action::DetectCrash(_)
-            | Action::DeliverLate { .. }
-            | Action::Commit(_)
-            | Action::LearnCommit { .. }
-            | Action::Elect { .. }
-            | Action::Follow(_)
-            | Action::LoseLeader(_)
-            | Action::InstallSnapshot(_)
-            | Action::Crash(_)
-            | Action::Restart(_)
-            | Action::Expire(_)
-            | Action::Sweep
-            | Action::Retransmit(_) => u32::MAX, // The model already lists these in a fixed order.
+            Action::Deliver(envelope) => Some(envelope.number()),
+            _ => None,
         }
-    }
-
-    fn enabled(&self, world: &World, _: &mut Rng, actions: &mut Vec<Action>) {
-        stateright::Model::actions(self, world, actions);
-    }
-
-    fn is_possible(&self, world: &World, action: &Action) -> bool {
-        let mut all = Vec::new();
-        stateright::Model::actions(self, world, &mut all);
-        all.contains(action)
     }
 
     fn goals(&self, world: &World) -> Goals {
-        let completed = world
-            .clients
-            .iter()
-            .map(|client| client.completed.count_ones());
-        smallvec![
-            u64::from(world.log.epoch.0),
-            world.log.committed.len() as u64,
-            u64::from(completed.sum::<u32>()),
-        ]
+        let clients = world.clients.iter();
+        let completed: u32 = clients.map(|client| client.completed.count_ones()).sum();
+        let committed = world.log.committed.len() as u64;
+        smallvec![world.log.epoch.0.into(), committed, completed.into()]
     }
 }

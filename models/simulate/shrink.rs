@@ -7,8 +7,9 @@
 
 use super::rng::Rng;
 use super::swarm::RandomWalk;
-use super::walk::{Failure, Properties, Walk, step};
+use super::walk::{Failure, Walk, evaluate, list_enabled, step};
 use search::engine::{Path, PathStep};
+use stateright::Property;
 
 /// Pairs of steps are removed only from runs with at most this many steps.
 const MAX_STEPS_FOR_PAIRS: usize = 80;
@@ -16,17 +17,18 @@ const MAX_STEPS_FOR_PAIRS: usize = 80;
 /// Returns the shrunk path. If the failure is a panic, the panicking step has no resulting state,
 /// so it is returned separately.
 pub fn shrink<M: RandomWalk>(walk: &Walk<M>, failure: &Failure) -> (Path<M>, Option<M::Action>) {
-    let properties = Properties::of(&walk.model);
+    let properties = walk.model.properties();
+    let without = |actions: &[M::Action], is_left_out: &dyn Fn(usize) -> bool| {
+        let kept = (0..actions.len()).filter(|index| !is_left_out(*index));
+        let (taken, found) = replay(walk, &properties, &mut kept.map(|index| &actions[index]))?;
+        (found == *failure).then_some(taken)
+    };
     let mut best = walk.actions.clone();
-    let replay = |actions: &[M::Action]| replay(walk, &properties, failure, actions);
     let mut size = best.len().div_ceil(2).max(1);
     loop {
-        let before = best.len();
-        let mut first = 0;
+        let (before, mut first) = (best.len(), 0);
         while first < best.len() {
-            match replay(&without(&best, |index| {
-                (first..first + size).contains(&index)
-            })) {
+            match without(&best, &|index| (first..first + size).contains(&index)) {
                 Some(shorter) => best = shorter,
                 None => first += size,
             }
@@ -34,109 +36,79 @@ pub fn shrink<M: RandomWalk>(walk: &Walk<M>, failure: &Failure) -> (Path<M>, Opt
         if size > 1 {
             size = size.div_ceil(2);
         } else if best.len() == before {
-            let pairs = if best.len() <= MAX_STEPS_FOR_PAIRS {
-                pairs(best.len())
+            let mut pairs =
+                (0..before).flat_map(|one| (one + 1..before).map(move |two| [one, two]));
+            if before <= MAX_STEPS_FOR_PAIRS
+                && let Some(shorter) =
+                    pairs.find_map(|pair| without(&best, &|index| pair.contains(&index)))
+            {
+                best = shorter;
             } else {
-                Vec::new()
-            };
-            let shorter = pairs.into_iter().find_map(|(one, two)| {
-                replay(&without(&best, |index| index == one || index == two))
-            });
-            match shorter {
-                Some(shorter) => best = shorter,
-                None => break,
+                break;
             }
         }
     }
-    path(walk, best, failure)
+    let panicking = best.pop_if(|_| matches!(failure, Failure::Panic(_)));
+    (path(walk, best), panicking)
 }
 
-/// Returns all pairs of indices below `count`.
-fn pairs(count: usize) -> Vec<(usize, usize)> {
-    let with = |one| (one + 1..count).map(move |two| (one, two));
-    (0..count).flat_map(with).collect()
-}
-
-/// Returns `actions` without those whose index satisfies `is_left_out`.
-fn without<A: Clone>(actions: &[A], is_left_out: impl Fn(usize) -> bool) -> Vec<A> {
-    let kept = (0..).zip(actions).filter(|(index, _)| !is_left_out(*index));
-    kept.map(|(_, action)| action.clone()).collect()
-}
-
-/// Replays `actions`, skipping disabled ones. Returns the steps taken if they cause the same
+/// Replays `actions`, skipping disabled ones. If the run fails, returns the steps taken and the
 /// failure.
 fn replay<M: RandomWalk>(
     walk: &Walk<M>,
-    properties: &Properties<M>,
-    failure: &Failure,
-    actions: &[M::Action],
-) -> Option<Vec<M::Action>> {
+    properties: &[Property<M>],
+    actions: &mut dyn Iterator<Item = &M::Action>,
+) -> Option<(Vec<M::Action>, Failure)> {
     let model = &walk.model;
     let mut state = model.init_states().swap_remove(walk.start);
     let mut taken = Vec::new();
     for action in actions {
-        let Some(action) = possible(model, &state, action) else {
-            continue;
-        };
-        let next = step(model, &state, &action);
-        let next = match next {
-            Ok(None) => continue,
-            Ok(Some(next)) => next,
-            Err(message) => {
-                taken.push(action);
-                return (Failure::Panic(message) == *failure).then_some(taken);
+        if let Some(action) = substitute(model, &state, action)
+            && let Some(next) = step(model, &state, &action)
+        {
+            taken.push(action);
+            state = match next {
+                Ok(next) => next,
+                Err(panic) => return Some((taken, panic)),
+            };
+            if let (_, Some(violation)) = evaluate(model, properties, &state) {
+                return Some((taken, violation));
             }
-        };
-        taken.push(action);
-        state = next;
-        if let Some(found) = properties.failure(model, &state) {
-            return (found == *failure).then_some(taken);
         }
     }
     None
 }
 
-/// Returns `action` if it is enabled. Otherwise returns the last enabled action that has the same
-/// kind, involves the same servers and changes the state.
-fn possible<M: RandomWalk>(model: &M, state: &M::State, action: &M::Action) -> Option<M::Action> {
+/// Returns `action` if it is enabled. Otherwise returns the last enabled action that has the
+/// same kind, involves the same servers and changes the state.
+fn substitute<M: RandomWalk>(model: &M, state: &M::State, action: &M::Action) -> Option<M::Action> {
     if model.is_possible(state, action) {
         return Some(action.clone());
     }
     let mut all = Vec::new();
-    model.enabled(state, &mut Rng::of(0), &mut all);
-    all.sort_by_key(M::order);
+    list_enabled(model, state, &mut Rng::of(0), &mut all);
     let like = |action: &M::Action| (M::kind(action), M::parties(action));
     all.into_iter()
-        .rfind(|other| like(other) == like(action) && step(model, state, other) != Ok(None))
+        .rfind(|other| like(other) == like(action) && step(model, state, other).is_some())
 }
 
-fn path<M: RandomWalk>(
-    walk: &Walk<M>,
-    mut actions: Vec<M::Action>,
-    failure: &Failure,
-) -> (Path<M>, Option<M::Action>) {
+fn path<M: RandomWalk>(walk: &Walk<M>, actions: Vec<M::Action>) -> Path<M> {
     let model = &walk.model;
-    let last = match failure {
-        Failure::Invariant(_) => None,
-        Failure::Panic(_) => actions.pop(),
-    };
     let mut path = Path {
         init_index: walk.start,
         init: model.init_states().swap_remove(walk.start),
         steps: Vec::with_capacity(actions.len()),
     };
     for action in actions {
-        let state = path.steps.last().map_or(&path.init, |step| &step.state);
         let mut all = Vec::new();
-        model.actions(state, &mut all);
+        model.actions(path.last(), &mut all);
         let index = all.iter().position(|other| *other == action);
-        let next = model.next_state(state, action.clone());
-        let step = PathStep {
+        let next = model.next_state(path.last(), action.clone());
+        path.steps.push(PathStep {
             index: index.expect("a step that was taken is possible"),
             action,
             state: next.expect("a step that was taken changes something"),
-        };
-        path.steps.push(step);
+        });
     }
-    (path, last)
+    path
 }

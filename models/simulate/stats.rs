@@ -3,7 +3,8 @@
 //! The statistics of batches can be added in any order, so the total does not depend on how the
 //! runs are distributed over processes.
 
-use super::swarm::{EventKind, Goals};
+use super::swarm::Labels;
+use display::table::{align_right, grouped, table_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -37,43 +38,11 @@ pub struct GoalStats {
 
 impl Stats {
     /// Creates empty statistics.
-    pub fn new(kinds: &[EventKind], goals: &[&str]) -> Self {
+    pub fn new(labels: &dyn Labels) -> Self {
         Self {
-            kinds: vec![0; kinds.len()],
-            goals: vec![GoalStats::default(); goals.len()],
+            kinds: vec![0; labels.kinds().len()],
+            goals: vec![GoalStats::default(); labels.goals().len()],
             ..Self::default()
-        }
-    }
-
-    /// Counts one event of the kind at index `kind`.
-    pub fn count(&mut self, kind: usize) {
-        self.kinds[kind] += 1;
-    }
-
-    /// Adds a finished run.
-    pub fn add_run(
-        &mut self,
-        steps: usize,
-        goals: &Goals,
-        witnesses: impl Iterator<Item = (&'static str, bool)>,
-    ) {
-        let steps = steps as u64;
-        self.runs += 1;
-        self.steps += steps;
-        self.longest = self.longest.max(steps);
-        for (reached, number) in self.goals.iter_mut().zip(goals) {
-            reached.runs += u64::from(*number > 0);
-            reached.total += number;
-            reached.most = reached.most.max(*number);
-        }
-        for (name, found) in witnesses {
-            // `entry` would allocate the name although it is almost always present.
-            match self.witnesses.get_mut(name) {
-                Some(runs) => *runs += u64::from(found),
-                None => {
-                    self.witnesses.insert(name.to_owned(), u64::from(found));
-                }
-            }
         }
     }
 
@@ -93,9 +62,40 @@ impl Stats {
         for (name, runs) in &other.witnesses {
             *self.witnesses.entry(name.clone()).or_default() += runs;
         }
-        self.failed_seed = match (self.failed_seed, other.failed_seed) {
-            (Some(ours), Some(theirs)) => Some(ours.min(theirs)),
-            (ours, theirs) => ours.or(theirs),
-        };
+        self.failed_seed = self.failed_seed.into_iter().chain(other.failed_seed).min();
+    }
+
+    /// Formats the number of events of each kind and the progress towards each goal.
+    pub fn tables(&self, labels: &dyn Labels) -> String {
+        let mut events = table_of(&["event", "times", "fault"]);
+        for (index, (kind, times)) in labels.kinds().iter().zip(&self.kinds).enumerate() {
+            if *times > 0 || labels.expects(index) {
+                let fault = if kind.is_fault { "fault" } else { "" };
+                events.add_row([kind.label, &grouped(*times as usize), fault]);
+            }
+        }
+        align_right(&mut events, 1..2);
+        let mut goals = table_of(&["goal", "in runs", "on average", "at most"]);
+        let per_run = |part: u64| part as f64 / self.runs.max(1) as f64;
+        for (label, reached) in labels.goals().iter().zip(&self.goals) {
+            let share = format!("{:.1} %", 100.0 * per_run(reached.runs));
+            let average = format!("{:.1}", per_run(reached.total));
+            goals.add_row([*label, &share, &average, &grouped(reached.most as usize)]);
+        }
+        align_right(&mut goals, 1..4);
+        format!("{events}\n\n{goals}")
+    }
+
+    /// Returns the expected kinds of event that never occurred.
+    pub fn missing_events(&self, labels: &dyn Labels) -> Vec<&'static str> {
+        let is_missing = |index: &usize| self.kinds[*index] == 0 && labels.expects(*index);
+        let missing = (0..self.kinds.len()).filter(is_missing);
+        missing.map(|index| labels.kinds()[index].label).collect()
+    }
+
+    /// Returns the witnesses that no run found.
+    pub fn missing_witnesses(&self) -> Vec<&str> {
+        let missing = self.witnesses.iter().filter(|(_, runs)| **runs == 0);
+        missing.map(|(name, _)| name.as_str()).collect()
     }
 }

@@ -1,14 +1,18 @@
 //! Tests the simulator on a toy model, on the protocol and on mutants.
 
-use super::plan::SimulationVerdict;
+use super::plan::verdict;
 use super::rng::Rng;
+use super::service_swarm::ServiceSwarm;
+use super::shrink;
+use super::simulation::{Simulation, find};
 use super::stats::Stats;
-use super::swarm::{EventKind, Goals, RandomWalk, Swarm, kinds};
-use super::walk::{Failure, Properties, walk};
-use super::workers::batches;
-use super::{ServiceSwarm, Simulation, ZabSwarm, find, report, shrink};
-use crate::service::Mutant as ServiceVariant;
+use super::swarm::{EventKind, Goals, Labels, RandomWalk, Swarm, kinds};
+use super::walk::{Failure, evaluate, walk};
+use super::workers::next_batch;
+use super::zab_swarm::ZabSwarm;
+use crate::service::Mutant as ServiceMutant;
 use crate::zab::catalogue;
+use display::conclusion::Verdict;
 use display::svg::Diagram;
 use explore::checked::StateLine;
 use explore::checked::{Checked, ModelInfo};
@@ -16,7 +20,12 @@ use search::engine::Expand;
 use smallvec::smallvec;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use verification::Mutant;
+
+fn batches(mut seeds: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>> {
+    std::iter::from_fn(move || next_batch(&mut seeds, size))
+}
 
 #[test]
 fn every_seed_is_in_exactly_one_batch() {
@@ -36,7 +45,7 @@ fn every_seed_is_in_exactly_one_batch() {
 fn batches_add_up_to_the_whole() {
     let simulation = protocol("zab", Mutant::Unmodified);
     let whole = simulation.batch(1..31, 300, &|| false);
-    let mut sum = simulation.stats();
+    let mut sum = Stats::new(&simulation);
     for batch in batches(1..31, 7) {
         sum.add(&simulation.batch(batch, 300, &|| false));
     }
@@ -44,18 +53,18 @@ fn batches_add_up_to_the_whole() {
     assert_eq!(whole.runs, 30);
 }
 
-fn protocol(model: &str, variant: Mutant) -> ZabSwarm {
+fn protocol(model: &str, mutant: Mutant) -> ZabSwarm {
     let spec = catalogue::find(model).expect("a model of the catalogue");
     ZabSwarm {
         spec,
-        variant,
+        mutant,
         invariants: spec.invariants(),
     }
 }
 
 /// Returns the description of each step of a run.
 fn steps_of(swarm: &impl Swarm, seed: u64) -> Vec<String> {
-    let walk = walk(swarm, seed, 300, &mut swarm.stats());
+    let walk = walk(swarm, seed, 300);
     let actions = walk.actions.iter();
     actions
         .map(|action| walk.model.format_action(action))
@@ -72,7 +81,7 @@ fn a_run_is_a_function_of_its_seed() {
         assert_eq!(steps_of(&swarm, 3), first);
     }
     let swarm = ServiceSwarm {
-        variant: ServiceVariant::Unmodified,
+        mutant: ServiceMutant::Unmodified,
         invariants: vec!["same_tree"],
     };
     assert_eq!(steps_of(&swarm, 3), steps_of(&swarm, 3));
@@ -104,10 +113,9 @@ fn mutants_are_caught_within_a_few_runs() {
         let seed = stats
             .failed_seed
             .unwrap_or_else(|| panic!("{mutant} is not found"));
-        let failure = simulation
+        let (text, _) = simulation
             .describe(seed, 1000)
             .expect("the run fails again");
-        let text = failure.to_string();
         assert!(
             text.contains(&format!("{invariant} is violated after ")),
             "{mutant}: {text}"
@@ -139,7 +147,7 @@ fn a_single_invariant_can_be_selected() {
         None
     );
     let error = find("zab", None, Some("watch_fires_once")).err();
-    assert!(error.is_some_and(|error| error.contains("expected one of: leadership1")));
+    assert!(error.is_some_and(|error| error.to_string().contains("expected one of: leadership1")));
 }
 
 #[test]
@@ -162,13 +170,13 @@ fn unmodified_models_pass_and_make_progress() {
 #[test]
 fn shrunk_walk_has_the_same_failure_and_is_minimal() {
     let swarm = protocol("zab", Mutant::CommitWithoutQuorum);
-    let walk = walk(&swarm, 1, 1000, &mut swarm.stats());
+    let walk = walk(&swarm, 1, 1000);
     let failure = walk.failure.clone().expect("seed 1 finds this mutant");
     let (path, _) = shrink::shrink(&walk, &failure);
-    let properties = Properties::of(&walk.model);
+    let properties = walk.model.properties();
     let last = path.steps.last().expect("some steps");
     assert_eq!(
-        properties.failure(&walk.model, &last.state),
+        evaluate(&walk.model, &properties, &last.state).1,
         Some(failure.clone())
     );
     // The shortest counterexample has 8 steps.
@@ -183,7 +191,7 @@ fn shrunk_walk_has_the_same_failure_and_is_minimal() {
                 state = walk.model.next_state(&state, action).unwrap_or(state);
             }
             assert_ne!(
-                properties.failure(&walk.model, &state),
+                evaluate(&walk.model, &properties, &state).1,
                 Some(failure.clone())
             );
         }
@@ -287,10 +295,6 @@ impl Checked for Switches {
 }
 
 impl RandomWalk for Switches {
-    fn kinds() -> &'static [EventKind] {
-        KINDS
-    }
-
     fn kind(action: &u8) -> usize {
         let name = match *action {
             u8::MAX => Event::Lightning, // No switch has this number.
@@ -304,16 +308,8 @@ impl RandomWalk for Switches {
         [0, 0]
     }
 
-    fn order(action: &u8) -> u32 {
-        u32::from(*action)
-    }
-
-    fn enabled(&self, state: &u64, _: &mut Rng, actions: &mut Vec<u8>) {
-        self.actions(state, actions);
-    }
-
-    fn is_possible(&self, _: &u64, _: &u8) -> bool {
-        true
+    fn message(_: &u8) -> Option<u32> {
+        None
     }
 
     fn goals(&self, state: &u64) -> Goals {
@@ -334,9 +330,15 @@ impl Swarm for Same {
         let Self { count, bad } = *self;
         Switches { count, bad }
     }
+}
+
+impl Labels for Same {
+    fn kinds(&self) -> &'static [EventKind] {
+        KINDS
+    }
 
     fn expects(&self, kind: usize) -> bool {
-        kind != Event::Odd as usize
+        !matches!(EVENTS[kind], Event::Odd)
     }
 
     fn goals(&self) -> &'static [&'static str] {
@@ -349,7 +351,7 @@ fn a_walk_is_shrunk_to_the_steps_that_matter() {
     let bad = &[3, 17, 40];
     let swarm = Same { count: 60, bad };
     for seed in 1..20 {
-        let walk = walk(&swarm, seed, 1000, &mut swarm.stats());
+        let walk = walk(&swarm, seed, 1000);
         assert_eq!(walk.failure, Some(Failure::Invariant("dark")));
         let (path, panicking) = shrink::shrink(&walk, &Failure::Invariant("dark"));
         let taken: BTreeSet<_> = path.steps.iter().map(|step| step.action).collect();
@@ -368,10 +370,9 @@ fn panic_is_found_shrunk_and_reported_with_its_message() {
     let seed = stats
         .failed_seed
         .expect("one of them has switch 62 on before 63");
-    let failure = swarm.describe(seed, 1000).expect("it panics again");
-    let text = failure.to_string();
+    let (text, report) = swarm.describe(seed, 1000).expect("it panics again");
     assert!(text.contains("shrunk from "), "{text}");
-    assert_eq!(failure.report.trace.steps.len(), 1);
+    assert_eq!(report.trace.steps.len(), 1);
     assert!(text.contains("then 63\n  PANIC: short circuit"), "{text}");
 }
 
@@ -381,8 +382,8 @@ fn expected_events_that_never_occur_are_reported() {
     let stats = swarm.batch(1..5, 1000, &|| false);
     // Odd switches occur although they are not expected. Lightning is expected but never occurs.
     assert_eq!(stats.kinds, [20, 16, 0]);
-    assert_eq!(report::missing_events(&swarm, &stats), ["lightning"]);
-    assert_eq!(report::missing_witnesses(&stats), ["dawn"]);
+    assert_eq!(stats.missing_events(&swarm), ["lightning"]);
+    assert_eq!(stats.missing_witnesses(), ["dawn"]);
     assert_eq!((stats.steps, stats.longest), (36, 9));
     assert_eq!(stats.witnesses["first"], 4);
     let reached = stats.goals[0];
@@ -396,28 +397,20 @@ fn failed_run_or_missing_event_fails_the_simulation() {
         failed_seed,
         ..Stats::default()
     };
-    let verdicts = [
-        (made(10, None), false, SimulationVerdict::Passed, true),
-        (
-            made(10, None),
-            true,
-            SimulationVerdict::MissingEvents,
-            false,
-        ),
-        (made(9, None), true, SimulationVerdict::Stopped, true),
-        (made(9, Some(9)), false, SimulationVerdict::Failed, false),
-        (made(10, Some(10)), true, SimulationVerdict::Failed, false),
-    ];
-    for (stats, has_missing_events, verdict, is_success) in verdicts {
-        let found = SimulationVerdict::of(&stats, 10, has_missing_events, false);
-        assert_eq!((found, found.is_success()), (verdict, is_success));
+    for (stats, has_missing_events, expected) in [
+        (made(10, None), false, Verdict::Passed),
+        (made(10, None), true, Verdict::Failed),
+        (made(9, None), true, Verdict::Incomplete),
+        (made(9, Some(9)), false, Verdict::Failed),
+        (made(10, Some(10)), true, Verdict::Failed),
+    ] {
+        assert_eq!(verdict(&stats, 10, has_missing_events, false).0, expected);
     }
     // With a mutant, a failed run is the expected result.
-    let with_mutant = |stats| SimulationVerdict::of(&stats, 10, false, true);
-    let found = with_mutant(made(9, Some(9)));
-    assert!(found == SimulationVerdict::Found && found.is_success());
-    let missed = with_mutant(made(10, None));
-    assert!(missed == SimulationVerdict::NotFound && !missed.is_success());
+    let with_mutant = |stats| verdict(&stats, 10, false, true).0;
+    assert_eq!(with_mutant(made(9, Some(9))), Verdict::Passed);
+    assert_eq!(with_mutant(made(9, None)), Verdict::Incomplete);
+    assert_eq!(with_mutant(made(10, None)), Verdict::Failed);
 }
 
 #[test]

@@ -5,107 +5,130 @@
 //! therefore makes only one small batch of runs. The result does not depend on the number or the
 //! speed of the processes.
 
+use super::error::Error;
+use super::plan::Plan;
 use super::stats::Stats;
+use display::table::{grouped, rate, seconds};
+use explore::run;
+use search::engine::Limits;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-/// Counters that the progress line reads while the batches run.
-#[derive(Default)]
-pub struct Progress {
-    pub runs: AtomicU64,
-    pub steps: AtomicU64,
-    /// Set after a failure, so that no further batch starts.
-    stop: AtomicBool,
+/// The limits for one child process. A step needs about 2 KB and a run of the service about 500 KB,
+/// so a process stays within a few hundred megabytes.
+const MAX_STEPS_PER_PROCESS: u64 = 100_000;
+const MAX_RUNS_PER_PROCESS: u64 = 200;
+
+/// The state that the threads of [`run`] share.
+struct Queue {
+    /// The seeds that are not in a batch yet.
+    waiting: Range<u64>,
+    /// The result of each finished batch, by its first seed.
+    finished: BTreeMap<u64, Result<Stats, Error>>,
 }
 
-/// Splits `seeds` into batches of at most `size` seeds.
-pub fn batches(seeds: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>> {
-    let size = size.max(1);
-    let starts = seeds
-        .clone()
-        .step_by(usize::try_from(size).unwrap_or(usize::MAX));
-    starts.map(move |first| first..first.saturating_add(size).min(seeds.end))
+/// Removes and returns the next batch of at most `size` seeds, or of one seed if `size` is 0.
+pub fn next_batch(seeds: &mut Range<u64>, size: u64) -> Option<Range<u64>> {
+    let first = seeds.next()?;
+    seeds.start = first.saturating_add(size).clamp(seeds.start, seeds.end);
+    Some(first..seeds.start)
 }
 
-/// Runs the batches, `processes` at a time, until one fails or `is_over` returns `true`, and adds
-/// their statistics to `stats`. `command` builds the command that runs a batch and writes its
-/// statistics to standard output.
+/// Makes the runs of `plan` in `limits.threads` processes at a time, until a run fails or `is_over`
+/// returns `true`.
 ///
 /// Batches start in order, and every started batch is awaited. Batches after the first failed seed
 /// are discarded, so the result does not depend on the number of processes.
 pub fn run(
-    batches: impl Iterator<Item = Range<u64>> + Send,
-    processes: usize,
-    mut stats: Stats,
-    progress: &Progress,
-    is_over: impl Fn() -> bool + Sync,
-    command: impl Fn(&Range<u64>) -> Command + Sync,
-) -> Result<Stats, String> {
-    let waiting = Mutex::new(batches);
-    let next = || {
-        waiting
-            .lock()
-            .expect("no thread panics with this lock")
-            .next()
-    };
-    let work = || {
-        let mut made = Vec::new();
-        while !progress.stop.load(Relaxed) && !is_over() {
-            let Some(seeds) = next() else { break };
-            let first = seeds.start;
-            let batch = make(command(&seeds), &seeds)
-                .inspect_err(|_| progress.stop.store(true, Relaxed))?;
-            let Some(batch) = batch else { break };
-            progress.runs.fetch_add(batch.runs, Relaxed);
-            progress.steps.fetch_add(batch.steps, Relaxed);
-            progress.stop.fetch_or(batch.failed_seed.is_some(), Relaxed);
-            made.push((first, batch));
-        }
-        Ok(made)
-    };
-    let made: Result<Vec<_>, String> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..processes.max(1)).map(|_| scope.spawn(work)).collect();
-        let bug = "a thread that waits for processes does not panic";
-        threads
-            .into_iter()
-            .map(|thread| thread.join().expect(bug))
-            .collect()
+    plan: &Plan,
+    limits: Limits,
+    is_over: &(dyn Fn() -> bool + Sync),
+) -> Result<Stats, Error> {
+    run::listen_for_interrupt();
+    let started = Instant::now();
+    let size =
+        (MAX_STEPS_PER_PROCESS / plan.settings.steps.max(1) as u64).min(MAX_RUNS_PER_PROCESS);
+    let queue = Mutex::new(Queue {
+        waiting: plan.seeds.clone(),
+        finished: BTreeMap::new(),
     });
-    let made = made?.concat();
-    let failed_seed = made.iter().filter_map(|(_, batch)| batch.failed_seed).min();
-    for (_, batch) in made
-        .iter()
-        .filter(|(first, _)| failed_seed.is_none_or(|failed_seed| *first <= failed_seed))
-    {
-        stats.add(batch);
+    let lock = || queue.lock().unwrap_or_else(PoisonError::into_inner);
+    let next = || next_batch(&mut lock().waiting, size);
+    let work = || {
+        while !is_over()
+            && let Some(seeds) = next()
+        {
+            let max_time = limits
+                .max_time
+                .map(|max| max.saturating_sub(started.elapsed()));
+            let Some(batch) = run_batch(plan, &seeds, max_time).transpose() else {
+                break;
+            };
+            let mut queue = lock();
+            if !batch
+                .as_ref()
+                .is_ok_and(|stats| stats.failed_seed.is_none())
+            {
+                queue.waiting = 0..0;
+            }
+            queue.finished.insert(seeds.start, batch);
+        }
+    };
+    let progress_line = || {
+        let (mut runs, mut steps) = (0, 0);
+        for batch in lock().finished.values().flatten() {
+            runs += batch.runs as usize;
+            steps += batch.steps as usize;
+        }
+        let (time, rate) = (seconds(started.elapsed()), rate(steps, started.elapsed()));
+        let (model, runs, steps) = (&plan.settings.model, grouped(runs), grouped(steps));
+        format!("simulate {model}: {runs} runs, {steps} steps, {rate}/s, {time}")
+    };
+    let work_in_parallel = || {
+        std::thread::scope(|scope| {
+            for _ in 0..limits.threads.max(1) {
+                scope.spawn(work);
+            }
+        });
+    };
+    run::with_progress_line(work_in_parallel, progress_line);
+    let mut stats = Stats::new(&*plan.simulation);
+    for batch in std::mem::take(&mut lock().finished).into_values() {
+        if stats.failed_seed.is_none() {
+            stats.add(&batch?);
+        }
     }
     Ok(stats)
 }
 
-/// Runs one batch. Returns `None` if a signal ended the child, as Ctrl-C does for the whole process
-/// group.
-fn make(mut command: Command, seeds: &Range<u64>) -> Result<Option<Stats>, String> {
-    let (first, last) = (seeds.start, seeds.end - 1);
-    let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
-    let output = child.and_then(std::process::Child::wait_with_output);
-    let output = output.map_err(|error| format!("cannot start {command:?}: {error}"))?;
+/// Runs one batch in a child process. Returns `None` if a signal ended the child, as Ctrl-C does for
+/// the whole process group.
+fn run_batch(
+    plan: &Plan,
+    seeds: &Range<u64>,
+    max_time: Option<Duration>,
+) -> Result<Option<Stats>, Error> {
+    let mut command = Command::new(std::env::current_exe().map_err(Error::Process)?);
+    command
+        .args(plan.arguments(seeds).split(' '))
+        .arg("--batch");
+    if let Some(max_time) = max_time {
+        command.args(["--max-time", &max_time.as_secs().max(1).to_string()]);
+    }
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .map_err(Error::Process)?;
     if was_interrupted(output.status) {
-        return Ok(None);
+        Ok(None)
+    } else if output.status.success() {
+        Ok(Some(postcard::from_bytes(&output.stdout)?))
+    } else {
+        Err(Error::Crashed(seeds.start..=seeds.end - 1, output.status))
     }
-    if !output.status.success() {
-        return Err(format!(
-            "the process for seeds {first} to {last} exited with {}; to find the seed, repeat them one at a \
- time with --runs 1",
-            output.status
-        ));
-    }
-    postcard::from_bytes(&output.stdout)
-        .map(Some)
-        .map_err(|error| {
-            format!("seeds {first} to {last}: {command:?} returned no statistics: {error}")
-        })
 }
 
 /// Returns whether the process was ended by SIGINT or SIGTERM.

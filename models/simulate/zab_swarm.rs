@@ -1,8 +1,9 @@
 //! Random walks over the Zab models.
 
 use super::rng::Rng;
-use super::swarm::{EventKind, Goals, RandomWalk, Swarm, kinds};
+use super::swarm::{EventKind, Goals, Labels, RandomWalk, Swarm, kinds};
 use crate::mutants::cases;
+use crate::zab::action::CrashOutcome;
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
 use crate::zab::catalogue::Spec;
 use crate::zab::faults;
@@ -11,7 +12,7 @@ use crate::zab::state::World;
 use smallvec::smallvec;
 use types::ServerId;
 use verification::Mutant;
-use zab::{Elections, Message, Role};
+use zab::{Elections, Message, State};
 
 kinds! {
     step Notification: "Notification arrives",
@@ -45,7 +46,7 @@ kinds! {
 /// Generates one kind of Zab model with random bounds.
 pub struct ZabSwarm {
     pub spec: &'static Spec,
-    pub variant: Mutant,
+    pub mutant: Mutant,
     /// The ids of the invariants to check.
     pub invariants: Vec<&'static str>,
 }
@@ -54,8 +55,7 @@ impl Swarm for ZabSwarm {
     type Model = Environment;
 
     fn draw(&self, rng: &mut Rng) -> Environment {
-        let bounds = draw_bounds(rng);
-        self.model(bounds, rng)
+        self.model(draw_bounds(rng), rng)
     }
 
     fn draw_for_crash_points(&self, rng: &mut Rng) -> Option<Environment> {
@@ -70,23 +70,32 @@ impl Swarm for ZabSwarm {
         };
         Some(self.model(bounds, rng))
     }
+}
+
+impl Labels for ZabSwarm {
+    fn kinds(&self) -> &'static [EventKind] {
+        KINDS
+    }
 
     fn expects(&self, kind: usize) -> bool {
-        let alone = self.spec.setting.election_alone;
-        let held = self.spec.setting.elections == Elections::Held;
-        let disks = self.spec.setting.disks;
-        let of_elections = [Event::Notification, Event::Finalize];
-        let of_election_alone = [Event::Timeout, Event::Crash, Event::Outage, Event::Restart];
-        let is = |names: &[Event]| names.iter().any(|name| *name as usize == kind);
-        match () {
-            () if is(&[Event::Reject, Event::Alone]) => disks == Disks::UsedAlone,
-            () if is(&[Event::Links]) => self.spec.setting.links,
-            () if is(&[Event::PeerTimeout]) => !self.spec.setting.links && !alone,
-            () if is(&[Event::Inform]) => disks == Disks::Intact && !alone,
-            () if is(&[Event::Wipe]) => disks != Disks::UsedAlone && !alone,
-            () if is(&of_elections) => held,
-            () if is(&[Event::Elect]) => !held,
-            () => !alone || is(&of_election_alone),
+        let Setting {
+            election_alone,
+            elections,
+            disks,
+            links,
+            ..
+        } = self.spec.setting;
+        match EVENTS[kind] {
+            Event::Timeout | Event::Crash | Event::Outage | Event::Restart => true,
+            Event::Reject | Event::Alone => disks == Disks::UsedAlone,
+            Event::Links => links,
+            Event::Notification | Event::Finalize => elections == Elections::Held,
+            Event::Elect => elections != Elections::Held,
+            _ if election_alone => false,
+            Event::PeerTimeout => !links,
+            Event::Inform => disks == Disks::Intact,
+            Event::Wipe => disks != Disks::UsedAlone,
+            _ => true,
         }
     }
 
@@ -109,7 +118,7 @@ impl ZabSwarm {
             symmetry: false, // A walk never compares states.
             ..self.spec.setting
         };
-        cases::environment(setting, bounds, self.variant, &self.invariants, true)
+        cases::environment(setting, bounds, self.mutant, &self.invariants, true)
     }
 
     /// Adapts `bounds` to a model in which the disks of voters are replaced or used standalone.
@@ -198,10 +207,6 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
 const FAULT_KINDS: u64 = 5;
 
 impl RandomWalk for Environment {
-    fn kinds() -> &'static [EventKind] {
-        KINDS
-    }
-
     fn kind(action: &Action) -> usize {
         let name = match action {
             Action::Deliver(envelope) => match envelope.message {
@@ -237,45 +242,19 @@ impl RandomWalk for Environment {
     }
 
     fn parties(action: &Action) -> [u8; 2] {
-        let (server, other) = match action {
-            Action::Deliver(envelope) => (envelope.dst, Some(envelope.src)),
-            Action::Elect { server, leader } => (*server, Some(*leader)),
-            Action::PeerTimeout { server, peer } => (*server, Some(*peer)),
-            Action::Flush(server)
-            | Action::Finalize(server)
-            | Action::Write(server)
-            | Action::Timeout(server)
-            | Action::Links { server, .. }
-            | Action::Crash { server, .. }
-            | Action::DiskError { server, .. }
-            | Action::Wipe(server)
-            | Action::Alone(server)
-            | Action::Restart(server)
-            | Action::Snapshot(server)
-            | Action::Heartbeat(server) => (*server, None),
-            Action::Outage(_) => (ServerId(0), None),
-        };
-        [server.0, other.map_or(0, |other| other.0)]
+        match *action {
+            Action::Deliver(envelope) => [envelope.dst.0, envelope.src.0],
+            Action::Elect { server, leader } => [server.0, leader.0],
+            Action::PeerTimeout { server, peer } => [server.0, peer.0],
+            Action::Outage(_) => [0, 0],
+            _ => [action.server().0, 0],
+        }
     }
 
-    fn order(action: &Action) -> u32 {
+    fn message(action: &Action) -> Option<u32> {
         match action {
-            Action::Deliver(envelope) => envelope.number(),
-            Action::Flush(_)
-            | Action::Elect { .. }
-            | Action::Finalize(_)
-            | Action::Write(_)
-            | Action::Timeout(_)
-            | Action::PeerTimeout { .. }
-            | Action::Links { .. }
-            | Action::Crash { .. }
-            | Action::Outage(_)
-            | Action::DiskError { .. }
-            | Action::Wipe(_)
-            | Action::Alone(_)
-            | Action::Restart(_)
-            | Action::Snapshot(_)
-            | Action::Heartbeat(_) => u32::MAX, // The model already lists these in a fixed order.
+            Action::Deliver(envelope) => Some(envelope.number()),
+            _ => None,
         }
     }
 
@@ -297,28 +276,22 @@ impl RandomWalk for Environment {
     /// A crash point is a crash or an outage that keeps only part of the saves with which a server
     /// adopts an epoch.
     fn is_crash_point(&self, world: &World, action: &Action) -> bool {
-        let interrupts_adoption = |server: ServerId, left: crate::zab::action::CrashOutcome| {
-            let process = &world.server(server).get().process;
-            let adopts_epoch = process
-                .unsaved
-                .iter()
-                .any(|save| save.current_epoch != process.disk.current_epoch);
-            adopts_epoch && (1..process.unsaved.len()).contains(&usize::from(left.kept))
+        let interrupts_adoption = |(server, left): (ServerId, CrashOutcome)| {
+            let process = world.server(server);
+            let mut epochs = process.unsaved.iter().map(|save| save.current_epoch);
+            epochs.any(|epoch| epoch != process.disk.current_epoch)
+                && (1..process.unsaved.len()).contains(&usize::from(left.kept))
         };
-        if let Action::Outage(outage) = action {
-            return outage
-                .of_servers()
-                .any(|(server, left)| interrupts_adoption(server, left));
+        match *action {
+            Action::Outage(outage) => outage.of_servers().any(interrupts_adoption),
+            Action::Crash { server, left } => interrupts_adoption((server, left)),
+            _ => false,
         }
-        matches!(action, Action::Crash { server, left } if interrupts_adoption(*server, *left))
     }
 
     fn goals(&self, world: &World) -> Goals {
         if self.setting.election_alone {
-            let leads = |id: &ServerId| {
-                let state = world.server(*id).get().state.as_ref();
-                state.is_some_and(|state| matches!(state.role(), Role::Leading(_)))
-            };
+            let leads = |id: &ServerId| world.state(*id).is_some_and(State::is_leading);
             return smallvec![world.ids().filter(leads).count() as u64];
         }
         let record = world.record.get();

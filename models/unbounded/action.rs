@@ -5,8 +5,7 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::model::{SearchCache, Unbounded, discovers, role};
-use super::quotient;
+use super::model::{SearchCache, Unbounded, discovers};
 use crate::zab::model;
 use crate::zab::state::{CachedProcess, Envelope, World};
 use search::intern::Interned;
@@ -80,24 +79,44 @@ impl Unbounded {
             };
             return actions.extend(steps.into_iter().filter(changes).map(Action::Step));
         }
-        let active_epochs = self.active_epochs(world);
         // The model omits epochs that never start, so a proposed epoch collects its promises before
         // any other step.
-        let waits = |id: &ServerId| {
-            active_epochs
-                .of(*id)
-                .is_some_and(|led_epoch| !led_epoch.has_started)
-        };
-        let waiting = world
-            .ids()
-            .find(waits)
-            .filter(|_| self.bounds.sorts_by_epoch());
+        let active_epochs = self.active_epochs(world);
+        let waits =
+            |id: &ServerId| self.bounds.sorts_by_epoch() && active_epochs.awaits_promises(*id);
+        let waiting = world.ids().find(waits);
         self.other_roles(world, &steps, waiting, actions);
-        for step in steps.into_iter().filter(|_| waiting.is_none()) {
-            let is_over =
-                matches!(step, model::Action::Write(server) if active_epochs.of(server).is_none());
-            if !is_over {
-                self.as_actions(world, step, actions);
+        if waiting.is_some() {
+            return;
+        }
+        for step in steps {
+            match step {
+                // These steps are parts of combined actions.
+                model::Action::Elect { .. }
+                | model::Action::Timeout(_)
+                | model::Action::Crash { .. } => {}
+                model::Action::Write(server) => {
+                    if active_epochs.has_leader(server) && self.can_write(world, server) {
+                        actions.push(Action::Step(step));
+                        actions.extend(
+                            self.bounds
+                                .shared
+                                .reconfigure
+                                .map(|_| Action::Reconfigure(server)),
+                        );
+                    }
+                }
+                model::Action::Snapshot(server) => {
+                    match world.state(server).and_then(State::broadcast) {
+                        None => actions.push(Action::Step(step)),
+                        Some(epoch) => {
+                            let all = epoch.acked.keys().copied().map(Some).chain([None]);
+                            actions
+                                .extend(all.map(|waits_for| Action::Compact { server, waits_for }));
+                        }
+                    }
+                }
+                _ => actions.push(Action::Step(step)),
             }
         }
     }
@@ -142,35 +161,9 @@ impl Unbounded {
         }
     }
 
-    /// Appends the actions for a step of the bounded model. Elections, timeouts and crashes have
-    /// none, because they are parts of combined actions.
-    fn as_actions(&self, world: &World, step: model::Action, actions: &mut Vec<Action>) {
-        match step {
-            model::Action::Elect { .. }
-            | model::Action::Timeout(_)
-            | model::Action::Crash { .. } => {}
-            model::Action::Write(server) if !self.can_write(world, server) => {}
-            model::Action::Write(server) => {
-                actions.push(Action::Step(step));
-                actions.extend(self.bounds.members.map(|_| Action::Reconfigure(server)));
-            }
-            model::Action::Snapshot(server) => {
-                let state = world.server(server).get().state.as_ref();
-                match state.and_then(State::broadcast) {
-                    None => actions.push(Action::Step(step)),
-                    Some(epoch) => {
-                        let all = epoch.acked.keys().copied().map(Some).chain([None]);
-                        actions.extend(all.map(|waits_for| Action::Compact { server, waits_for }));
-                    }
-                }
-            }
-            _ => actions.push(Action::Step(step)),
-        }
-    }
-
     /// Appends every way in which a LOOKING server can start an epoch.
     fn epoch_starts(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
-        let latest = quotient::epochs(&memory.parts, world, self.retain()).ilog2();
+        let latest = self.quotient(memory).latest_epoch(world, self.retain());
         // In a sorted run, the new epoch follows the latest epoch or reuses its number.
         let is_sorted = self.bounds.sorts_by_epoch();
         let earliest = if is_sorted {
@@ -178,24 +171,29 @@ impl Unbounded {
         } else {
             0
         };
-        let looks = |id: &ServerId| matches!(role(world, *id), Some(Role::Looking(_)));
+        let looks = |id: &ServerId| matches!(world.role(*id), Some(Role::Looking(_)));
         let looking = || world.ids().filter(looks).filter(|id| !self.observes(*id));
-        let state = |id: ServerId| world.server(id).get().state.as_ref();
-        let accepted = |id| state(id).map_or(0, |state| state.storage().accepted_epoch.0);
+        let accepted = |id| {
+            world
+                .state(id)
+                .map_or(0, |state| state.storage().accepted_epoch.0)
+        };
         for server in looking() {
             let is_alone = self.is_quorum_alone(world, server, None);
             for epoch in accepted(server).max(earliest)..=latest {
                 let can_promise =
                     |id: &ServerId| !is_alone && *id != server && accepted(*id) <= epoch;
                 for first in looking().filter(can_promise).map(Some).chain([None]) {
-                    let apart = [false, true].into_iter();
-                    let apart = apart.filter(|apart| !apart || (epoch < latest && !is_sorted));
-                    actions.extend(apart.map(|apart| Action::BeginEpoch {
+                    let begin = |apart| Action::BeginEpoch {
                         server,
                         accepted: Epoch(epoch),
                         apart,
                         first,
-                    }));
+                    };
+                    actions.push(begin(false));
+                    if epoch < latest && !is_sorted {
+                        actions.push(begin(true));
+                    }
                 }
             }
         }
@@ -203,7 +201,7 @@ impl Unbounded {
 
     fn observes(&self, id: ServerId) -> bool {
         let membership = &self.environment.zab.config.membership;
-        self.bounds.members.is_none() && membership.observers.contains(id)
+        self.bounds.shared.reconfigure.is_none() && membership.observers.contains(id)
     }
 
     /// Returns whether a server can start an epoch by itself after it loses its role through
@@ -232,10 +230,8 @@ impl Unbounded {
         server: ServerId,
     ) -> RoleLosses {
         let process = world.server(server);
-        let looks = |process: Interned<CachedProcess>| {
-            let role = process.get().state.as_ref().map(State::role);
-            matches!(role, Some(Role::Looking(_)))
-        };
+        let looks =
+            |process: Interned<CachedProcess>| matches!(process.role(), Some(Role::Looking(_)));
         let steps_down = || {
             let timeout = model::Action::Timeout(server);
             let step = self.environment.step_at(process, timeout);

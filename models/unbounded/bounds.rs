@@ -1,6 +1,6 @@
 //! Bounds of the unbounded model. They limit the contents of one state, not the length of a run.
 
-use crate::zab::bounds::{self as budgets, BoundsError, Reconfiguration, Weights};
+use crate::zab::bounds::{self as budgets, BoundsError, Weights};
 use crate::zab::state::Budget;
 use clap::Args;
 use std::fmt;
@@ -30,25 +30,26 @@ pub struct Options {
 impl Options {
     /// Combines these options with the servers and features of `ensemble`.
     pub fn of(self, ensemble: budgets::Bounds) -> Bounds {
+        let max_in_flight = self.max_in_flight.unwrap_or(u8::from(!self.election));
         Bounds {
             epochs: self.epochs,
             overlap: self.overlap,
             election: self.election,
-            ..Bounds::like(
-                ensemble,
-                self.max_in_flight.unwrap_or(u8::from(!self.election)),
-            )
+            ..Bounds::like(ensemble, max_in_flight)
         }
     }
 }
 
-/// The bounds of the unbounded model. None of them limits the total number of events in a run,
-/// except as described for `wipes`.
+/// The bounds of the unbounded model. None of them limits the total number of events in a run, with
+/// one exception: a wiped disk lacks every transaction, so with wipes, `max_in_flight` limits the
+/// total number of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    pub servers: u8,
-    pub observers: u8,
-    pub weights: Weights,
+    /// The options that the bounded model also has. A budget of 1 for snapshots, disk errors or wipes
+    /// allows any number of them, and the membership alternates any number of times between the initial
+    /// voters and those of the reconfiguration. The other budgets have their default values and no
+    /// effect.
+    pub shared: budgets::Bounds,
     /// The maximum number of transactions in a history that some server does not have yet.
     pub max_in_flight: u8,
     /// The maximum number of epochs that one state may refer to, or `None` for no limit.
@@ -56,25 +57,13 @@ pub struct Bounds {
     /// Whether steps of different epochs are interleaved even if sorting them by epoch would be
     /// sound.
     pub overlap: bool,
-    pub pending_saves: bool,
-    /// Whether servers can take snapshots, any number of times.
-    pub snapshots: bool,
-    /// Whether saves can fail, any number of times.
-    pub disk_errors: bool,
-    /// Whether observers can lose their disks, any number of times. An empty disk lacks every
-    /// transaction, so `max_in_flight` then limits the total number of writes.
-    pub wipes: bool,
-    /// The voters that alternate with the initial voters, any number of times.
-    pub members: Option<Reconfiguration>,
-    /// Whether the network keeps messages that have no effect on the unmodified protocol.
-    pub unreduced: bool,
     /// Whether the servers run the real election instead of the oracle.
     pub election: bool,
 }
 
 /// The number of the write that is a reconfiguration. Numbers 1 and 2 are the two payloads of
 /// ordinary writes.
-pub const RECONFIG_WRITE: u8 = 3;
+pub(super) const RECONFIG_WRITE: u8 = 3;
 
 impl Bounds {
     /// Three servers that run the real election.
@@ -91,59 +80,74 @@ impl Bounds {
     /// Returns bounds with the same servers as a bounded model. Each kind of event that has a
     /// budget there is unlimited here.
     pub const fn like(bounds: budgets::Bounds, max_in_flight: u8) -> Self {
-        Self {
-            servers: bounds.servers,
+        let mut shared = budgets::Bounds {
             observers: bounds.observers,
             weights: bounds.weights,
+            pending_saves: bounds.pending_saves,
+            snapshots: (bounds.snapshots > 0) as u8,
+            disk_errors: (bounds.disk_errors > 0) as u8,
+            wipes: (bounds.wipes > 0) as u8,
+            unreduced: bounds.unreduced,
+            ..budgets::Bounds::new(bounds.servers, 2, 1, 0)
+        };
+        if let Some(members) = bounds.reconfigure {
+            shared.reconfigure = Some(members.by_write(1));
+        }
+        Self {
+            shared,
             max_in_flight,
             epochs: None,
             overlap: false,
-            pending_saves: bounds.pending_saves,
-            snapshots: bounds.snapshots > 0,
-            disk_errors: bounds.disk_errors > 0,
-            wipes: bounds.wipes > 0,
-            members: bounds.reconfigure,
-            unreduced: bounds.unreduced,
             election: false,
         }
     }
 
+    /// Adds the `features` of [`budgets::Bounds::with`].
+    pub const fn with(mut self, features: u16) -> Self {
+        self.shared = self.shared.with(features);
+        self
+    }
+
     /// Limits the number of epochs that one state may refer to.
-    pub const fn with_epochs(self, epochs: u8) -> Self {
-        Self {
-            epochs: Some(epochs),
-            ..self
-        }
+    pub const fn with_epochs(mut self, epochs: u8) -> Self {
+        self.epochs = Some(epochs);
+        self
     }
 
     /// Interleaves the steps of different epochs.
-    pub const fn with_overlap(self) -> Self {
-        Self {
-            overlap: true,
-            ..self
-        }
+    pub const fn with_overlap(mut self) -> Self {
+        self.overlap = true;
+        self
+    }
+
+    /// Lets the voters alternate between the initial ones and the servers `first..=last`.
+    pub const fn with_members(mut self, first: u8, last: u8) -> Self {
+        self.shared = self.shared.with_reconfiguration(1, first, last);
+        self
     }
 
     /// Returns whether the model explores only runs that are sorted by epoch. Every run can be
     /// sorted if no server returns to an earlier epoch, which is true when all servers are voters.
     pub fn sorts_by_epoch(&self) -> bool {
-        self.all_vote() && !self.overlap && !self.unreduced
+        self.all_vote() && !self.overlap && !self.shared.unreduced
     }
 
     fn all_vote(&self) -> bool {
-        self.observers == 0 && self.members.is_none() && !self.weights.has_zero()
+        let shared = self.shared;
+        shared.observers == 0 && shared.reconfigure.is_none() && !shared.weights.has_zero()
     }
 
-    /// Returns these bounds, or an error if the options conflict or need a limit on epochs that is
-    /// missing.
+    /// Returns these bounds if they are valid.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the options conflict, or if they need a limit on epochs that is missing.
     pub fn validate(self) -> Result<Self, BoundsError> {
-        let alone = Self {
-            servers: self.servers,
-            ..Self::ELECTION
-        };
-        if self.election && (self != alone || self.servers == 1) {
+        let mut alone = Self::ELECTION;
+        alone.shared.servers = self.shared.servers;
+        if self.election && (self != alone || self.shared.servers == 1) {
             Err(BoundsError::ElectionBounds)
-        } else if self.epochs.is_none() && self.unreduced {
+        } else if self.epochs.is_none() && self.shared.unreduced {
             Err(BoundsError::UnreducedWithoutEpochLimit)
         } else if self.epochs.is_none() && !self.all_vote() {
             Err(BoundsError::NonVoterWithoutEpochLimit)
@@ -152,41 +156,23 @@ impl Bounds {
         }
     }
 
-    /// Returns the equivalent options of the bounded model, with a budget of 1 for each enabled
-    /// kind of event.
-    pub fn shared(&self) -> budgets::Bounds {
-        self.with_budgets(1, 1, budgets::Bounds::new(self.servers, 2, 1, 0))
-    }
-
     /// Returns the bounds of the underlying bounded model. Its budgets are restored after each
     /// step, so the obsolete-message rule always assumes that more faults can follow.
-    pub fn uncounted(&self) -> budgets::Bounds {
+    pub(super) fn uncounted(&self) -> budgets::Bounds {
         const ANY: u8 = Budget::UNCOUNTED;
-        let rest = budgets::Bounds::new(self.servers, ANY, ANY, ANY);
-        self.with_budgets(ANY, RECONFIG_WRITE, rest)
-    }
-
-    fn with_budgets(&self, budget: u8, write: u8, rest: budgets::Bounds) -> budgets::Bounds {
-        let of = |happens: bool| budget * u8::from(happens);
-        budgets::Bounds {
-            observers: self.observers,
-            weights: self.weights,
-            pending_saves: self.pending_saves,
-            snapshots: of(self.snapshots),
-            disk_errors: of(self.disk_errors),
-            wipes: of(self.wipes),
-            reconfigure: self.members.map(|members| members.by_write(write)),
-            unreduced: self.unreduced,
-            ..rest
-        }
+        let mut bounds = self.shared;
+        (bounds.writes, bounds.timeouts, bounds.crashes) = (ANY, ANY, ANY);
+        bounds.snapshots *= ANY;
+        bounds.disk_errors *= ANY;
+        bounds.wipes *= ANY;
+        bounds.reconfigure = bounds.reconfigure.map(|new| new.by_write(RECONFIG_WRITE));
+        bounds
     }
 
     /// Formats the bounds as command-line flags.
     pub fn flags(&self) -> String {
-        let mut flags = format!(
-            "--servers {} --max-in-flight {}",
-            self.servers, self.max_in_flight
-        );
+        let (servers, max_in_flight) = (self.shared.servers, self.max_in_flight);
+        let mut flags = format!("--servers {servers} --max-in-flight {max_in_flight}");
         if let Some(epochs) = self.epochs {
             flags += &format!(" --epochs {epochs}");
         }
@@ -196,20 +182,21 @@ impl Bounds {
         if self.election {
             flags += " --election";
         }
-        flags + &self.shared().more_flags()
+        flags + &self.shared.more_flags()
     }
 }
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} servers", self.servers)?;
-        if self.observers > 0 {
-            write!(f, ", observers {}", self.observers)?;
+        let shared = self.shared;
+        write!(f, "{} servers", shared.servers)?;
+        if shared.observers > 0 {
+            write!(f, ", observers {}", shared.observers)?;
         }
-        if self.weights != Weights::EQUAL {
-            write!(f, ", weights {}", self.weights)?;
+        if shared.weights != Weights::EQUAL {
+            write!(f, ", weights {}", shared.weights)?;
         }
-        if let Some(members) = self.members {
+        if let Some(members) = shared.reconfigure {
             write!(f, " or {}", members.ids())?;
         }
         write!(f, "; in flight: {}", self.max_in_flight)?;
@@ -219,11 +206,11 @@ impl fmt::Display for Bounds {
         let features = [
             (" election", self.election),
             (" overlap", self.overlap),
-            (" snapshots", self.snapshots),
-            (" disk errors", self.disk_errors),
-            (" wipes", self.wipes),
-            (" pending", self.pending_saves),
-            (" unreduced", self.unreduced),
+            (" snapshots", shared.snapshots > 0),
+            (" disk errors", shared.disk_errors > 0),
+            (" wipes", shared.wipes > 0),
+            (" pending", shared.pending_saves),
+            (" unreduced", shared.unreduced),
         ];
         let mut had = features.into_iter().filter(|(_, has)| *has);
         had.try_for_each(|(name, _)| f.write_str(name))

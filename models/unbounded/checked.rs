@@ -2,19 +2,15 @@
 //! bounded model, so most methods delegate.
 
 use super::action::Action;
-use super::bounds::Bounds;
 use super::model::Unbounded;
 use crate::zab::model;
 use crate::zab::state::World;
 use display::svg::Diagram;
 use display::table::grouped;
-use explore::checked::StateLine;
-use explore::checked::{Checked, ModelInfo};
+use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::coverage::Coverage;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
-use verification::Mutant;
-use verification::prelude::*;
 
 /// The name of the model.
 pub const NAME: &str = "unbounded";
@@ -25,16 +21,12 @@ impl Checked for Unbounded {
     }
 
     fn info(&self) -> ModelInfo {
-        let named = self.environment.info().invariants.into_iter();
-        let bounds = self.bounds;
-        let about =
-            ModelInfo::unmodified(NAME, bounds.to_string(), bounds.flags()).with_invariants(named);
-        match self.environment.zab.mutant() {
-            Mutant::Unmodified => about,
-            variant => {
-                let variant = format!("{variant:?}");
-                about.with_mutant(self.environment.mutant.unwrap_or(&variant), variant.clone())
-            }
+        let inner = self.environment.info();
+        let info = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_invariants(inner.invariants.into_iter());
+        match inner.mutant.zip(inner.variant) {
+            Some((mutant, variant)) => info.with_mutant(&mutant, variant),
+            None => info,
         }
     }
 
@@ -93,21 +85,17 @@ impl Checked for Unbounded {
     }
 
     fn diagram(&self, path: &[(World, Option<Action>)]) -> Diagram {
-        let path: Vec<_> = path
-            .iter()
-            .map(|(world, action)| (world.clone(), action.map(Action::step)))
-            .collect();
+        let step =
+            |(world, action): &(World, Option<Action>)| (world.clone(), action.map(Action::step));
+        let path: Vec<_> = path.iter().map(step).collect();
         self.environment.diagram(&path)
     }
 
     fn remark(&self) -> Option<String> {
-        let pruned_steps = self.pruned_steps.load(Relaxed);
-        let bounds = self.bounds;
-        (pruned_steps > 0).then(|| {
-            format!(
-                "{NAME} {bounds}: skipped {} steps that exceed the limit on epochs",
-                grouped(pruned_steps as usize)
-            )
+        let (bounds, pruned) = (self.bounds, self.pruned_steps.load(Relaxed));
+        let steps = grouped(pruned as usize);
+        (pruned > 0).then(|| {
+            format!("{NAME} {bounds}: skipped {steps} steps that exceed the limit on epochs")
         })
     }
 
@@ -115,26 +103,22 @@ impl Checked for Unbounded {
     /// server or no writes), if wipes limit the total number of writes, or if the search skipped a
     /// step because of the limit on epochs.
     fn unbounded_claim(&self) -> Option<String> {
-        let bounds = self.bounds;
-        let Bounds {
-            servers,
-            max_in_flight,
-            ..
-        } = bounds;
-        if bounds.election {
+        let (shared, max_in_flight) = (self.bounds.shared, self.bounds.max_in_flight);
+        let servers = shared.servers;
+        if self.bounds.election {
             return Some(format!(
                 "the election is safe for any number of crashes, timeouts and rounds, assuming \
                  {servers} voters, fixed membership and unchanging histories"
             ));
         }
         let is_vacuous = servers == 1 || max_in_flight == 0;
-        if is_vacuous || bounds.wipes || self.pruned_steps.load(Relaxed) > 0 {
+        if is_vacuous || shared.wipes > 0 || self.pruned_steps.load(Relaxed) > 0 {
             return None;
         }
         let assumptions = [
-            (!bounds.pending_saves, "instant saves, "),
-            (bounds.members.is_none(), "fixed membership, "),
-            (!bounds.snapshots, "no snapshots, "),
+            (!shared.pending_saves, "instant saves, "),
+            (shared.reconfigure.is_none(), "fixed membership, "),
+            (shared.snapshots == 0, "no snapshots, "),
         ];
         let applicable = assumptions.into_iter().filter(|(applies, _)| *applies);
         let applicable: String = applicable.map(|(_, text)| text).collect();

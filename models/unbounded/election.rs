@@ -7,7 +7,7 @@
 //! Spec: `spec/12-unbounded-model.md`.
 
 use crate::zab::model::Environment;
-use crate::zab::state::{Budget, CachedProcess, Inbox, World};
+use crate::zab::state::{Budget, CachedProcess, Envelope, Inbox, Node, World};
 use search::intern::Interned;
 use std::collections::HashSet;
 use types::{Epoch, ServerId};
@@ -36,7 +36,7 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
     loop {
         let before = count(&inboxes);
         for node in &world.nodes {
-            send_everything(environment, node.id, node.process, &mut inboxes);
+            send_everything(environment, node, &mut inboxes);
         }
         if count(&inboxes) == before {
             break;
@@ -52,27 +52,18 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
 }
 
 /// Adds every message that a server sends in any state that it can reach with its current inbox.
-fn send_everything(
-    environment: &Environment,
-    id: ServerId,
-    first: Interned<CachedProcess>,
-    inboxes: &mut [Inbox],
-) {
+fn send_everything(environment: &Environment, node: &Node, inboxes: &mut [Inbox]) {
     let index = |id: ServerId| usize::from(id.0) - 1;
-    let inbox = inboxes[index(id)].clone();
+    let inbox = inboxes[index(node.id)].clone();
     let budget = Budget::of(&environment.bounds);
-    let (mut seen, mut open) = (HashSet::from([first.number()]), vec![first]);
+    let (mut seen, mut open) = (HashSet::from([node.process.number()]), vec![node.process]);
     while let Some(process) = open.pop() {
-        let deliverable = inbox.iter();
-        let deliverable =
-            deliverable.filter_map(|envelope| environment.delivery(process, *envelope));
-        let steps = deliverable.chain(environment.own_steps(id, process, &budget));
+        let deliver = |envelope: &Interned<Envelope>| environment.delivery(process, *envelope);
+        let own_steps = environment.own_steps(node.id, process, &budget);
+        let steps = inbox.iter().filter_map(deliver).chain(own_steps);
         for step in steps.filter(|step| is_tracked_round(environment, &step.after)) {
-            for envelope in step
-                .remote_effects
-                .iter()
-                .flat_map(|reach| &reach.effect.get().sent)
-            {
+            let effects = step.remote_effects.iter();
+            for envelope in effects.flat_map(|remote| &remote.effect.get().sent) {
                 let inbox = &mut inboxes[index(envelope.dst)];
                 if !inbox.contains(envelope) {
                     inbox.push(*envelope);

@@ -11,13 +11,13 @@
 //! Spec: `spec/12-unbounded-model.md`. This module may depend on `zab`, `explore`, `search` and
 //! `display`.
 
-pub mod action;
+pub(crate) mod action;
 pub mod bounds;
 mod checked;
 mod election;
-pub mod model;
+pub(crate) mod model;
 mod normalize;
-pub mod quotient;
+pub(crate) mod quotient;
 mod responses;
 mod stable_prefix;
 mod steps;
@@ -27,8 +27,8 @@ mod tests;
 pub use checked::NAME;
 pub use model::Unbounded;
 
-use crate::zab::bounds::Reconfiguration;
 use crate::zab::catalogue::THREE_EPOCH_INVARIANTS;
+use crate::zab::features::{OBSERVER, PENDING, SNAPSHOT};
 use bounds::Bounds;
 use verification::Mutant;
 
@@ -40,31 +40,15 @@ pub const BOUNDS: &[Bounds] = &[
     // Some invariants are vacuous with fewer than two transactions.
     Bounds::new(3, 2),
     Bounds::new(3, 1).with_overlap().with_epochs(3),
-    Bounds {
-        snapshots: true,
-        ..Bounds::new(3, 1)
-    },
-    Bounds {
-        pending_saves: true,
-        ..Bounds::new(3, 0)
-    },
-    Bounds {
-        pending_saves: true,
-        ..Bounds::new(3, 1).with_epochs(2)
-    },
-    Bounds {
-        observers: 1,
-        ..Bounds::new(2, 1).with_epochs(3)
-    },
-    Bounds {
-        members: Some(Reconfiguration::of_range(1, 2, 3)),
-        ..Bounds::new(2, 1).with_epochs(2)
-    },
-    Bounds {
-        members: Some(Reconfiguration::of_range(1, 1, 1)),
-        snapshots: true,
-        ..Bounds::new(2, 1).with_epochs(3)
-    },
+    Bounds::new(3, 1).with(SNAPSHOT),
+    Bounds::new(3, 0).with(PENDING),
+    Bounds::new(3, 1).with(PENDING).with_epochs(2),
+    Bounds::new(2, 1).with(OBSERVER).with_epochs(3),
+    Bounds::new(2, 1).with_members(2, 3).with_epochs(2),
+    Bounds::new(2, 1)
+        .with_members(1, 1)
+        .with(SNAPSHOT)
+        .with_epochs(3),
     Bounds::new(5, 0),
     Bounds::ELECTION,
 ];
@@ -80,7 +64,7 @@ pub fn unmodified(bounds: Bounds) -> Unbounded {
 /// Returns the ids of the invariants that apply within `bounds`.
 pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     let mut ids = model::spec(bounds).invariants();
-    ids.retain(|id| bounds.members.is_some() || !RECONFIG_INVARIANTS.contains(id));
+    ids.retain(|id| bounds.shared.reconfigure.is_some() || !RECONFIG_INVARIANTS.contains(id));
     ids.retain(|id| {
         bounds.epochs.is_none_or(|epochs| epochs > 2) || !THREE_EPOCH_INVARIANTS.contains(id)
     });

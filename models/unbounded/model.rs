@@ -6,11 +6,11 @@
 use super::action::{Action, is_between_epochs};
 use super::bounds::Bounds;
 use super::election;
-use super::quotient::{self, QuotientCache, Retain};
+use super::quotient::{Quotient, QuotientCache, Retain};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
-use crate::zab::state::{Budget, Process, World, Writes};
+use crate::zab::state::{Budget, Process, World};
 use crate::zab::successors;
 use explore::properties::IndexedProperties;
 use search::engine::{self, Expand, Successor};
@@ -19,7 +19,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use types::{ServerId, Zxid};
 use verification::Mutant;
-use zab::{Role, Stage, State};
+use zab::{Role, Stage};
 
 /// The unbounded model of an ensemble.
 pub struct Unbounded {
@@ -34,7 +34,7 @@ pub struct Unbounded {
 #[derive(Default)]
 pub struct SearchCache {
     pub(super) steps: successors::SuccessorCache,
-    pub parts: QuotientCache,
+    parts: QuotientCache,
     verdicts: EvaluationCache,
 }
 
@@ -63,15 +63,11 @@ impl Unbounded {
         if !bounds.election {
             return Self::new(bounds.with_overlap(), variant, &[]);
         }
-        let setting = catalogue::find("ensemble")
-            .expect("it is in the catalogue")
-            .setting;
+        let spec = catalogue::find("ensemble").expect("it is in the catalogue");
         let mut budgets = bounds.uncounted();
         budgets.malformed_votes = 1;
-        Self::of(
-            Environment::new(setting, budgets, variant, &[], true),
-            bounds,
-        )
+        let environment = Environment::new(spec.setting, budgets, variant, &[], true);
+        Self::of(environment, bounds)
     }
 
     fn of(environment: Environment, bounds: Bounds) -> Self {
@@ -84,15 +80,18 @@ impl Unbounded {
         }
     }
 
+    /// Returns the transformations of this model's states.
+    pub fn quotient<'a>(&'a self, memory: &'a SearchCache) -> Quotient<'a> {
+        let (environment, cache) = (&self.environment, &memory.parts);
+        Quotient { environment, cache }
+    }
+
     /// Converts a state to canonical form. Returns `None` if the state exceeds the limit on epochs.
     pub fn canonical(&self, memory: &SearchCache, world: &World) -> Option<World> {
-        let parts = &memory.parts;
-        let (mut next, numbering) =
-            quotient::canonical(&self.environment, parts, world, self.retain());
+        let (mut next, numbering) = self.quotient(memory).canonical(world, self.retain());
         if numbering.trims() {
             // Trimming the shared prefix can make different messages equal, so normalize again.
-            let normalized = self.normalize(memory, next);
-            return self.canonical(memory, &normalized);
+            return self.canonical(memory, &self.normalize(memory, next));
         }
         if numbering.live_epochs() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
             self.pruned_steps.fetch_add(1, Relaxed);
@@ -100,7 +99,8 @@ impl Unbounded {
         }
         next.budget = Budget::of(&self.environment.bounds);
         if self.repeats_a_zxid(&next) {
-            next.budget.writes -= 1; // Give the next write a different payload, so that the invariants see the conflict.
+            // Give the next write a different payload, so that the invariants see the conflict.
+            next.budget.writes -= 1;
         }
         if is_between_epochs(world) {
             next.budget.timeouts = 0;
@@ -112,67 +112,48 @@ impl Unbounded {
     /// Returns the information that renumbering must retain. With wipes, no prefix is trimmed,
     /// because a wiped disk loses even the shared transactions.
     pub fn retain(&self) -> Retain {
-        Retain {
-            leaders: !self.bounds.sorts_by_epoch(),
-            after: if self.bounds.wipes {
-                Zxid::ZERO
-            } else {
-                Retain::MINIMAL.after
-            },
-            ..Retain::MINIMAL
+        let mut retain = Retain::MINIMAL;
+        retain.leaders = !self.bounds.sorts_by_epoch();
+        if self.bounds.shared.wipes > 0 {
+            retain.after = Zxid::ZERO;
         }
+        retain
     }
 
     /// Returns whether a leader is about to reuse a zxid. Only a mutant does this.
     fn repeats_a_zxid(&self, world: &World) -> bool {
-        world.ids().any(|id| {
-            let state = world.server(id).get().state.as_ref();
-            let next = state.and_then(zab::State::next_zxid);
-            next.is_some_and(|zxid| world.record.proposed.iter().any(|known| known.zxid == zxid))
-        })
+        let mut next_zxids = world.ids().filter_map(|id| world.state(id)?.next_zxid());
+        next_zxids.any(|zxid| world.record.proposed.iter().any(|known| known.zxid == zxid))
     }
 
     /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
     /// bounds.
     pub fn successor(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
-        let next = self.taken(memory, world, action)?;
-        let next = if self.bounds.election {
-            self.in_the_election(next)?
+        let mut next = self.steps(memory).take(world, action)?;
+        if !self.bounds.election {
+            next = self.canonical(memory, &self.normalize(memory, next))?;
+        } else if next
+            .nodes
+            .iter()
+            .all(|node| election::is_tracked_round(&self.environment, &node.process))
+        {
+            next.budget = Budget::of(&self.environment.bounds);
+            next.seal();
         } else {
-            self.canonical(memory, &self.normalize(memory, next))?
-        };
+            return None;
+        }
         (next != *world).then_some(next)
-    }
-
-    /// Restores the budgets of an election state. Returns `None` if a server is beyond the tracked
-    /// rounds.
-    fn in_the_election(&self, mut world: World) -> Option<World> {
-        world.budget = Budget::of(&self.environment.bounds);
-        world.seal();
-        let is_tracked_round =
-            |id| election::is_tracked_round(&self.environment, &world.server(id));
-        world.ids().all(is_tracked_round).then_some(world)
     }
 
     /// Returns whether the leader has fewer transactions in flight than the limit.
     pub fn can_write(&self, world: &World, server: ServerId) -> bool {
-        let state = world.server(server).get().state.as_ref();
-        state.is_some_and(|state| {
+        world.state(server).is_some_and(|state| {
             let history = &state.storage().history;
             let snapshot = history.snapshot();
-            let old = snapshot
-                .state
-                .iter()
-                .filter(|entry| entry.zxid > Zxid::ZERO);
+            let old = snapshot.state.iter().filter(|old| old.zxid > Zxid::ZERO);
             old.count() + history.after(snapshot.zxid).count() < self.bounds.max_in_flight.into()
         })
     }
-}
-
-/// Returns the role of a server, or `None` if it is down.
-pub fn role(world: &World, server: ServerId) -> Option<&Role<Writes>> {
-    let state = world.server(server).get().state.as_ref();
-    state.map(zab::State::role)
 }
 
 /// Returns the bounded model that this model wraps.
@@ -294,8 +275,5 @@ impl Expand for Unbounded {
 
 /// Returns whether a server is a prospective leader that has not chosen its epoch yet.
 pub fn discovers(process: &Process) -> bool {
-    match process.state.as_ref().map(State::role) {
-        Some(Role::Leading(leader)) => matches!(leader.stage, Stage::Discovery { .. }),
-        _ => false,
-    }
+    matches!(process.role(), Some(Role::Leading(leader)) if matches!(leader.stage, Stage::Discovery { .. }))
 }

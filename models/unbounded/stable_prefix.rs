@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use crate::zab::state::{Node, Writes};
+use crate::zab::state::{Node, Process, Writes};
 use smallvec::SmallVec;
 use types::Zxid;
 use zab::{Difference, Entry, Message, Role, Stage, State, Storage};
@@ -15,25 +15,22 @@ pub type StablePrefix = SmallVec<[Entry<u8>; 4]>;
 /// disk) and by every history that a message in flight could give it.
 pub fn stable_prefix(node: &Node) -> StablePrefix {
     let process = &node.process;
-    let mut stable_prefix: StablePrefix = whole(&process.disk).cloned().collect();
-    let memory = process.state.as_ref().map(State::storage);
-    for storage in memory.into_iter().chain(&process.unsaved) {
-        keep_shared(&mut stable_prefix, whole(storage));
+    let mut prefix: StablePrefix = whole(&process.disk).cloned().collect();
+    for storage in storages(process) {
+        keep_shared(&mut prefix, whole(storage));
     }
     for envelope in &node.inbox {
         match &envelope.message {
-            Message::Sync(zab::SyncStep { step, .. }) => keep_surviving(&mut stable_prefix, step),
-            Message::AckEpoch(zab::AckEpoch {
-                newer: Some(step), ..
-            }) => keep_surviving(&mut stable_prefix, step),
-            Message::NewLeader(zab::NewLeader { last_zxid, .. }) => {
-                end(&mut stable_prefix, *last_zxid)
-            }
+            Message::Sync(sync) => keep_surviving(&mut prefix, &sync.step),
+            Message::AckEpoch(report) => report
+                .newer
+                .iter()
+                .for_each(|step| keep_surviving(&mut prefix, step)),
+            Message::NewLeader(new_leader) => end(&mut prefix, new_leader.last_zxid),
             Message::Notification(_)
             | Message::FollowerInfo(_)
             | Message::Reject(_)
             | Message::NewEpoch(_)
-            | Message::AckEpoch(zab::AckEpoch { newer: None, .. })
             | Message::Propose(_)
             | Message::Ack(_)
             | Message::Commit(_)
@@ -42,14 +39,20 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
     }
     // A leader that is waiting for more promises may still adopt a history that a follower has
     // reported.
-    if let Some(Role::Leading(leader)) = process.state.as_ref().map(State::role)
+    if let Some(Role::Leading(leader)) = process.role()
         && let Stage::NewEpoch { reports, .. } = &leader.stage
     {
         for step in reports.values().filter_map(|report| report.newer.as_ref()) {
-            keep_surviving(&mut stable_prefix, step);
+            keep_surviving(&mut prefix, step);
         }
     }
-    stable_prefix
+    prefix
+}
+
+/// Returns the storage values of a server: in memory, pending and on disk.
+pub fn storages(process: &Process) -> impl Iterator<Item = &Storage<Writes>> {
+    let memory = process.state.iter().map(State::storage);
+    memory.chain(&process.unsaved).chain([&process.disk])
 }
 
 /// Returns every transaction of a history, including those in its snapshot.
@@ -60,25 +63,22 @@ fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = &Entry<u8>> {
 }
 
 /// Shortens the prefix to the part that it shares with `other`.
-fn keep_shared<'a>(stable_prefix: &mut StablePrefix, other: impl Iterator<Item = &'a Entry<u8>>) {
-    let same = other
-        .zip(&*stable_prefix)
-        .take_while(|(a, b)| a == b)
-        .count();
-    stable_prefix.truncate(same);
+fn keep_shared<'a>(prefix: &mut StablePrefix, other: impl Iterator<Item = &'a Entry<u8>>) {
+    let same = other.zip(&*prefix).take_while(|(a, b)| a == b).count();
+    prefix.truncate(same);
 }
 
-fn end(stable_prefix: &mut StablePrefix, last: Zxid) {
-    stable_prefix.retain(|entry| entry.zxid <= last);
+fn end(prefix: &mut StablePrefix, last: Zxid) {
+    prefix.retain(|entry| entry.zxid <= last);
 }
 
 /// Shortens the prefix to the part that survives a synchronization step.
-fn keep_surviving(stable_prefix: &mut StablePrefix, step: &Difference<Writes>) {
+fn keep_surviving(prefix: &mut StablePrefix, step: &Difference<Writes>) {
     match step {
-        Difference::Diff { after, .. } => end(stable_prefix, *after),
-        Difference::Trunc { to, .. } => end(stable_prefix, *to),
+        Difference::Diff { after, .. } => end(prefix, *after),
+        Difference::Trunc { to, .. } => end(prefix, *to),
         Difference::Snap { snapshot, entries } => {
-            keep_shared(stable_prefix, snapshot.state.iter().chain(entries));
+            keep_shared(prefix, snapshot.state.iter().chain(entries));
         }
     }
 }

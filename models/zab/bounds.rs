@@ -112,13 +112,6 @@ pub enum BoundsError {
     NonVoterWithoutEpochLimit,
 }
 
-/// Lets commands, which report every error as a message, use `?`.
-impl From<BoundsError> for String {
-    fn from(error: BoundsError) -> Self {
-        error.to_string()
-    }
-}
-
 fn parse_number(text: &str) -> Result<u8, BoundsError> {
     text.parse()
         .map_err(|error| BoundsError::InvalidNumber(text.to_owned(), error))
@@ -147,7 +140,7 @@ impl Reconfiguration {
     }
 
     /// Returns the same reconfiguration, performed by write number `write`.
-    pub fn by_write(self, write: u8) -> Self {
+    pub const fn by_write(self, write: u8) -> Self {
         Self { write, ..self }
     }
 

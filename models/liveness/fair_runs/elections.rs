@@ -135,7 +135,7 @@ impl Live<'_> {
     /// Renumbers epochs and rounds so that an unused number follows each of them.
     fn spread(&self, nodes: &Nodes) -> Nodes {
         let spread = |process: &Process| {
-            let process = quotient::with_epochs(process, |epoch| Epoch(2 * epoch.0));
+            let process = quotient::mapping(|epoch| Epoch(2 * epoch.0)).process(process);
             process.with_round_count(|count| 2 * count - 1)
         };
         nodes

@@ -9,7 +9,6 @@
 
 use super::graph::{Event, Live, Nodes, Stage, Target, Transition};
 use crate::unbounded::action::RoleLoss;
-use crate::unbounded::quotient;
 use crate::zab::state::Node;
 use search::intern::{Interned, mix};
 use smallvec::SmallVec;
@@ -34,7 +33,13 @@ impl Live<'_> {
         let without_role = |id| {
             let mut endings: Vec<Ending> = Vec::new();
             for lost in model.role_losses(&world, &steps, id) {
-                let node = self.node(id, model.without_role(&self.cache, &world, lost).server(id));
+                let node = self.node(
+                    id,
+                    model
+                        .steps(&self.cache)
+                        .without_role(&world, lost)
+                        .server(id),
+                );
                 if endings.iter().all(|(known, _)| *known != node) {
                     endings.push((node, Some(lost)));
                 }
@@ -115,7 +120,7 @@ impl Live<'_> {
     /// Returns a transition for each order in which the LOOKING servers may have promised epochs
     /// above all known epochs, combined with each choice of at most one permanently faulty server.
     pub fn promises(&self, leader: ServerId, nodes: &Nodes) -> Vec<Transition> {
-        let (environment, world) = (&self.model.environment, self.world(nodes));
+        let (quotient, world) = (self.model.quotient(&self.cache), self.world(nodes));
         let latest = self.latest_epoch(&world);
         let looks = |id: &ServerId| matches!(world.role(*id), Some(Role::Looking(_)));
         let looking: SmallVec<[ServerId; 3]> = world.ids().filter(looks).collect();
@@ -123,8 +128,7 @@ impl Live<'_> {
         for ranks in orders(looking.len()) {
             let (mut next, mut by) = (world.clone(), SmallVec::new());
             for (id, rank) in looking.iter().zip(ranks).filter(|(_, rank)| *rank > 0) {
-                let node = next.node_mut(*id);
-                *node = quotient::with_accepted_epoch(environment, *node, Epoch(latest + rank));
+                quotient.set_accepted_epoch(next.node_mut(*id), Epoch(latest + rank));
                 by.push(*id);
             }
             let (nodes, _) = self.canonical(&next.nodes);

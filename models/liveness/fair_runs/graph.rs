@@ -2,7 +2,7 @@
 
 use crate::unbounded::Unbounded;
 use crate::unbounded::model::SearchCache;
-use crate::unbounded::quotient::{self, Retain};
+use crate::unbounded::quotient::Retain;
 use crate::zab::explain::describe_action;
 use crate::zab::model::Action;
 use crate::zab::state::{Budget, CachedProcess, Inbox, Node, World};
@@ -181,7 +181,8 @@ impl<'a> Live<'a> {
 
     /// Returns the latest epoch that the canonical form of a state refers to, including promises.
     pub fn latest_epoch(&self, world: &World) -> u32 {
-        quotient::epochs(&self.cache.parts, world, PROMISES).ilog2()
+        let quotient = self.model.quotient(&self.cache);
+        quotient.latest_epoch(world, PROMISES)
     }
 
     /// Converts the nodes to canonical form, which renumbers epochs but not server ids. Also
@@ -190,9 +191,9 @@ impl<'a> Live<'a> {
         let states = nodes.iter().map(|node| node.process.state.as_ref());
         let delivered = states.map(|state| state.map_or(Zxid::ZERO, State::committed));
         let after = delivered.min().unwrap_or(Zxid::ZERO);
-        let (environment, parts) = (&self.model.environment, &self.cache.parts);
+        let quotient = self.model.quotient(&self.cache);
         let retain = Retain { after, ..PROMISES };
-        let (next, numbering) = quotient::canonical(environment, parts, &self.world(nodes), retain);
+        let (next, numbering) = quotient.canonical(&self.world(nodes), retain);
         (next.nodes, numbering.trims())
     }
 }

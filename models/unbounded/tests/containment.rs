@@ -1,8 +1,8 @@
 //! Tests that the unbounded model reaches every outcome of the bounded models.
 
 use crate::unbounded::bounds::Bounds;
-use crate::unbounded::model::spec;
-use crate::unbounded::quotient::{self, QuotientCache, Retain};
+use crate::unbounded::model::{SearchCache, spec};
+use crate::unbounded::quotient::Retain;
 use crate::unbounded::{Unbounded, unmodified};
 use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
 use crate::zab::model::Action;
@@ -87,12 +87,9 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
         record: environment.intern_record(record),
         ..*world
     };
-    let (canonical, _) = quotient::canonical(
-        environment,
-        &QuotientCache::default(),
-        &world,
-        Retain::MINIMAL,
-    );
+    let (canonical, _) = model
+        .quotient(&SearchCache::default())
+        .canonical(&world, Retain::MINIMAL);
     HashSums::of(&canonical).seal(Budget::default())
 }
 

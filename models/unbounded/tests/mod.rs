@@ -4,9 +4,10 @@ mod containment;
 
 use super::action::{Action, is_between_epochs};
 use super::bounds::Bounds;
-use super::model::{self, SearchCache, role};
+use super::model::{self, SearchCache};
 use super::{Unbounded, unmodified};
 use crate::zab::bounds as budgets;
+use crate::zab::features::{OBSERVER, PENDING, SNAPSHOT};
 use crate::zab::model::{self as steps, Environment};
 use crate::zab::state::{Budget, Envelope, World, Writes};
 use explore::checked::Checked as _;
@@ -42,27 +43,13 @@ fn offers_nothing(inbox: &[Interned<Envelope>], repeated: &Envelope) -> bool {
 /// source state has a matching step.
 #[test]
 fn renumbering_commutes_with_steps() {
-    let members = Some(budgets::Reconfiguration::of_range(1, 2, 3));
     let ensembles = [
         WIDE,
         Bounds::new(3, 40),
-        Bounds {
-            observers: 1,
-            ..WIDE
-        },
-        Bounds {
-            snapshots: true,
-            ..WIDE
-        },
-        Bounds {
-            pending_saves: true,
-            ..WIDE
-        },
-        Bounds {
-            servers: 2,
-            members,
-            ..WIDE
-        },
+        WIDE.with(OBSERVER),
+        WIDE.with(SNAPSHOT),
+        WIDE.with(PENDING),
+        Bounds::new(2, 40).with_overlap().with_members(2, 3),
     ];
     let models = ensembles.map(unmodified);
     let memory = SearchCache::default(); // The default cache has no capacity.
@@ -87,7 +74,7 @@ fn renumbering_commutes_with_steps() {
                 break; // No action is enabled, because a leader that is a quorum by itself did not step down.
             };
             let action = actions[chosen];
-            let Some(next) = model.taken(&memory, &world, action) else {
+            let Some(next) = model.steps(&memory).take(&world, action) else {
                 continue;
             };
             let next = with_whole_budgets(model, model.normalize(&memory, next));
@@ -180,13 +167,13 @@ fn epoch_starts(run: &Run) -> Vec<EpochStart> {
 }
 
 fn has_started(world: &World, server: ServerId, epoch: Epoch) -> bool {
-    matches!(role(world, server), Some(Role::Leading(leader))
+    matches!(world.role(server), Some(Role::Leading(leader))
         if leader.epoch() == Some(epoch) && matches!(leader.stage, Stage::Broadcast(_)))
 }
 
 /// Returns the leader and epoch that a server follows.
 fn follows(world: &World, server: ServerId) -> Option<(ServerId, Epoch)> {
-    match role(world, server) {
+    match world.role(server) {
         Some(Role::Following(follower)) => Some((follower.leader, follower.epoch?)),
         _ => None,
     }
@@ -206,7 +193,7 @@ struct Shadow<'a> {
 
 impl Shadow<'_> {
     fn take(&mut self, action: Action) {
-        let next = self.model.taken(self.memory, &self.world, action);
+        let next = self.model.steps(self.memory).take(&self.world, action);
         let next = next.unwrap_or_else(|| panic!("{action:?} is not enabled in\n{:?}", self.world));
         self.world = with_whole_budgets(self.model, self.model.normalize(self.memory, next));
     }
@@ -214,7 +201,7 @@ impl Shadow<'_> {
     /// Returns the fault that ends the current role of a server in this run.
     fn loss(&mut self, server: ServerId) -> Option<steps::Action> {
         let lost = self.lost.remove(&server);
-        match role(&self.world, server) {
+        match self.world.role(server) {
             Some(Role::Looking(_)) => {
                 lost.filter(|lost| matches!(lost, steps::Action::Crash { .. }))
             }
@@ -400,9 +387,6 @@ fn claim_names_its_assumptions_and_is_never_vacuous() {
     ] {
         assert!(plain.contains(assumption), "{plain}");
     }
-    let snapshots = Bounds {
-        snapshots: true,
-        ..Bounds::new(3, 2)
-    };
+    let snapshots = Bounds::new(3, 2).with(SNAPSHOT);
     assert!(!claim(snapshots).expect("a claim").contains("no snapshots"));
 }
