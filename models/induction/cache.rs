@@ -80,9 +80,9 @@ impl StepCache {
         step.check_omissions(&self.zab, before.state());
         let mut after = Server::normalized(before.id, step.process);
         if self.universe.snapshots {
-            // This model has no epoch ids, so a server with a snapshot from an epoch can mistake a repeated
-            // NewEpoch for a different history and reject it. For safety, a rejection is equivalent to a
-            // lost message.
+            // This model has no epoch ids, so a server with a snapshot from an epoch can mistake a
+            // repeated NewEpoch for a different history and reject it. For safety, a rejection is
+            // equivalent to a lost message.
             step.sent
                 .retain(|e| !matches!(e.message, Message::Reject(_)));
             let state = after.state();
@@ -126,7 +126,8 @@ impl StepCache {
             }
             Input::Snapshot(zxid, active) => {
                 let mut process = server.process.clone();
-                // The leader retains the transactions that its active learners have not acknowledged.
+                // The leader retains the transactions that its active learners have not
+                // acknowledged.
                 if server.state().broadcast().is_some()
                     && let Some(Role::Leading(leader)) = process.role_mut()
                 {

@@ -96,8 +96,8 @@ struct StepCheck<'a> {
 }
 
 impl StepCheck<'_> {
-    /// Evaluates the lemmas after the step. `later` holds the ghost states to which earlier steps from
-    /// the same ghost state have led.
+    /// Evaluates the lemmas after the step. `later` holds the ghost states to which earlier steps
+    /// from the same ghost state have led.
     fn run(&mut self, cache: &mut StepCache, context: &Context<'_>, later: &mut Vec<NextGhost>) {
         if self.step.leaves_behind {
             self.found(cache, "late_joiner_caught_up", None);
@@ -135,8 +135,8 @@ impl StepCheck<'_> {
     /// Checks the lemmas for the server that took the step and for the messages that it sent.
     fn check_outcome(&mut self, cache: &StepCache, then: &Facts, listed: Option<&Candidates>) {
         let after = cache.server(self.step.after);
-        // The ghost state ignores pending promises, so a server can leave the universe before the ghost
-        // state does.
+        // The ghost state ignores pending promises, so a server can leave the universe before the
+        // ghost state does.
         let is_within_universe = after.state().storage.accepted_epoch.0 <= cache.universe.epochs;
         let listed = listed.filter(|_| is_within_universe);
         let is_listed = listed.map(|listed| listed.server_set.contains(&self.step.after));
@@ -152,8 +152,8 @@ impl StepCheck<'_> {
         }
     }
 
-    /// Checks the lemmas for the new ghost state, the other servers and all messages, after the step
-    /// changed the ghost state.
+    /// Checks the lemmas for the new ghost state, the other servers and all messages, after the
+    /// step changed the ghost state.
     fn check_others(&mut self, cache: &StepCache, context: &Context<'_>, then: &Facts) {
         let not_listed = (!context.covers(&then.ghost)).then_some(NOT_LISTED);
         if let Some(violated) = lemmas::violated_by_ghost(&then.ghost).or(not_listed) {
@@ -173,8 +173,8 @@ impl StepCheck<'_> {
         }
     }
 
-    /// Reports a violation. `subject` is the server or message that violates the lemma, or `None` if
-    /// the ghost state or the step itself does.
+    /// Reports a violation. `subject` is the server or message that violates the lemma, or `None`
+    /// if the ghost state or the step itself does.
     fn found(&mut self, cache: &StepCache, violated: &'static str, subject: Option<&dyn Display>) {
         let (before, then) = (&self.before.facts.ghost, self.next_ghost(cache));
         self.report.found(violated, || {

@@ -99,11 +99,13 @@ impl Ghost {
         let promises = self.servers.iter().map(|server| server.accepted);
         promises.max().unwrap_or_default()
     }
+
     pub fn proposal(&self, id: ServerId) -> Option<EpochProposal> {
         self.proposals[index(id)]
     }
 
-    /// Returns the summary of a history that ends at `last_zxid` in the current epoch of server `id`.
+    /// Returns the summary of a history that ends at `last_zxid` in the current epoch of server
+    /// `id`.
     pub fn summary(&self, id: ServerId, last_zxid: Zxid) -> StateSummary {
         StateSummary {
             current_epoch: self.server(id).current(),
@@ -126,6 +128,7 @@ impl Ghost {
     pub fn initial(&self, epoch: Epoch) -> Option<Zxid> {
         self.epoch_start(epoch).map(|start| start.initial)
     }
+
     /// Returns the last zxid of the history of an epoch.
     pub fn end(&self, epoch: Epoch) -> Option<Zxid> {
         self.epoch_start(epoch).map(|start| start.end)

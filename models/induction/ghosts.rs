@@ -55,9 +55,9 @@ impl Universe {
     fn with_epoch(self, ghost: &Ghost, epoch: Epoch) -> Vec<Ghost> {
         let (mut all, slot) = (vec![*ghost], epoch.0 as usize - 1);
         for initial in ghost.ends() {
-            let room = (self.max_history - ghost.back_from(initial).count()) as u32;
+            let capacity = (self.max_history - ghost.back_from(initial).count()) as u32;
             for leader in SERVERS {
-                let proposed = (1..=room).map(|counter| Zxid::new(epoch, counter));
+                let proposed = (1..=capacity).map(|counter| Zxid::new(epoch, counter));
                 for end in std::iter::once(initial).chain(proposed) {
                     let mut next = *ghost;
                     next.epochs[slot] = Some(EpochStart {

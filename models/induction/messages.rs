@@ -27,8 +27,8 @@ pub fn all(facts: &Facts) -> Vec<Envelope> {
 fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>> {
     let (ghost, sender) = (&facts.ghost, facts.ghost.server(src));
     let mut all = Vec::new();
-    // FollowerInfo can report a promise that a crash later loses, so allow any epoch. No lemma depends
-    // on it.
+    // FollowerInfo can report a promise that a crash later loses, so allow any epoch. No lemma
+    // depends on it.
     for accepted_epoch in (0..=ghost.latest_promise().0.max(facts.universe.epochs)).map(Epoch) {
         all.push(Message::FollowerInfo(FollowerInfo { accepted_epoch }));
     }

@@ -24,9 +24,10 @@ impl Deref for Server {
 }
 
 impl Server {
-    /// Creates server `id` from a running process, and normalizes the fields that do not affect later
-    /// steps. A follower that has joined the epoch forgets the leader's earlier history. A leader whose
-    /// epoch has started treats all peers as active, because it responds to all of them.
+    /// Creates server `id` from a running process, and normalizes the fields that do not affect
+    /// later steps. A follower that has joined the epoch forgets the leader's earlier history. A
+    /// leader whose epoch has started treats all peers as active, because it responds to all of
+    /// them.
     pub fn normalized(id: ServerId, mut process: Process) -> Self {
         let current = process.state.as_ref().map(|s| s.storage.current_epoch);
         match process.role_mut() {

@@ -99,7 +99,7 @@ fn induction_enumerates_every_state_of_random_runs() {
 fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
     let mut observer = Observer::new(universe);
     let environment = zab().unmodified(bounds);
-    let (mut servers, mut datagrams) = (HashSet::new(), HashSet::new());
+    let (mut servers, mut envelopes) = (HashSet::new(), HashSet::new());
     let mut stages = HashSet::new();
     for seed in 0..400 {
         let mut rng = Rng::of(seed);
@@ -130,7 +130,7 @@ fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
             }
             for envelope in world.network() {
                 let envelope: Envelope = translated(&observer, envelope.get());
-                datagrams.insert(envelope.clone());
+                envelopes.insert(envelope.clone());
                 let message = format!("{at}: {envelope:?} is not listed");
                 assert!(observer.lists_message(envelope), "{message}");
             }
@@ -155,5 +155,5 @@ fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
         }
     }
     // Check that the runs were diverse.
-    assert!(servers.len() > 300 && datagrams.len() > 100 && stages.len() == 8);
+    assert!(servers.len() > 300 && envelopes.len() > 100 && stages.len() == 8);
 }

@@ -1,9 +1,9 @@
 //! Tests of the checker: comparison with stateright's search, recorded counts, and mutants.
 
+mod distributed;
 mod exploration;
 mod induction;
 mod reductions;
-mod together;
 
 use crate::liveness::convergence;
 use crate::mutants::{self, cases};

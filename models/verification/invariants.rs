@@ -8,6 +8,9 @@
 //! Spec: `spec/invariants.toml`.
 
 /// Returns a [`Violation`] with the formatted message unless the condition is true.
+///
+/// The coverage and mutation tools do not look into a macro call. Bind a condition that has
+/// operators to a variable first.
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
         if !$condition {
@@ -290,7 +293,7 @@ fn whole<P: Recorded>(storage: &Storage<P>) -> impl Iterator<Item = &Entry<P::Tx
 /// A running server.
 type Running<'a, P> = (ServerId, &'a State<P>);
 
-/// A server, its storage, and a phrase that tells whether that storage is in memory or on disk.
+/// A server, its storage, and a phrase that states whether that storage is in memory or on disk.
 type Stored<'a, P> = (ServerId, &'a Storage<P>, &'static str);
 
 impl<'a, P: Recorded> Ensemble<'a, P> {
@@ -350,8 +353,9 @@ impl<'a, P: Recorded> Ensemble<'a, P> {
 fn leadership1<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (i, epoch, _) in e.established() {
         for (j, other, _) in e.established() {
+            let is_sole_leader = i == j || epoch != other;
             ensure!(
-                i == j || epoch != other,
+                is_sole_leader,
                 "server {i} and server {j} are established leaders of epoch {epoch}"
             );
         }
@@ -368,8 +372,9 @@ fn two_leaders_at_once<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// Invariant: over the whole run, each epoch has at most one established leader.
 fn leadership2<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (epoch, all) in &e.record.leaders {
+        let has_one_leader = all.len() <= 1;
         ensure!(
-            all.len() <= 1,
+            has_one_leader,
             "epoch {epoch} has been led by {}",
             servers(*all)
         );
@@ -385,10 +390,11 @@ fn two_epochs_led<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// Invariant: of any two servers, one has delivered a prefix of what the other has delivered.
 fn prefix_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for ((i, a), (j, b)) in e.pairs_of_running() {
+        let is_consistent = a.committed() == Zxid::ZERO
+            || b.committed() == Zxid::ZERO
+            || delivered(a).iter().zip(delivered(b)).all(|(x, y)| *x == y);
         ensure!(
-            a.committed() == Zxid::ZERO
-                || b.committed() == Zxid::ZERO
-                || delivered(a).iter().zip(delivered(b)).all(|(x, y)| *x == y),
+            is_consistent,
             "server {i} has delivered {}, server {j} has delivered {}; neither is a prefix of the \
              other",
             list::<P>(delivered(a)),
@@ -468,8 +474,7 @@ fn total_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     };
     e.pairs_of_running().try_for_each(|((i, a), (j, b))| {
         let (a, b) = (delivered(a), delivered(b));
-        check(i, &a, j, &b)?;
-        check(j, &b, i, &a)
+        check(i, &a, j, &b).and(check(j, &b, i, &a))
     })
 }
 
@@ -515,8 +520,9 @@ fn two_of_one_epoch_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 fn global_primary_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
         for pair in delivered(state).windows(2) {
+            let is_ordered = pair[0].zxid.epoch() <= pair[1].zxid.epoch();
             ensure!(
-                pair[0].zxid.epoch() <= pair[1].zxid.epoch(),
+                is_ordered,
                 "server {id} has delivered {} before {}, which is from an earlier epoch",
                 entry::<P>(pair[0]),
                 entry::<P>(pair[1])
@@ -584,8 +590,9 @@ fn committed_survives<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     let latest = e.record.leaders.last().map(|(epoch, _)| *epoch);
     for (id, epoch, state) in e.established() {
         let prefix = whole(state.storage()).take_while(|t| t.zxid <= last.zxid);
+        let survives = Some(epoch) != latest || prefix.eq(&e.record.delivered);
         ensure!(
-            Some(epoch) != latest || prefix.eq(&e.record.delivered),
+            survives,
             "{} has been delivered; server {id}, the leader of epoch {epoch}, has {}",
             list::<P>(&e.record.delivered),
             history(state.storage())
@@ -604,8 +611,9 @@ fn leader_after_delivery<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 fn history_identified<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (position, (i, a, here)) in e.stored().enumerate() {
         for (j, b, there) in e.stored().skip(position + 1) {
+            let is_identified = a.history == b.history || agree(a, b);
             ensure!(
-                a.history == b.history || agree(a, b),
+                is_identified,
                 "server {i} has {} {here}, server {j} has {} {there}: they contain the same zxid, \
                  but differ at or before it",
                 history(a),
@@ -639,8 +647,9 @@ fn initial_history<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, storage, location) in e.stored() {
         let epoch = storage.current_epoch;
         for zxid in e.initial_ends(epoch) {
+            let is_held = epoch != storage.accepted_epoch || holds(storage, zxid);
             ensure!(
-                epoch != storage.accepted_epoch || holds(storage, zxid),
+                is_held,
                 "server {id} has adopted epoch {epoch} {location}, with {}; \
                  the epoch's initial history ends at {zxid}",
                 history(storage)
@@ -662,9 +671,11 @@ fn history_adopted<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 fn epochs_ordered<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, storage, location) in e.stored() {
         let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+        let is_ordered = current <= accepted;
         ensure!(
-            current <= accepted,
-            "server {id} has current epoch {current} {location}, above its accepted epoch {accepted}"
+            is_ordered,
+            "server {id} has current epoch {current} {location}, above its accepted epoch \
+             {accepted}"
         );
     }
     Ok(())

@@ -10,12 +10,13 @@ pub use verification::CrashOutcome;
 
 /// One step of the model.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
     /// A message arrives. It stays in the network and can arrive again.
     Deliver(Interned<Envelope>),
     /// The oldest pending save of a server becomes durable.
     Flush(ServerId),
-    /// The election oracle names the leader for a LOOKING server.
+    /// The election oracle names the `leader` for a LOOKING `server`.
     Elect { server: ServerId, leader: ServerId },
     /// A server that has a quorum for its vote stops waiting for a better vote.
     Finalize(ServerId),
@@ -23,18 +24,19 @@ pub enum Action {
     Write(ServerId),
     /// A leader or follower times out on all its peers and goes LOOKING.
     Timeout(ServerId),
-    /// A leader times out on one learner and disconnects it.
+    /// A leader times out on the learner `peer` and disconnects it.
     PeerTimeout { server: ServerId, peer: ServerId },
     /// A server receives a report of which peers are reachable.
     Links { server: ServerId, links: Links },
-    /// A server crashes.
+    /// A server crashes, and `left` describes which of its pending saves survive.
     Crash {
         server: ServerId,
         left: CrashOutcome,
     },
     /// A power failure crashes all servers at once.
     Outage(OutageOutcome),
-    /// The oldest pending save of a server fails, and the server stops.
+    /// The oldest pending save of a server fails, and the server stops. `torn` is as in
+    /// [`CrashOutcome`].
     DiskError { server: ServerId, torn: u8 },
     /// A server crashes, and its disk is replaced by an empty one.
     Wipe(ServerId),
@@ -134,6 +136,7 @@ impl OutageOutcome {
     pub(super) fn can_store(left: &CrashOutcome) -> bool {
         left.kept <= 14 && left.torn <= 15
     }
+
     pub(super) fn with(self, server: ServerId, left: CrashOutcome) -> Self {
         let mut bytes = self.0.to_le_bytes();
         bytes[usize::from(server.0) - 1] = left.kept.min(14) << 4 | left.torn.min(15);

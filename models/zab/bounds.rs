@@ -72,6 +72,7 @@ pub struct Bounds {
 
 /// The reason why bounds are invalid. Each message names the flag to change.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum BoundsError {
     #[error("expected WRITE=IDS, for example `1=2,3`")]
     ReconfigurationSyntax,
@@ -254,6 +255,9 @@ impl Bounds {
     }
 
     /// Returns these bounds if they are consistent and each of them can have an effect.
+    ///
+    /// # Errors
+    /// Returns the first bound that cannot have an effect, or that contradicts another one.
     pub fn validate(self) -> Result<Self, BoundsError> {
         // The soundness argument for partial-order reduction covers only these bounds.
         let plain = Self {

@@ -8,6 +8,7 @@ use zab::Elections;
 
 /// The definition of a model.
 pub struct Spec {
+    /// The name and the options of the model.
     pub setting: Setting,
     /// A one-line description for `check list`.
     pub about: &'static str,
@@ -303,10 +304,14 @@ impl Spec {
     }
 
     /// Returns `bounds` if each of them can have an effect in this model.
+    ///
+    /// # Errors
+    /// Returns the first bound that cannot, or that contradicts another one.
     pub fn validate(&self, bounds: Bounds) -> Result<Bounds, BoundsError> {
         let wipes = match self.setting.disks {
             Disks::Intact => bounds.wipes,
-            Disks::Replaced | Disks::UsedAlone => 0, // These models wipe voters, so they need no observer.
+            // These models wipe voters, so they need no observer.
+            Disks::Replaced | Disks::UsedAlone => 0,
         };
         let is_zab = self.setting.name == ZAB.name;
         if bounds.por && !is_zab {

@@ -9,6 +9,7 @@ use display::svg::Diagram;
 use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::coverage::Coverage;
 use serde_json::{Value, json};
+use types::ServerId;
 use verification::Mutant;
 use verification::invariants::{Invariant, LastStep};
 use verification::prelude::*;
@@ -130,7 +131,10 @@ impl Environment {
 
 /// Encodes an action for a trace file.
 fn saved(action: &Action) -> Value {
-    let crash = |(server, CrashOutcome { kept, torn })| json!({ "server": server, "kept": kept, "torn": torn });
+    let crash = |(server, left): (ServerId, CrashOutcome)| {
+        let CrashOutcome { kept, torn } = left;
+        json!({ "server": server, "kept": kept, "torn": torn })
+    };
     match action {
         Action::Deliver(envelope) => {
             let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);

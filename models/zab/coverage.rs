@@ -115,7 +115,8 @@ impl Input {
         }
     }
 
-    /// Counts one step of a server whose state was `before`, or that was down if `before` is `None`.
+    /// Counts one step of a server whose state was `before`, or that was down if `before` is
+    /// `None`.
     pub(super) fn count(
         self,
         coverage: &Coverage,

@@ -1,7 +1,8 @@
 //! Bounded models of Zab: the production actor with an unreliable network, crashes and disk faults.
 //!
 //! `catalogue` lists the models and `model` defines one. `enabled` lists the actions in a state,
-//! `transition` runs the handlers for one action, and `successors` computes the next states.
+//! `transition` runs the handlers for one action, and `successors` computes the next states. The
+//! simulated server itself is in the `verification` crate, because the induction uses it too.
 //!
 //! This module may depend on `explore`, `search` and `display`.
 
@@ -13,19 +14,19 @@ pub mod coverage;
 pub mod diagram;
 mod enabled;
 pub mod events;
-pub mod explain;
-pub mod faults;
-pub mod features;
-pub mod graph;
+pub(crate) mod explain;
+pub(crate) mod faults;
+pub(crate) mod features;
+pub(crate) mod graph;
 pub mod model;
-pub mod node;
+pub(crate) mod node;
 mod packed;
-pub mod por;
-pub mod properties;
+pub(crate) mod por;
+pub(crate) mod properties;
 pub mod state;
-pub mod successors;
-pub mod symmetry;
-pub mod timers;
-pub mod transition;
+pub(crate) mod successors;
+pub(crate) mod symmetry;
+pub(crate) mod timers;
+mod transition;
 
-pub use verification::transaction;
+pub(crate) use verification::transaction;

@@ -27,7 +27,9 @@ pub use super::action::Action;
 /// The options that distinguish the models in the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
+    /// The name of the model on the command line.
     pub name: &'static str,
+    /// Whether the servers or an oracle elect the leader.
     pub elections: Elections,
     /// Whether all servers are initially down and can start in any order.
     pub start_down: bool,
@@ -106,27 +108,34 @@ pub trait LivenessCheck: Send + Sync {
 pub struct Environment {
     /// An id that is unique among the models in this process. Thread-local caches use it as a key.
     pub id: u64,
+    /// The name and the options of the model.
     pub setting: Setting,
+    /// The size of the ensemble and the budgets.
     pub bounds: Bounds,
+    /// The actor that all servers run.
     pub zab: Zab<Writes>,
     /// The command-line name of the mutant, if the model runs one.
     pub mutant: Option<&'static str>,
+    /// The invariants that the model checks.
     pub invariants: Vec<Invariant<Writes>>,
+    /// The invariants, then their witnesses, then the liveness properties.
     pub properties: Vec<Property<Self>>,
     /// For each witness in `properties`, the index of an invariant that uses this witness.
-    pub witnesses: Vec<usize>,
-    pub renamings: Renamings,
-    pub processes: Interner<CachedProcess>,
-    pub envelopes: Interner<Envelope>,
-    pub nodes: Interner<Node>,
-    pub effects: Interner<Effect>,
+    pub(crate) witnesses: Vec<usize>,
+    pub(crate) renamings: Renamings,
+    pub(crate) processes: Interner<CachedProcess>,
+    pub(crate) envelopes: Interner<Envelope>,
+    pub(crate) nodes: Interner<Node>,
+    pub(crate) effects: Interner<Effect>,
     /// The number of distinct local steps computed so far.
-    pub steps: AtomicU32,
-    pub records: Interner<Record<u8>>,
-    pub scopes: Scopes,
+    pub(crate) steps: AtomicU32,
+    pub(crate) records: Interner<Record<u8>>,
+    pub(crate) scopes: Scopes,
+    /// The number of steps by input and by phase.
     pub coverage: Coverage,
     /// A description of the first server that was found without a timer that its role needs.
     pub missing_timer: OnceLock<String>,
+    /// The evaluator of the liveness properties, if the model has any.
     pub liveness: Option<Arc<dyn LivenessCheck>>,
     /// A state that replaces the initial states, so that a search can continue an earlier run.
     pub start: Option<World>,

@@ -190,7 +190,8 @@ impl Environment {
         asked: Predicates,
     ) -> Evaluation {
         if world.nodes.len() == 1 {
-            return self.observe(world, |all| self.evaluate(asked, all)); // A single server has no pairs.
+            // A single server has no pairs.
+            return self.observe(world, |all| self.evaluate(asked, all));
         }
         let ask = |scope: Scope, nodes: &[Interned<Node>], record: &Record<u8>| {
             let asked = self.scopes.0[scope as usize].and(asked);

@@ -23,7 +23,9 @@ pub type OwnSteps = SmallVec<[&'static LocalStep; 6]>;
 
 /// A [`Process`] with derived values and a cache of its steps.
 pub struct CachedProcess {
+    /// The server and its disk.
     pub process: Process,
+    /// A summary of the disk.
     pub mark: DurableMark,
     /// Whether the server follows another server.
     pub follows: bool,
@@ -75,13 +77,21 @@ impl Hash for CachedProcess {
 /// The remaining budget for each kind of event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
+    /// Client writes.
     pub writes: u8,
+    /// Timeouts after which a server goes LOOKING.
     pub timeouts: u8,
+    /// Crashes of one server.
     pub crashes: u8,
+    /// Crashes of all servers at once.
     pub outages: u8,
+    /// Failed saves.
     pub disk_errors: u8,
+    /// Disks that are replaced or used standalone.
     pub wipes: u8,
+    /// Timeouts of one learner, or reports of reachable peers.
     pub link_failures: u8,
+    /// Snapshots.
     pub snapshots: u8,
 }
 
@@ -169,6 +179,7 @@ pub struct World {
     pub nodes: SmallVec<[Interned<Node>; 4]>,
     /// The ghost state: the facts about the past that the invariants need.
     pub record: Interned<Record<u8>>,
+    /// The events that can still occur.
     pub budget: Budget,
     /// The hash of the state. See [`HashSums::seal`].
     pub fingerprint: u64,
@@ -195,10 +206,13 @@ impl World {
     pub fn seal(&mut self) {
         self.fingerprint = HashSums::of(self).seal(self.budget);
     }
+
+    /// Returns a server with the messages in flight to it.
     pub fn node(&self, id: ServerId) -> Interned<Node> {
         self.nodes[usize::from(id.0) - 1]
     }
 
+    /// Returns a server and its disk.
     pub fn server(&self, id: ServerId) -> Interned<CachedProcess> {
         self.node(id).process
     }
@@ -218,6 +232,7 @@ impl World {
         self.state(id).map(State::role)
     }
 
+    /// Returns the ids of all servers.
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.nodes.len() as u8).map(ServerId)
     }
@@ -238,18 +253,15 @@ impl World {
 pub struct HashSums(SmallVec<[u64; 6]>);
 
 impl HashSums {
+    /// Computes the sums of a state.
     pub fn of(world: &World) -> Self {
         let mut sums = Self(SmallVec::from_slice(world.record.images()));
         for node in &world.nodes {
-            sums.add(node.images());
+            for (sum, image) in sums.0.iter_mut().zip(node.images()) {
+                *sum = sum.wrapping_add(*image);
+            }
         }
         sums
-    }
-
-    pub fn add(&mut self, images: &[u64]) {
-        for (sum, image) in self.0.iter_mut().zip(images) {
-            *sum = sum.wrapping_add(*image);
-        }
     }
 
     /// Replaces the hashes of one component.
@@ -268,7 +280,8 @@ impl HashSums {
 
 impl Clone for HashSums {
     fn clone(&self) -> Self {
-        Self(SmallVec::from_slice(&self.0)) // This is one memcpy. A derived `Clone` copies each element.
+        // This is one memcpy. A derived `Clone` copies each element.
+        Self(SmallVec::from_slice(&self.0))
     }
 }
 
@@ -289,7 +302,9 @@ pub fn sort_inbox(inbox: &mut Inbox) {
 
 /// A server, its disk, and the messages in flight to it.
 pub struct Node {
+    /// The id of the server.
     pub id: ServerId,
+    /// The server and its disk.
     pub process: Interned<CachedProcess>,
     /// The messages in flight, sorted by hash.
     pub inbox: Inbox,
@@ -315,19 +330,23 @@ impl Hash for Node {
 /// state of the sender.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Effect {
+    /// The sender after the step.
     pub from: Sender,
+    /// The messages, in their canonical order.
     pub sent: SmallVec<[Interned<Envelope>; 4]>,
 }
 
 /// An [`Effect`] with its recipient.
 #[derive(Clone, Copy)]
 pub struct RemoteEffect {
+    /// The recipient.
     pub to: ServerId,
     /// Whether earlier messages of the sender may have become obsolete, because the sender made
     /// data durable or found a leader.
     pub changes_sender: bool,
     /// The interned number of `effect`, stored here to avoid a memory access.
     pub number: u32,
+    /// The effect on the recipient.
     pub effect: Interned<Effect>,
 }
 
@@ -345,10 +364,13 @@ impl RemoteEffect {
 pub struct LocalStep {
     /// A number that is unique among the steps of this model.
     pub number: u32,
+    /// The server that takes the step.
     pub server: ServerId,
     /// See [`Action::spends`](super::action::Action::spends).
     pub spends: u64,
+    /// The point at which partial-order reduction takes the step.
     pub timing: Timing,
+    /// The server after the step.
     pub after: Interned<CachedProcess>,
     /// The interned number of `after`, stored here to avoid a memory access.
     pub after_number: u32,
@@ -356,8 +378,11 @@ pub struct LocalStep {
     pub remote_effects: SmallVec<[RemoteEffect; 2]>,
     /// Whether the step can change which messages to this server are obsolete.
     pub view_changes: bool,
+    /// See [`Step::sent_before_durable`].
     pub sent_before_durable: bool,
+    /// See [`Step::left_behind`].
     pub left_behind: bool,
+    /// See [`Step::alone`].
     pub alone: Option<Entry<u8>>,
     /// Whether a LOOKING server becomes a leader.
     pub is_elected: bool,

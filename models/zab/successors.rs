@@ -99,7 +99,8 @@ impl Environment {
         let rules = RemainingFaults::of(budget);
         let nodes = &memory.nodes;
         let mut next = World {
-            nodes: SmallVec::from_slice(&world.nodes), // Faster than `clone`, which copies each element.
+            // Faster than `clone`, which copies each element.
+            nodes: SmallVec::from_slice(&world.nodes),
             ..*world
         };
         for edit in edits {

@@ -16,8 +16,8 @@ use verification::symmetry::Rename;
 pub struct Renamings(Vec<Vec<u8>>);
 
 impl Renamings {
-    /// Returns all permutations of the first `voters` of `size` servers, in lexicographic order. With 0
-    /// voters, the only permutation is the identity, which disables the reduction.
+    /// Returns all permutations of the first `voters` of `size` servers, in lexicographic order.
+    /// With 0 voters, the only permutation is the identity, which disables the reduction.
     pub fn of_voters(voters: u8, size: u8) -> Self {
         let mut all: Vec<Vec<u8>> = vec![vec![]];
         for _ in 0..voters {

@@ -56,11 +56,12 @@ impl Timers {
 
     /// Starts a timer, or cancels it if `duration` is `None`.
     pub fn set(&mut self, timer: Timer, duration: Option<Duration>) {
-        let rounds = duration.map(|duration| u8::try_from(duration.as_secs()));
-        let rounds = rounds
-            .transpose()
-            .expect("a timer runs for at most 255 rounds");
-        self.put(timer, rounds.map_or(0, |rounds| rounds.saturating_add(1)));
+        let rounds = |duration: Duration| {
+            let rounds =
+                u8::try_from(duration.as_secs()).expect("a timer runs for at most 255 rounds");
+            rounds.saturating_add(1)
+        };
+        self.put(timer, duration.map_or(0, rounds));
     }
 
     /// Applies the timer commands of a step.

@@ -153,7 +153,8 @@ impl Environment {
         let Some(change) = self.bounds.reconfigure.filter(|r| r.write == number) else {
             return number;
         };
-        // The unbounded model reconfigures repeatedly and alternates between the two sets of voters.
+        // The unbounded model reconfigures repeatedly and alternates between the two sets of
+        // voters.
         if self.zab.voter_config(state).now.voters == change.voters() {
             transaction::proposing(self.zab.config.membership.voters)
         } else {

@@ -64,14 +64,12 @@ impl<P: Payload> Step<'_, '_, P> {
                 zxid,
                 txn: txn.clone(),
             };
-            self.send(
-                peer,
-                Message::Propose(Proposal {
-                    epoch,
-                    after,
-                    entry,
-                }),
-            );
+            let proposal = Proposal {
+                epoch,
+                after,
+                entry,
+            };
+            self.send(peer, Message::Propose(proposal));
         }
 
         if zxid.counter() >= self.zab.config.max_counter {
@@ -218,18 +216,12 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     pub(crate) fn send_commit(&mut self, peer: ServerId, zxid: Zxid) {
-        let (epoch, counts) = (
-            self.broadcast().epoch,
-            self.state.counts_toward_quorum(peer),
-        );
-        self.send(
-            peer,
-            Message::Commit(Commit {
-                epoch,
-                zxid,
-                counts,
-            }),
-        );
+        let commit = Commit {
+            epoch: self.broadcast().epoch,
+            zxid,
+            counts: self.state.counts_toward_quorum(peer),
+        };
+        self.send(peer, Message::Commit(commit));
     }
 }
 

@@ -443,10 +443,8 @@ impl<P: Payload> Step<'_, '_, P> {
         };
         // The selected history defines the membership, and therefore the quorum.
         let servers = supporters.iter().map(|(peer, _)| **peer).chain([self.me]);
-        if !self
-            .zab
-            .is_quorum(self.zab.voter_config_of(history), &servers.collect())
-        {
+        let voters = self.zab.voter_config_of(history);
+        if !self.zab.is_quorum(voters, &servers.collect()) {
             return None;
         }
         let disks = self.group_by_disk_state(supporters.iter().copied());

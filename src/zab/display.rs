@@ -3,14 +3,10 @@
 //! Spec: `spec/8-reports.md`.
 
 use crate::history::{Difference, Entry, Payload};
-use crate::message::{
-    Ack, AckEpoch, Commit, FollowerInfo, Inform, Message, NewEpoch, NewLeader, Proposal, Rejection,
-    SyncStep,
-};
-use crate::state::{Broadcast, Follower, Leader, Role, Stage};
-use crate::vote::{Election, Notification, PeerState};
+use crate::message::Message;
+use crate::state::{Role, Stage};
+use crate::vote::{Notification, PeerState};
 use std::fmt::{self, Display, Formatter};
-use types::Round;
 
 /// The maximum number of transactions that are listed. A longer list shows only its first and last
 /// transaction.
@@ -19,87 +15,45 @@ const MAX_LISTED: usize = 8;
 /// Uses the names from ZooKeeper's logs where ZooKeeper has the same message.
 impl<P: Payload> Display for Message<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let counted = |counts| if counts { "" } else { ", not counted yet" };
         match self {
-            Self::Notification(notification) => write!(f, "Notification({notification})"),
-            Self::FollowerInfo(FollowerInfo { accepted_epoch }) => {
-                write!(f, "FollowerInfo(accepted {accepted_epoch})")
+            Self::Notification(m) => write!(f, "Notification({m})"),
+            Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
+            Self::NewEpoch(m) => {
+                let (epoch, current, last) = (m.epoch, m.current_epoch, m.last_zxid);
+                write!(f, "NewEpoch({epoch}, leader has {current}/{last})")
             }
-            Self::NewEpoch(NewEpoch {
-                epoch,
-                current_epoch,
-                last_zxid,
-                ..
-            }) => {
-                write!(
-                    f,
-                    "NewEpoch({epoch}, leader has {current_epoch}/{last_zxid})"
-                )
-            }
-            Self::AckEpoch(AckEpoch {
-                epoch,
-                current_epoch,
-                last_zxid,
-                promise,
-                newer,
-                ..
-            }) => {
-                write!(f, "AckEpoch({epoch}, has {current_epoch}/{last_zxid}")?;
-                if !promise {
+            Self::AckEpoch(m) => {
+                let (epoch, current, last) = (m.epoch, m.current_epoch, m.last_zxid);
+                write!(f, "AckEpoch({epoch}, has {current}/{last}")?;
+                if !m.promise {
                     f.write_str(", no promise")?;
                 }
-                if let Some(step) = newer {
+                if let Some(step) = &m.newer {
                     write!(f, ", here is {step}")?;
                 }
                 f.write_str(")")
             }
-            Self::Reject(Rejection {
-                epoch, divergence, ..
-            }) => write!(f, "Reject(epoch {epoch}: {divergence})"),
-            Self::Sync(SyncStep { epoch, step, .. }) => write!(f, "{step} of epoch {epoch}"),
-            Self::NewLeader(NewLeader {
-                epoch,
-                last_zxid,
-                counts,
-                ..
-            }) => {
-                let counts = Counts(*counts);
-                write!(f, "NewLeader({epoch}, begins with {last_zxid}{counts})")
+            Self::Reject(m) => write!(f, "Reject(epoch {}: {})", m.epoch, m.divergence),
+            Self::Sync(m) => write!(f, "{} of epoch {}", m.step, m.epoch),
+            Self::NewLeader(m) => {
+                let (epoch, last, note) = (m.epoch, m.last_zxid, counted(m.counts));
+                write!(f, "NewLeader({epoch}, begins with {last}{note})")
             }
-            Self::Propose(Proposal {
-                epoch,
-                after,
-                entry,
-            }) => {
-                let entry = entries::<P>([entry]);
-                write!(f, "Propose(epoch {epoch}, {entry} after {after})")
+            Self::Propose(m) => {
+                let entry = entries::<P>([&m.entry]);
+                write!(f, "Propose(epoch {}, {entry} after {})", m.epoch, m.after)
             }
-            Self::Ack(Ack { epoch, zxid }) => write!(f, "Ack(epoch {epoch}, up to {zxid})"),
-            Self::Commit(Commit {
-                epoch,
-                zxid,
-                counts,
-            }) => {
-                let counts = Counts(*counts);
-                write!(f, "Commit(epoch {epoch}, up to {zxid}{counts})")
+            Self::Ack(m) => write!(f, "Ack(epoch {}, up to {})", m.epoch, m.zxid),
+            Self::Commit(m) => {
+                let note = counted(m.counts);
+                write!(f, "Commit(epoch {}, up to {}{note})", m.epoch, m.zxid)
             }
-            Self::Inform(Inform {
-                epoch,
-                after,
-                entry,
-            }) => {
-                let entry = entries::<P>([entry]);
-                write!(f, "Inform(epoch {epoch}, {entry} after {after})")
+            Self::Inform(m) => {
+                let entry = entries::<P>([&m.entry]);
+                write!(f, "Inform(epoch {}, {entry} after {})", m.epoch, m.after)
             }
         }
-    }
-}
-
-/// Displays a note if the receiver does not count toward a quorum, and nothing otherwise.
-struct Counts(bool);
-
-impl Display for Counts {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0 { "" } else { ", not counted yet" })
     }
 }
 
@@ -154,78 +108,54 @@ impl<P: Payload> Display for Role<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             // The round stays zero if elections are external.
-            Self::Looking(Election {
-                round: Round { count: 0, .. },
-                ..
-            }) => f.write_str("LOOKING"),
-            Self::Looking(Election {
-                round,
-                vote,
-                supporters,
-            }) => {
-                let with: Vec<_> = supporters.iter().map(|id| id.to_string()).collect();
-                let (leader, with) = (vote.leader, with.join(" "));
+            Self::Looking(election) if election.round.count == 0 => f.write_str("LOOKING"),
+            Self::Looking(election) => {
+                let with = Vec::from_iter(election.supporters.iter().map(|id| id.to_string()));
+                let (round, leader, with) = (election.round, election.vote.leader, with.join(" "));
                 write!(f, "LOOKING in round {round} for {leader} with {with}")
             }
-            Self::Following(Follower {
-                leader,
-                epoch,
-                serving,
-                ..
-            }) => {
-                write!(f, "FOLLOWING {leader}")?;
-                if let Some(epoch) = epoch {
+            Self::Following(follower) => {
+                write!(f, "FOLLOWING {}", follower.leader)?;
+                if let Some(epoch) = follower.epoch {
                     write!(f, " in epoch {epoch}")?;
                 }
-                f.write_str(if *serving { ", serving" } else { "" })
+                f.write_str(if follower.serving { ", serving" } else { "" })
             }
-            Self::Leading(Leader { stage, .. }) => write!(f, "LEADING{stage}"),
+            Self::Leading(leader) => write!(f, "LEADING{}", leader.stage),
         }
     }
 }
 
 impl<P: Payload> Display for Stage<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (stage, each): (String, Vec<String>) = match self {
-            Self::Discovery { .. } => (", discovery".to_owned(), Vec::new()),
-            Self::NewEpoch { epoch, reports } => (
-                format!(", proposes epoch {epoch}"),
-                reports
-                    .iter()
-                    .map(|(id, report)| {
-                        if report.promised {
-                            format!("{id} promised")
-                        } else {
-                            format!("{id} cannot promise it")
-                        }
-                    })
-                    .collect(),
-            ),
-            Self::Broadcast(Broadcast {
-                epoch,
-                acked,
-                established,
-                ..
-            }) => (
-                format!(
-                    " epoch {epoch}, {}",
-                    if *established {
-                        "established"
+        let mut learners = Vec::new();
+        match self {
+            Self::Discovery { .. } => f.write_str(", discovery")?,
+            Self::NewEpoch { epoch, reports } => {
+                write!(f, ", proposes epoch {epoch}")?;
+                for (id, report) in reports {
+                    learners.push(if report.promised {
+                        format!("{id} promised")
                     } else {
-                        "synchronizes"
-                    }
-                ),
-                acked
-                    .iter()
-                    .map(|(id, zxid)| format!("{id} has {zxid}"))
-                    .collect(),
-            ),
-        };
-        f.write_str(&stage)?;
-        if each.is_empty() {
-            Ok(())
-        } else {
-            write!(f, " ({})", each.join(", "))
+                        format!("{id} cannot promise it")
+                    });
+                }
+            }
+            Self::Broadcast(broadcast) => {
+                let progress = if broadcast.established {
+                    "established"
+                } else {
+                    "synchronizes"
+                };
+                write!(f, " epoch {}, {progress}", broadcast.epoch)?;
+                for (id, zxid) in &broadcast.acked {
+                    learners.push(format!("{id} has {zxid}"));
+                }
+            }
         }
+        if !learners.is_empty() {
+            write!(f, " ({})", learners.join(", "))?;
+        }
+        Ok(())
     }
 }

@@ -45,10 +45,8 @@ impl<P: Payload> Step<'_, '_, P> {
             // leads to a later epoch.
             Some(_) | None => {
                 let accepted_epoch = storage.accepted_epoch;
-                self.send(
-                    leader,
-                    Message::FollowerInfo(FollowerInfo { accepted_epoch }),
-                );
+                let info = FollowerInfo { accepted_epoch };
+                self.send(leader, Message::FollowerInfo(info));
             }
         }
     }
@@ -80,12 +78,8 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn repeat_new_epoch(&mut self) {
         let leader = self.leader();
         if let Stage::NewEpoch { reports, .. } = &leader.stage {
-            let waiting = leader
-                .active
-                .iter()
-                .filter(|peer| !reports.contains_key(peer));
-            let waiting: ServerSet = waiting.collect();
-            self.announce_epoch(waiting);
+            let responded: ServerSet = reports.keys().copied().collect();
+            self.announce_epoch(leader.active.difference(&responded));
         }
     }
 

@@ -102,26 +102,20 @@ impl<P: Payload> Step<'_, '_, P> {
                 Difference::Trunc { to, .. } => *to = initial.min(*to),
                 Difference::Snap { snapshot, .. } => last_zxid = initial.max(snapshot.zxid),
             }
-            let lineage = lineage.clone();
-            self.send(
-                peer,
-                Message::Sync(SyncStep {
-                    epoch,
-                    step,
-                    lineage,
-                }),
-            );
-        }
-        let counts = self.state.counts_toward_quorum(peer);
-        self.send(
-            peer,
-            Message::NewLeader(NewLeader {
+            let sync = SyncStep {
                 epoch,
-                last_zxid,
-                lineage,
-                counts,
-            }),
-        );
+                step,
+                lineage: lineage.clone(),
+            };
+            self.send(peer, Message::Sync(sync));
+        }
+        let new_leader = NewLeader {
+            epoch,
+            last_zxid,
+            lineage,
+            counts: self.state.counts_toward_quorum(peer),
+        };
+        self.send(peer, Message::NewLeader(new_leader));
     }
 }
 
@@ -152,12 +146,8 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Err(divergence) = self.check_truncation(&lineage) {
             return self.reject_leader(peer, epoch, divergence);
         }
-        let Some(history) = self
-            .state
-            .storage
-            .history
-            .apply(&step, self.state.committed)
-        else {
+        let own = &self.state.storage.history;
+        let Some(history) = own.apply(&step, self.state.committed) else {
             // The step does not start where this history ends, or it is malformed or would remove a
             // committed transaction.
             return StepOutcome::Ignored(Ignored::Gap);

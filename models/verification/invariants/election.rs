@@ -14,10 +14,11 @@ pub fn one_leader_per_round<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         let Some(round) = leading_round(a).filter(|round| leading_round(b) == Some(*round)) else {
             continue;
         };
+        let is_exclusive = !is_supported(e, i, a, round)
+            || !is_supported(e, j, b, round)
+            || !share_membership(e.zab.voter_config(a), e.zab.voter_config(b));
         ensure!(
-            !is_supported(e, i, a, round)
-                || !is_supported(e, j, b, round)
-                || !share_membership(e.zab.voter_config(a), e.zab.voter_config(b)),
+            is_exclusive,
             "in round {round} server {i} leads with the support of {}, and server {j} with the \
              support of {}",
             servers(supporters(e, i, round)),

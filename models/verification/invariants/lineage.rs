@@ -9,8 +9,9 @@ use super::{Ensemble, Recorded, Verdict, entry, history, whole};
 pub fn standalone_writes_kept<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, write) in &e.record.alone {
         for (_, storage, _) in e.stored().filter(|(server, ..)| server == id) {
+            let is_kept = whole(storage).any(|t| t == write);
             ensure!(
-                whole(storage).any(|t| t == write),
+                is_kept,
                 "server {id} committed {} while standalone, but now has {}",
                 entry::<P>(write),
                 history(storage)

@@ -82,8 +82,9 @@ pub fn reconfiguration_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 pub fn activated_after_commit<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     let delivered = e.record.delivered.last().map_or(Zxid::ZERO, |t| t.zxid);
     for (id, proposed) in activations(e) {
+        let is_delivered = proposed <= delivered;
         ensure!(
-            proposed <= delivered,
+            is_delivered,
             "server {id} has activated the membership proposed at {proposed}, but the last \
              delivered zxid is {delivered}"
         );

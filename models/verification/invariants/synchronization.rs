@@ -68,8 +68,9 @@ pub fn history_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (i, a, here) in e.adopted() {
         let epoch = a.current_epoch;
         for (j, b, there) in in_epoch(epoch).filter(|(j, ..)| i < *j) {
+            let is_consistent = a.history == b.history || is_prefix(a, b) || is_prefix(b, a);
             ensure!(
-                a.history == b.history || is_prefix(a, b) || is_prefix(b, a),
+                is_consistent,
                 "in epoch {epoch} server {i} has {} {here}, server {j} has {} {there}; \
                  neither is a prefix of the other",
                 history(a),
@@ -106,8 +107,9 @@ pub fn leader_is_ahead<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 pub fn leader_completeness<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, epoch, state) in e.established() {
         for t in e.delivered_before(epoch) {
+            let is_held = whole(state.storage()).any(|held| held == t);
             ensure!(
-                whole(state.storage()).any(|held| held == t),
+                is_held,
                 "{} has been delivered; server {id}, the leader of epoch {epoch}, has {}",
                 entry::<P>(t),
                 history(state.storage())
@@ -128,8 +130,9 @@ pub fn acknowledged_is_held<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
                 continue;
             };
             let moved_on = disk.accepted_epoch > *epoch;
+            let is_held = disk.current_epoch >= *epoch && (disk.history.covers(*zxid) || moved_on);
             ensure!(
-                disk.current_epoch >= *epoch && (disk.history.covers(*zxid) || moved_on),
+                is_held,
                 "server {id}, the leader of epoch {epoch}, counts everything up to {zxid} as \
                  acknowledged by server {peer}, whose disk has {} and {}",
                 epochs(disk),

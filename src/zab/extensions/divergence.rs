@@ -117,14 +117,11 @@ impl<P: Payload> Step<'_, '_, P> {
         summary: StateSummary,
         divergence: Divergence,
     ) -> StepOutcome {
-        let StateSummary {
-            current_epoch,
-            last_zxid,
-        } = self.state.summary();
+        let own = self.state.summary();
         let rejection = Rejection {
             epoch,
-            current_epoch,
-            last_zxid,
+            current_epoch: own.current_epoch,
+            last_zxid: own.last_zxid,
             divergence,
         };
         self.send(peer, Message::Reject(rejection));
@@ -173,15 +170,12 @@ impl<P: Payload> Step<'_, '_, P> {
         divergence: Divergence,
     ) -> StepOutcome {
         let state = self.state.to_mut();
-        let round = state.role.round();
-        state.diverged.insert(
-            peer,
-            Diverged {
-                divergence,
-                summary,
-                round,
-            },
-        );
+        let diverged = Diverged {
+            divergence,
+            summary,
+            round: state.role.round(),
+        };
+        state.diverged.insert(peer, diverged);
         let needs_peer = match &mut state.role {
             Role::Looking(_) => false,
             Role::Following(follower) => follower.leader == peer,

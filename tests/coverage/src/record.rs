@@ -25,6 +25,8 @@ pub type Counts = BTreeMap<String, Vec<Region>>;
 
 /// The directories whose coverage is measured.
 const MEASURED: [&str; 2] = ["src/zab", "models/verification"];
+/// The files in those directories that belong to the simulated server, which is not measured.
+const NOT_MEASURED: [&str; 3] = ["process.rs", "runtime.rs", "transaction.rs"];
 
 /// The number of states to explore in each model. This is much faster than a full search, and
 /// reaches the same code.
@@ -151,7 +153,10 @@ pub fn read(root: &Path) -> Result<Counts, String> {
     let profile = merge_profiles(&profiles).map_err(|e| format!("{}: {e}", folder.display()))?;
     let binaries = [binary(root)];
     let measured = MEASURED.map(|directory| root.join(directory));
-    let is_measured = |path: &PathBuf| measured.iter().any(|directory| path.starts_with(directory));
+    let is_measured = |path: &PathBuf| {
+        measured.iter().any(|directory| path.starts_with(directory))
+            && !NOT_MEASURED.iter().any(|file| path.ends_with(file))
+    };
     let report = CoverageMapping::new(&binaries, &profile, false)
         .and_then(|mapping| mapping.generate_subreport(|paths| paths.iter().any(is_measured)))
         .map_err(|error| format!("{}: {error}", binaries[0].display()))?;

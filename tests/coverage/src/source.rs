@@ -17,7 +17,8 @@ pub struct Branch {
     pub line: usize,
     /// The enclosing function, prefixed by its type.
     pub function: String,
-    /// Whether the branch need not be reached, because it belongs to a mutant or only panics.
+    /// Whether the branch need not be reached, because it belongs to a mutant, reports a violation
+    /// or only panics.
     pub is_exempt: bool,
     /// Whether the branch is the missing `else` of an `if`. Its position is the closing brace.
     pub is_missing_else: bool,

@@ -1,7 +1,7 @@
 //! Tests a distributed search on a historical bug.
 
 use crate::mutants::cases;
-use distributed::{Hosts, connect};
+use ::distributed::{Hosts, connect};
 use search::engine::{self, Limits, Progress};
 use std::net::TcpListener;
 use std::thread;
@@ -24,8 +24,8 @@ fn found(count: usize) -> (usize, String) {
         };
         let model = case.environment();
         let outcome = engine::search(&model, limits, &Progress::default());
-        let way = outcome.path(&model, &outcome.discoveries[0]);
-        (outcome.distinct, way.address())
+        let path = outcome.path(&model, &outcome.discoveries[0]);
+        (outcome.distinct, path.address())
     };
     thread::scope(|scope| {
         for index in 1..count {
