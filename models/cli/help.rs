@@ -95,7 +95,7 @@ Exit code: 1 if an invariant is violated.";
 
 pub const SIMULATE: &str = "\
 Examples:
-  check simulate                           simulate every model (about a minute)
+  check simulate                           simulate every model (several minutes)
   check simulate zab --seed 100000         use different seeds
   check simulate zab --runs 50000 --shard 2/8
   check simulate zab --mutant zk4643 --invariant committed_survives
