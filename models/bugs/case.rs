@@ -9,7 +9,7 @@ pub struct Case {
     /// The name of the mutant or the bug on the command line.
     pub name: &'static str,
     /// The wrong decision that the actor makes.
-    pub variant: Mutant,
+    pub mutant: Mutant,
     /// The name of the model.
     pub model: &'static str,
     /// The bounds of the search.
@@ -19,10 +19,10 @@ pub struct Case {
 }
 
 /// Starts a row in a table of cases. [`Case::within`] and [`Case::violates`] must complete it.
-pub(crate) const fn case(name: &'static str, variant: Mutant) -> Case {
+pub(crate) const fn case(name: &'static str, mutant: Mutant) -> Case {
     Case {
         name,
-        variant,
+        mutant,
         model: "",
         bounds: Bounds::new(0, 0, 0, 0),
         invariant: "",

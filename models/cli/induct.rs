@@ -36,9 +36,9 @@ pub struct Options {
 /// Runs the induction. Returns `Ok(true)` if it holds for the unmodified protocol or fails for the
 /// selected mutant.
 pub fn run(options: &Options, limits: Limits) -> Result<bool> {
-    let variant = match &options.mutant {
+    let mutant = match &options.mutant {
         None => Mutant::Unmodified,
-        Some(name) => zab_mutant(name)?.variant,
+        Some(name) => zab_mutant(name)?.mutant,
     };
     explore::run::listen_for_interrupt();
     let started = Instant::now();
@@ -52,9 +52,9 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool> {
         snapshots: options.snapshots,
     };
     let report = induction::check(Induction {
-        mutant: variant,
+        mutant,
         threads: limits.threads,
-        finds_all: variant == Mutant::Unmodified,
+        finds_all: mutant == Mutant::Unmodified,
         is_cancelled: &is_over,
         ..Induction::of(universe)
     });
@@ -72,7 +72,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool> {
         grouped(report.steps),
         seconds(started.elapsed()),
     );
-    let conclusion = match variant {
+    let conclusion = match mutant {
         Mutant::Unmodified => of_unmodified(&report, options),
         _ => of_mutant(&report),
     };

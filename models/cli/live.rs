@@ -114,7 +114,7 @@ impl Options {
             bounds.epochs.get_or_insert(1); // Two epochs take far longer.
         }
         let case = self.mutant.as_deref().map(zab_mutant).transpose()?;
-        let mutant = case.map(|case| (case.name, case.variant));
+        let mutant = case.map(|case| (case.name, case.mutant));
         Ok(report::Check::FairRuns(bounds, mutant))
     }
 }

@@ -39,14 +39,14 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             Unbounded::new(bounds, zab_mutant(trace)?, &ids).into()
         }
         Target::Service(Some(bounds)) => {
-            let mutant = service::mutants::find(&trace.variant)
-                .ok_or_else(|| unknown(trace, "mutant", &trace.variant))?;
+            let mutant = service::mutants::find(&trace.mutant)
+                .ok_or_else(|| unknown(trace, "mutant", &trace.mutant))?;
             let all: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
             let ids = invariants(trace, &all, all.clone())?;
             service::Model::new(bounds, mutant, &ids, false).into()
         }
         Target::Protocol(kind, Some(bounds)) => {
-            let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::UNMODIFIED);
+            let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
             kind.reopen(bounds, mutant, trace.invariant.as_deref())?
         }
         _ => return Err(Error::usage("the trace has no bounds")),
@@ -56,8 +56,8 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
 /// Returns the mutant of the Zab actor that `trace` names.
 fn zab_mutant(trace: &Trace) -> Result<Mutant> {
     let mut all = Mutant::ALL.iter().copied();
-    all.find(|mutant| format!("{mutant:?}") == trace.variant)
-        .ok_or_else(|| unknown(trace, "mutant", &trace.variant))
+    all.find(|mutant| format!("{mutant:?}") == trace.mutant)
+        .ok_or_else(|| unknown(trace, "mutant", &trace.mutant))
 }
 
 /// Returns the invariant among the `known` ones that `trace` violates, or `default` if it violates

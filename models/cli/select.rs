@@ -126,7 +126,7 @@ pub fn open_zab(spec: &Spec, mutant: Option<&str>, bounds: Option<Bounds>) -> Re
     };
     let kind = format!("mutant of {model}");
     let case = find(&kind, name, of_model(), |case| case.name)?;
-    let same = of_model().filter(|other| other.variant == case.variant);
+    let same = of_model().filter(|other| other.mutant == case.mutant);
     let ids: BTreeSet<_> = same.map(|case| case.invariant).collect();
     let bounds = bounds.unwrap_or(case.bounds);
     // The case of a mutant can use bounds that are otherwise rejected.
@@ -137,7 +137,7 @@ pub fn open_zab(spec: &Spec, mutant: Option<&str>, bounds: Option<Bounds>) -> Re
     Ok(cases::environment(
         setting,
         bounds,
-        case.variant,
+        case.mutant,
         &ids,
         false,
     ))

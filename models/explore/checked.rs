@@ -100,7 +100,7 @@ pub struct ModelInfo {
     /// The mutant's name on the command line, or `None` for the unmodified protocol.
     pub mutant: Option<String>,
     /// The mutant's name in a trace file, or `None` for the unmodified protocol.
-    pub variant: Option<String>,
+    pub mutant_in_trace: Option<String>,
     /// The invariants that the model checks.
     pub invariants: Vec<InvariantIds>,
 }
@@ -114,7 +114,7 @@ impl ModelInfo {
             flags: bounds_as_flags.clone(),
             bounds_as_flags,
             mutant: None,
-            variant: None,
+            mutant_in_trace: None,
             invariants: Vec::new(),
         }
     }
@@ -127,12 +127,12 @@ impl ModelInfo {
         }
     }
 
-    /// Sets the mutant. `mutant` is its name on the command line, and `variant` in a trace file.
-    pub fn with_mutant(self, mutant: &str, variant: String) -> Self {
+    /// Sets the mutant. `mutant` is its name on the command line, and `in_trace` in a trace file.
+    pub fn with_mutant(self, mutant: &str, in_trace: String) -> Self {
         Self {
             flags: format!("--mutant {mutant} {}", self.flags),
             mutant: Some(mutant.to_owned()),
-            variant: Some(variant),
+            mutant_in_trace: Some(in_trace),
             ..self
         }
     }

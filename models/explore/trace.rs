@@ -19,7 +19,8 @@ pub struct Trace {
     /// The bounds as command-line flags.
     pub bounds: String,
     /// The name of the mutant, or [`UNMODIFIED`].
-    pub variant: String,
+    #[serde(rename = "variant")]
+    pub mutant: String,
     /// The invariant that the last state violates, if any.
     pub invariant: Option<String>,
     /// The servers and values that violate the invariant.
@@ -81,7 +82,9 @@ impl Trace {
         Self {
             model: info.name.to_owned(),
             bounds: info.bounds_as_flags,
-            variant: info.variant.unwrap_or_else(|| UNMODIFIED.to_owned()),
+            mutant: info
+                .mutant_in_trace
+                .unwrap_or_else(|| UNMODIFIED.to_owned()),
             invariant: invariant.map(str::to_owned),
             explanation: invariant.and_then(|invariant| explain(model, path, invariant)),
             start: Start {

@@ -19,9 +19,9 @@ use zab::{EpochRecord, History, Msg, Snapshot, Storage};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-fn checked(model: &str, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
+fn checked(model: &str, bounds: Bounds, mutant: Mutant) -> ConvergenceModel {
     let spec = catalogue::find(model).expect("a model of the catalogue");
-    ConvergenceModel::new(spec, bounds, variant)
+    ConvergenceModel::new(spec, bounds, mutant)
 }
 
 /// A change in these numbers means that the protocol, the scheduler or the environment changed.
@@ -129,8 +129,8 @@ fn graphs_of_five() -> impl Iterator<Item = LinkGraph> {
 /// Runs five servers under every undirected graph, starting from each possible leader, which alone
 /// has the newest transaction. Returns the highest number of rounds and the number of runs that end
 /// with a leader. The error names a graph that does not converge.
-fn lead_five(variant: Mutant) -> Result<(u16, usize), String> {
-    let checked = checked("links", Bounds::new(5, 0, 0, 0), variant);
+fn lead_five(mutant: Mutant) -> Result<(u16, usize), String> {
+    let checked = checked("links", Bounds::new(5, 0, 0, 0), mutant);
     let within = |graph| checked.under(Schedule::Links(graph));
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let all: ServerSet = world.ids().collect();
@@ -203,14 +203,14 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 /// Returns whether three servers converge after a power loss, for every partial result of the save
 /// `after` on the disk of server 1.
 fn converges_after_power_loss(
-    variant: Mutant,
+    mutant: Mutant,
     before: &Storage<Writes>,
     after: &Storage<Writes>,
 ) -> bool {
     let checked = checked("zab", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let runs = checked.under(Schedule::Restart);
     let world = stateright::Model::init_states(&checked.model).remove(0);
-    let torn = torn::between(variant, before, after);
+    let torn = torn::between(mutant, before, after);
     assert!(!torn.is_empty());
     torn.into_iter().all(|left| {
         let mut ensemble = runs.scheduler.start_from(&world);

@@ -14,19 +14,19 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
     all.map(|case| (case.name, case))
 }
 
-/// Builds a model that runs `variant` and knows the mutant's name on the command line. `ids` are
+/// Builds a model that runs `mutant` and knows the mutant's name on the command line. `ids` are
 /// the ids of the invariants and liveness properties to check.
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
-    variant: Mutant,
+    mutant: Mutant,
     ids: &[&str],
     witnesses: bool,
 ) -> Environment {
-    let matches = |case: &Case| case.variant == variant && case.model == setting.name;
+    let matches = |case: &Case| case.mutant == mutant && case.model == setting.name;
     Environment {
         mutant: all().find(|(_, case)| matches(case)).map(|(name, _)| name),
-        ..convergence::environment(setting, bounds, variant, ids, witnesses)
+        ..convergence::environment(setting, bounds, mutant, ids, witnesses)
     }
 }
 
@@ -50,7 +50,7 @@ impl Case {
     /// Builds the model of the mutant. It checks only the invariant of this case.
     pub fn environment(&self) -> Environment {
         let (setting, ids) = (self.spec().setting, [self.invariant]);
-        environment(setting, self.bounds, self.variant, &ids, false)
+        environment(setting, self.bounds, self.mutant, &ids, false)
     }
 
     /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if

@@ -16,7 +16,7 @@ use verification::Mutant;
 pub struct Case {
     /// The name of the mutant or the bug on the command line.
     pub name: &'static str,
-    variant: Mutant,
+    mutant: Mutant,
     /// The bounds of the search.
     pub bounds: Bounds,
     invariant: &'static str,
@@ -27,7 +27,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
     let safe = cases::all().filter(|(_, case)| !convergence::IDS.contains(&case.invariant));
     safe.filter_map(|(name, case)| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
-        let bounds = match (case.model, case.variant) {
+        let bounds = match (case.model, case.mutant) {
             // Each server can start epochs alone, and this search has never been seen to finish.
             // The mutant has another case.
             ("election", Mutant::HalfIsQuorum) => return None,
@@ -45,7 +45,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
         };
         Some(Case {
             name,
-            variant: case.variant,
+            mutant: case.mutant,
             bounds,
             invariant: case.invariant,
         })
@@ -60,7 +60,7 @@ pub fn all() -> impl Iterator<Item = super::Named> {
 impl Case {
     /// Builds the model of the mutant, which checks the invariants in `ids`.
     pub fn model(&self, ids: &[&str]) -> Unbounded {
-        let mut model = Unbounded::new(self.bounds, self.variant, ids);
+        let mut model = Unbounded::new(self.bounds, self.mutant, ids);
         model.environment.mutant = Some(self.name);
         model
     }

@@ -94,11 +94,11 @@ impl Scenario {
         let spec = self.spec();
         // Check only the bug's own invariant. The mutant may violate others earlier as a side
         // effect.
-        let (variant, ids) = match self.mutant {
-            Some((_, case)) => (case.variant, vec![case.invariant]),
+        let (mutant, ids) = match self.mutant {
+            Some((_, case)) => (case.mutant, vec![case.invariant]),
             None => (Mutant::Unmodified, spec.invariants()),
         };
-        cases::environment(spec.setting, bounds, variant, &ids, false)
+        cases::environment(spec.setting, bounds, mutant, &ids, false)
     }
 
     fn spec(&self) -> &'static Spec {

@@ -244,7 +244,7 @@ fn renaming_servers_hides_no_mutant() {
             };
             let ids = &[case.invariant];
             explore(
-                &Environment::new(setting, case.bounds, case.variant, ids, false),
+                &Environment::new(setting, case.bounds, case.mutant, ids, false),
                 2,
             )
         };

@@ -75,7 +75,7 @@ const MANY: usize = 100_000;
 /// The parameters of a search, except for the reductions.
 struct Search<'a> {
     bounds: Bounds,
-    variant: Mutant,
+    mutant: Mutant,
     ids: &'a [&'static str],
     /// Whether to look for witnesses too.
     witnesses: bool,
@@ -87,7 +87,7 @@ impl Search<'_> {
     /// Runs the search and returns its verdict and number of states, or `None` if it exceeds the
     /// limit.
     fn run(&self, setting: Setting) -> Option<(Verdict, usize)> {
-        let environment = environment(setting, self.bounds, self.variant, self.ids, self.witnesses);
+        let environment = environment(setting, self.bounds, self.mutant, self.ids, self.witnesses);
         let limits = Limits {
             stop_at_first: self.stop_at_first,
             max_states: Some(MANY),
@@ -179,7 +179,7 @@ fn reductions_preserve_verdicts_and_depths() {
         let spec = catalogue::find(model).expect("it is in the catalogue");
         let search_case = Search {
             bounds,
-            variant: Mutant::Unmodified,
+            mutant: Mutant::Unmodified,
             ids: &spec.invariants(),
             witnesses: true,
             stop_at_first: false,
@@ -221,7 +221,7 @@ fn por_preserves_verdicts() {
     ] {
         let search_case = |bounds| Search {
             bounds,
-            variant: Mutant::Unmodified,
+            mutant: Mutant::Unmodified,
             ids: &ids,
             witnesses: true,
             stop_at_first: false,
@@ -310,7 +310,7 @@ fn por_hides_no_mutant_or_bug() {
         let Ok(bounds) = spec.validate(case.bounds.with_por()) else {
             continue; // The reduction does not support these kinds of events.
         };
-        let model = environment(spec.setting, bounds, case.variant, &ids, false);
+        let model = environment(spec.setting, bounds, case.mutant, &ids, false);
         let limits = Limits {
             max_states: Some(3 * MANY),
             ..Limits::none_in_tests(2)
@@ -334,7 +334,7 @@ fn reductions_preserve_counterexample_lengths() {
     let mut compared = 0;
     for (name, case) in &cases {
         let Case {
-            variant,
+            mutant,
             model,
             bounds,
             invariant,
@@ -343,7 +343,7 @@ fn reductions_preserve_counterexample_lengths() {
         let spec = catalogue::find(model).expect("a case names a model");
         let search_case = Search {
             bounds,
-            variant,
+            mutant,
             ids: &[invariant],
             witnesses: true,
             stop_at_first: true,

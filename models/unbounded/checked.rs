@@ -24,8 +24,8 @@ impl Checked for Unbounded {
         let inner = self.environment.info();
         let info = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
             .with_invariants(inner.invariants.into_iter());
-        match inner.mutant.zip(inner.variant) {
-            Some((mutant, variant)) => info.with_mutant(&mutant, variant),
+        match inner.mutant.zip(inner.mutant_in_trace) {
+            Some((mutant, in_trace)) => info.with_mutant(&mutant, in_trace),
             None => info,
         }
     }

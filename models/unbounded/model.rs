@@ -44,7 +44,7 @@ const MAX_LIVE_EPOCHS: u8 = 40;
 
 impl Unbounded {
     /// Builds a model that checks the invariants in `ids`.
-    pub fn new(bounds: Bounds, variant: Mutant, ids: &[&str]) -> Self {
+    pub fn new(bounds: Bounds, mutant: Mutant, ids: &[&str]) -> Self {
         let setting = Setting {
             keeps_obsolete: bounds.election,
             ..spec(bounds).setting
@@ -53,20 +53,20 @@ impl Unbounded {
         if bounds.election {
             budgets.writes = 0;
         }
-        let environment = Environment::new(setting, budgets, variant, ids, true);
+        let environment = Environment::new(setting, budgets, mutant, ids, true);
         Self::of(environment, bounds)
     }
 
     /// Builds a model for the liveness check. The check starts from every state, so epochs overlap.
     /// With the real election, the model includes all four phases.
-    pub fn for_liveness(bounds: Bounds, variant: Mutant) -> Self {
+    pub fn for_liveness(bounds: Bounds, mutant: Mutant) -> Self {
         if !bounds.election {
-            return Self::new(bounds.with_overlap(), variant, &[]);
+            return Self::new(bounds.with_overlap(), mutant, &[]);
         }
         let spec = catalogue::find("ensemble").expect("it is in the catalogue");
         let mut budgets = bounds.uncounted();
         budgets.malformed_votes = 1;
-        let environment = Environment::new(spec.setting, budgets, variant, &[], true);
+        let environment = Environment::new(spec.setting, budgets, mutant, &[], true);
         Self::of(environment, bounds)
     }
 

@@ -10,7 +10,7 @@ pub use verification::CrashOutcome;
 
 /// One step of the model.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
     /// A message arrives. It stays in the network and can arrive again.
     Deliver(Interned<Envelope>),

@@ -72,7 +72,7 @@ pub struct Bounds {
 
 /// The reason why bounds are invalid. Each message names the flag to change.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the variants")]
+#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum BoundsError {
     #[error("expected WRITE=IDS, for example `1=2,3`")]
     ReconfigurationSyntax,

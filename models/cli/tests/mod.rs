@@ -30,19 +30,15 @@ fn opened(model: &str, flags: &str) -> (Option<String>, Target) {
 }
 
 #[test]
-fn printed_command_opens_the_same_bounds_variant_and_invariant() {
+fn printed_command_opens_the_same_bounds_mutant_and_invariant() {
     for (name, case) in cases::all() {
         let flags = case.environment().info().flags;
         let (mutant, Target::Zab(spec, bounds)) = opened(case.model, &flags) else {
             panic!("{name}: not a Zab model");
         };
         let again = select::open_zab(spec, mutant.as_deref(), bounds).expect(name);
-        let variant = again.zab.mutant();
-        assert_eq!(
-            (again.bounds, variant),
-            (case.bounds, case.variant),
-            "{name}"
-        );
+        let mutant = again.zab.mutant();
+        assert_eq!((again.bounds, mutant), (case.bounds, case.mutant), "{name}");
         let checks = |property: &stateright::Property<_>| property.name == case.invariant;
         assert!(
             again.properties.iter().any(checks),
@@ -71,11 +67,7 @@ fn printed_command_opens_the_same_model_of_the_service() {
         let found = (again.bounds, again.mutant);
         assert_eq!(found, (case.bounds, case.mutant), "{}", case.name);
         let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
-        assert!(
-            again.info().invariants.iter().any(checks),
-            "{}",
-            case.name
-        );
+        assert!(again.info().invariants.iter().any(checks), "{}", case.name);
     }
     for bounds in service::BOUNDS {
         let (_, again) = opened(service::NAME, &service::unmodified(*bounds).info().flags);

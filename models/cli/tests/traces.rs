@@ -133,7 +133,7 @@ fn zab_explanations_agree_with_the_predicates() {
     for (_, case) in mutants::cases::all() {
         let spec = catalogue::find(case.model).expect("a case names a model");
         let (setting, ids) = (spec.setting, spec.invariants());
-        let model = Environment::new(setting, case.bounds, case.variant, &ids, false);
+        let model = Environment::new(setting, case.bounds, case.mutant, &ids, false);
         let look = |world: &World, _| {
             for invariant in &model.invariants {
                 let holds = model.observe(world, |ensemble| invariant.holds(ensemble));

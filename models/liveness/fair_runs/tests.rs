@@ -18,16 +18,16 @@ use verification::Mutant;
 const LIMITS: Limits = Limits::none_in_tests(2);
 
 /// Returns a model of three servers without writes.
-fn model(variant: Mutant) -> Unbounded {
-    Unbounded::for_liveness(Bounds::new(3, 0), variant)
+fn model(mutant: Mutant) -> Unbounded {
+    Unbounded::for_liveness(Bounds::new(3, 0), mutant)
 }
 
-fn report(variant: Mutant, max_states: Option<usize>) -> Outcome {
+fn report(mutant: Mutant, max_states: Option<usize>) -> Outcome {
     let limits = Limits {
         max_states,
         ..LIMITS
     };
-    check(&model(variant), limits)
+    check(&model(mutant), limits)
 }
 
 /// Returns every state of a model.
@@ -68,7 +68,7 @@ fn unmodified_protocol_is_live() {
 
 #[test]
 fn catches_mutants_that_are_not_live() {
-    for variant in [
+    for mutant in [
         Mutant::NoNewEpoch,
         Mutant::LaterPromiseIgnored,
         Mutant::StaleEpochAccepted,
@@ -80,20 +80,16 @@ fn catches_mutants_that_are_not_live() {
             trace,
             diagram,
             ..
-        } = report(variant, Some(300));
-        assert_eq!(
-            failure,
-            Some(format!("{SERVES} is violated")),
-            "{variant:?}"
-        );
+        } = report(mutant, Some(300));
+        assert_eq!(failure, Some(format!("{SERVES} is violated")), "{mutant:?}");
         let is_lasso = trace.contains("forever") || trace.contains("no fair step is enabled");
-        assert!(is_lasso && diagram.is_some(), "{variant:?}: {trace}");
+        assert!(is_lasso && diagram.is_some(), "{mutant:?}: {trace}");
     }
 }
 
 /// Checks liveness with the real election and at most one epoch per state during the faults.
-fn with_elections(variant: Mutant, max_states: Option<usize>) -> Outcome {
-    let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), variant);
+fn with_elections(mutant: Mutant, max_states: Option<usize>) -> Outcome {
+    let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), mutant);
     check(
         &model,
         Limits {
@@ -112,30 +108,26 @@ fn unmodified_protocol_is_live_with_the_real_election() {
 /// Covers ZOOKEEPER-1419, ZOOKEEPER-1514, ZOOKEEPER-3769 and ZOOKEEPER-975.
 #[test]
 fn catches_elections_that_never_end() {
-    for (variant, goes_round) in [
+    for (mutant, goes_round) in [
         (Mutant::VotesCycle, true),
         (Mutant::JoinInsistsOnRound, false),
         (Mutant::MalformedVoteHaltsElection, false),
         (Mutant::AnyNotificationSupports, true),
     ] {
-        let Outcome { failure, trace, .. } = with_elections(variant, Some(150_000));
-        assert!(failure.is_some(), "{variant:?}");
-        assert_eq!(
-            trace.contains("forever"),
-            goes_round,
-            "{variant:?}: {trace}"
-        );
+        let Outcome { failure, trace, .. } = with_elections(mutant, Some(150_000));
+        assert!(failure.is_some(), "{mutant:?}");
+        assert_eq!(trace.contains("forever"), goes_round, "{mutant:?}: {trace}");
     }
 }
 
 /// Without renaming, the graph is larger and the verdicts are the same.
 #[test]
 fn renaming_servers_changes_no_verdict() {
-    for (variant, holds) in [
+    for (mutant, holds) in [
         (Mutant::Unmodified, true),
         (Mutant::LaterPromiseIgnored, false),
     ] {
-        let model = model(variant);
+        let model = model(mutant);
         let worlds = all(&model);
         let asked = [true, false].map(|renames| {
             let explored = Live::new(&model, renames).explore(&worlds[..200], LIMITS);
@@ -145,8 +137,8 @@ fn renaming_servers_changes_no_verdict() {
             (violated, explored.states.len())
         });
         let [(renamed, few), (plain, many)] = asked;
-        assert_eq!(renamed, plain, "{variant:?}");
-        assert_eq!(!plain.contains(&SERVES), holds, "{variant:?}");
+        assert_eq!(renamed, plain, "{mutant:?}");
+        assert_eq!(!plain.contains(&SERVES), holds, "{mutant:?}");
         assert!(few < many, "{few} of {many}");
     }
 }
