@@ -73,15 +73,6 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     Ok(())
 }
 
-/// Checks the path of a sequential create. The sequence number completes the last name, so that
-/// name may be empty, `.` or `..`.
-///
-/// # Errors
-/// Returns the first rule that the completed path violates.
-pub fn validate_sequential(path: &str) -> Result<(), PathError> {
-    validate(&format!("{path}1"))
-}
-
 /// Returns whether the path is printable ASCII and no name is empty or starts with a dot. The loop
 /// has no branches, so the compiler can vectorize it.
 fn is_plain(path: &[u8]) -> bool {
@@ -182,16 +173,6 @@ mod tests {
     }
 
     #[test]
-    fn the_suffix_of_a_sequential_path_completes_its_name() {
-        assert_eq!(validate_sequential("/a/"), Ok(()));
-        assert_eq!(validate_sequential("/"), Ok(()));
-        assert_eq!(validate_sequential("/a/."), Ok(()));
-        assert_eq!(validate_sequential("/a//"), Err(PathError::EmptyName(3)));
-        assert_eq!(validate_sequential("a"), Err(PathError::Relative));
-        assert_eq!(validate_sequential(""), Err(PathError::Relative));
-    }
-
-    #[test]
     fn the_root_has_no_parent() {
         assert_eq!(parent("/"), None);
         assert_eq!(parent("/a"), Some("/"));
@@ -206,7 +187,6 @@ mod tests {
         #[test]
         fn validation_never_panics(path in "\\PC*|[/.a\\x00]*") {
             let _ = validate(&path);
-            let _ = validate_sequential(&path);
             let _ = (parent(&path), basename(&path));
         }
 

@@ -148,10 +148,7 @@ impl TreeBuilder {
         let (mut child_lists, mut faults) = (Vec::new(), Vec::new());
         let are_siblings = |one: &Run, other: &Run| one.hash == other.hash && one.key == other.key;
         for runs in self.runs.chunk_by_mut(are_siblings) {
-            match child_list(runs) {
-                Ok(child_list) => child_lists.push(child_list),
-                Err(path) => faults.push(path),
-            }
+            child_lists.push(child_list(runs, &mut faults));
         }
         // Report the smallest path, because the order of the runs depends on the build.
         if let Some(path) = faults.drain(..).min() {
@@ -246,8 +243,8 @@ impl Run {
     }
 }
 
-/// Merges all runs of one parent. The error is a path that appears twice.
-fn child_list(runs: &mut [Run]) -> Result<ChildList, String> {
+/// Merges all runs of one parent. If a path appears twice, it is added to `duplicates`.
+fn child_list(runs: &mut [Run], duplicates: &mut Vec<String>) -> ChildList {
     let key = runs[0].key.clone();
     let is_unsorted = runs.iter().any(|run| run.is_unsorted)
         || !runs.windows(2).all(|two| two[0].is_before(&two[1]));
@@ -255,18 +252,19 @@ fn child_list(runs: &mut [Run]) -> Result<ChildList, String> {
         .iter_mut()
         .flat_map(|run| std::mem::take(&mut run.pages));
     if !is_unsorted {
-        return Ok(ChildList::of(key, pages));
+        return ChildList::of(key, pages);
     }
     // ZooKeeper writes children in hash table order, so they must be sorted.
     let pages: Vec<Page> = pages.collect();
     let mut znodes: Vec<Znode<'_>> = pages.iter().flat_map(Page::znodes).collect();
     znodes.sort_unstable_by_key(|znode| znode.name);
     if let Some(two) = znodes.windows(2).find(|two| two[0].name == two[1].name) {
-        return Err(String::from_utf8_lossy(&[key.prefix(), two[0].name].concat()).into_owned());
+        let path = [key.prefix(), two[0].name].concat();
+        duplicates.push(String::from_utf8_lossy(&path).into_owned());
     }
     let mut filler = PageBuilder::default();
     znodes.into_iter().for_each(|znode| filler.push(znode));
-    Ok(ChildList::of(key, filler.finish()))
+    ChildList::of(key, filler.finish())
 }
 
 #[cfg(test)]
