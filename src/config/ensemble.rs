@@ -15,8 +15,8 @@ use types::ServerId;
 pub(crate) const MY_ID: &str = "myid";
 
 impl Parser {
-    /// Returns this server's id and the member list, which is `None` for a standalone server. It also
-    /// checks this server's `server.N` line against the other keys.
+    /// Returns this server's id and the member list, which is `None` for a standalone server. It
+    /// also checks this server's `server.N` line against the other keys.
     pub(crate) fn ensemble(
         &mut self,
         data_dir: &Path,
@@ -61,7 +61,8 @@ impl Parser {
         Ok((my_id, (!alone).then_some(members)))
     }
 
-    /// Sets `clientPort` and `clientPortAddress` from this server's line, unless they disagree with it.
+    /// Sets `clientPort` and `clientPortAddress` from this server's line, unless they disagree with
+    /// it.
     fn use_client_address(&mut self, my_id: ServerId, client: Endpoint) -> Result<(), ConfigError> {
         let host = self.get_or("clientPortAddress", String::new());
         let has_host = is_same_host(&host, "") || is_same_host(&host, &client.host);
@@ -110,8 +111,8 @@ impl Parser {
         Ok(found)
     }
 
-    /// Reads the id in the first line of `myid`. For a standalone server, the file may be missing and
-    /// the id may be out of range.
+    /// Reads the id in the first line of `myid`. For a standalone server, the file may be missing
+    /// and the id may be out of range.
     fn id_in_file(&mut self, file: &Path) -> Result<ServerId, ConfigError> {
         let error = |problem: String, hint| Err(Origin::file(file).error(&problem, hint));
         let text = match fs::read_to_string(file) {

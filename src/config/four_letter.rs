@@ -37,8 +37,9 @@ impl Parser {
             return DEFAULT_COMMANDS.map(str::to_owned).into();
         }
         let mut commands = BTreeSet::from_iter(self.list("4lw.commands.whitelist"));
-        // As in ZooKeeper, `srvr` is always enabled, because its scripts need it. In read-only mode `isro`
-        // is enabled too, because read-only clients use it to find a server that has a leader.
+        // As in ZooKeeper, `srvr` is always enabled, because its scripts need it. In read-only mode
+        // `isro` is enabled too, because read-only clients use it to find a server that has a
+        // leader.
         commands.insert("srvr".to_owned());
         commands.extend(read_only_mode.then(|| "isro".to_owned()));
         commands

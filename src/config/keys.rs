@@ -20,6 +20,7 @@ pub(crate) enum Kind {
     /// A host name or an IP address.
     Host,
     /// Any text. The code that uses the key validates it, possibly together with other keys.
+    /// This includes the security switches, some of which matter only if another one is set.
     Text,
     /// A value with a syntax of its own, which `values.rs` checks.
     Other,

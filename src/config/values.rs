@@ -69,8 +69,8 @@ impl Parser {
             "snapshot.compression.method" if Compression::from_name(value).is_none() => {
                 return unknown("write gz or snappy, or leave it empty");
             }
-            // ZooKeeper treats every value except `no` as yes. We reject `false`, because its author intends
-            // the opposite.
+            // ZooKeeper treats every value except `no` as yes. We reject `false`, because its
+            // author intends the opposite.
             "leaderServes" if matches!(&*lowercase, "yes" | "true" | "no") => {
                 valid = (lowercase != "no").to_string()
             }
