@@ -2,7 +2,7 @@
 //!
 //! Each method returns only after its change is durable, unless its documentation states otherwise.
 //! Every change is a single [`Call`], so tests can make any call fail or complete partially, and
-//! can compute the states that a power loss may leave (`testing.rs`).
+//! can compute the states that a power loss may leave (`tests/fault_model.rs`).
 //!
 //! The methods fail if a data directory or an open file was moved or replaced. See
 //! [`crate::identity`].
@@ -10,9 +10,9 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::error::StorageError;
-use crate::identity::ensure_same_file;
 #[cfg(any(test, feature = "simulation"))]
-use crate::testing::Faults;
+use crate::fault_model::Faults;
+use crate::identity::ensure_same_file;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};

@@ -112,7 +112,7 @@ fn parse(line: &str) -> Option<(HighWaterMark, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Fault, Faults, Plan};
+    use crate::fault_model::{Fault, Faults, Plan};
     use crate::tests::{Op, Plain, Script, all, layout, one_log, open, scratch, write};
     use crate::{DataDir, LogWriter};
     use std::fs;

@@ -31,6 +31,9 @@ mod diff;
 mod disk;
 pub mod dump;
 mod error;
+#[cfg(any(test, feature = "simulation"))]
+#[path = "tests/fault_model.rs"]
+mod fault_model;
 mod flushed;
 pub mod format;
 mod high_water;

@@ -310,7 +310,9 @@ fn read_logs<P: Payload, C: Codec<P>>(
                 path.display(),
                 read.scan.end
             )),
-            Tail::Corrupt(problem) => return Err(StorageError::corrupt(path, read.scan.end, problem)),
+            Tail::Corrupt(problem) => {
+                return Err(StorageError::corrupt(path, read.scan.end, problem));
+            }
         }
         if index + 1 < files.len() {
             continue;
