@@ -8,11 +8,13 @@
 
 use super::outcome::{Measurement, Outcome, Recovery, Runs};
 use super::scheduler::{
-    Length, RoundCache, RoundState, Schedule, Scheduler, has_write, is_established, serves_with,
+    Convergence, Length, RoundState, RunCache, Schedule, Scheduler, Walk, has_write,
+    is_established, serves_with,
 };
-use crate::zab::bounds::{Bounds, Reconfiguration};
+use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::Spec;
 use crate::zab::explain;
+use crate::zab::features::{LINK_FAILURE, OBSERVER, PENDING, RECONFIG, WIPE};
 use crate::zab::graph::LinkGraph;
 use crate::zab::model::{Environment, LivenessCheck, Setting};
 use crate::zab::state::{World, Writes};
@@ -21,22 +23,22 @@ use explore::checked::Checked as _;
 use explore::run;
 use explore::trace::Trace;
 use search::engine::{self, End, Limits};
-use search::memo::Memo;
 use search::schedule;
 use stateright::Property;
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use types::ServerId;
 use types::quorum::ServerSet;
 use verification::Mutant;
 use verification::invariants::delivered;
 use zab::{Role, State, Storage};
 
-/// The ids of the convergence properties.
 const CONVERGES: &str = "converges";
 const UNDISTURBED: &str = "leader_undisturbed";
 const LED: &str = "led_if_possible";
+
+/// The ids of the convergence properties.
 pub const IDS: [&str; 3] = [CONVERGES, UNDISTURBED, LED];
 
 /// The schedules that are checked from each state.
@@ -55,32 +57,13 @@ const MAX_ROUNDS: usize = 250;
 const PRINTED_ROUNDS: usize = 16;
 
 /// The models and bounds in which convergence is checked by default.
-pub const DEFAULT: &[(&str, Bounds)] = &[
+pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ("election", Bounds::new(3, 0, 0, 1)),
     ("zab", Bounds::new(3, 1, 1, 1)),
     ("zab", Bounds::new(3, 0, 2, 0)),
-    (
-        "zab",
-        Bounds {
-            observers: 1,
-            ..Bounds::new(3, 1, 1, 0)
-        },
-    ),
-    (
-        "zab",
-        Bounds {
-            observers: 1,
-            wipes: 1,
-            ..Bounds::new(3, 1, 0, 0)
-        },
-    ),
-    (
-        "replaced",
-        Bounds {
-            wipes: 1,
-            ..Bounds::new(3, 1, 1, 0)
-        },
-    ),
+    ("zab", Bounds::new(3, 1, 1, 0).with(OBSERVER)),
+    ("zab", Bounds::new(3, 1, 0, 0).with(OBSERVER | WIPE)),
+    ("replaced", Bounds::new(3, 1, 1, 0).with(WIPE)),
     ("ensemble", Bounds::new(3, 1, 0, 0)),
     (
         "ensemble",
@@ -89,27 +72,15 @@ pub const DEFAULT: &[(&str, Bounds)] = &[
             ..Bounds::new(3, 0, 0, 0)
         },
     ),
-    ("ensemble", Bounds::new(2, 1, 1, 1).with_pending_saves()),
-    (
-        "ensemble",
-        Bounds {
-            reconfigure: Some(Reconfiguration::of_range(1, 1, 1)),
-            ..Bounds::new(2, 1, 1, 0)
-        },
-    ),
-    (
-        "links",
-        Bounds {
-            link_failures: 1,
-            ..Bounds::new(3, 0, 0, 0)
-        },
-    ),
+    ("ensemble", Bounds::new(2, 1, 1, 1).with(PENDING)),
+    ("ensemble", Bounds::new(2, 1, 1, 0).with(RECONFIG)),
+    ("links", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
 ];
 
 /// A bounded model with convergence properties.
-pub struct ConvergenceModel {
+pub(crate) struct ConvergenceModel {
     pub model: Environment,
-    cache: Arc<ConvergenceCache>,
+    cache: Arc<RunCache>,
 }
 
 impl ConvergenceModel {
@@ -122,10 +93,8 @@ impl ConvergenceModel {
         } else {
             &[CONVERGES, UNDISTURBED]
         };
-        Self::of(
-            Environment::new(spec.setting, bounds, mutant, &[], false),
-            ids,
-        )
+        let model = Environment::new(spec.setting, bounds, mutant, &[], false);
+        Self::of(model, ids)
     }
 
     /// Adds the convergence properties that occur in `ids` to `model`.
@@ -140,14 +109,14 @@ impl ConvergenceModel {
             Property::always(LED, |model, world| holds(model, LED, world)),
         ];
         let checked = all.into_iter().filter(|p| ids.contains(&p.name));
-        let cache = Arc::new(ConvergenceCache::default());
+        let cache = Arc::new(RunCache::default());
         let model = model.with_liveness(Arc::clone(&cache) as _, checked.collect());
         Self { model, cache }
     }
 
-    /// Returns the runs of this model under a schedule.
-    pub fn under(&self, schedule: Schedule) -> ScheduledRuns<'_> {
-        self.cache.under(&self.model, schedule)
+    /// Returns the scheduler of this model for a schedule.
+    pub fn under(&self, schedule: Schedule) -> Scheduler<'_> {
+        self.cache.scheduler(&self.model).under(schedule)
     }
 
     /// Searches the model and measures the recovery time of each state. If all properties hold and
@@ -157,9 +126,7 @@ impl ConvergenceModel {
         let (name, recoveries) = (info.heading(), Mutex::default());
         let measure = |world: &World, depth| self.measure(world, depth, &recoveries);
         let search = run::explore(&format!("convergence of {name}"), model, limits, &measure);
-        let recoveries = recoveries
-            .into_inner()
-            .unwrap_or_else(PoisonError::into_inner);
+        let recoveries = recoveries.into_inner().expect(NOT_POISONED);
         let recoveries: Vec<Recovery> = recoveries.into_values().collect();
         let violation = search.discoveries.first();
         let counterexample = violation.map(|found| run::counterexample(model, &search, found));
@@ -168,11 +135,10 @@ impl ConvergenceModel {
             (None, Some(Recovery { slowest, .. })) if shows_slowest => {
                 let path = search.path_to(model, slowest.fingerprint);
                 let title = format!("the slowest state of {name}");
-                let rounds = usize::from(slowest.length.rounds);
+                let (scheduler, rounds) =
+                    (self.under(slowest.schedule), slowest.length.rounds.into());
                 Trace::of(model, &path, None).text(&title, Palette::of_stdout())
-                    + &self
-                        .under(slowest.schedule)
-                        .describe(path.last(), rounds, rounds)
+                    + &scheduler.describe(path.last(), rounds, rounds)
             }
             (None, _) => String::new(),
         };
@@ -190,13 +156,11 @@ impl ConvergenceModel {
 
     /// Adds the recovery times of a state to `recoveries`, whose keys are the rows of the report.
     fn measure(&self, world: &World, depth: usize, recoveries: &Mutex<BTreeMap<usize, Recovery>>) {
-        let (model, fingerprint) = (&self.model, engine::fingerprint(world));
-        let results = self.cache.results(model, world);
-        let of_links = model
-            .setting
-            .links
-            .then(|| self.cache.worst_graph(model, world));
-        let mut recoveries = recoveries.lock().unwrap_or_else(PoisonError::into_inner);
+        let (scheduler, fingerprint) = (self.under(Schedule::Restart), engine::fingerprint(world));
+        let results = scheduler.results(world);
+        let has_links = self.model.setting.links;
+        let of_links = has_links.then(|| scheduler.worst_graph(world));
+        let mut recoveries = recoveries.lock().expect(NOT_POISONED);
         for (row, result) in results.into_iter().chain([of_links]).enumerate() {
             if let Some((schedule, Some(length))) = result {
                 let slowest = Measurement {
@@ -206,17 +170,16 @@ impl ConvergenceModel {
                     fingerprint,
                 };
                 let histogram = Default::default();
-                recoveries
-                    .entry(row)
-                    .or_insert(Recovery { histogram, slowest })
-                    .add(slowest);
+                let empty = Recovery { histogram, slowest };
+                recoveries.entry(row).or_insert(empty).add(slowest);
             }
         }
     }
 }
 
+const NOT_POISONED: &str = "no thread panics with this lock";
 /// Builds a model like [`Environment::new`], but also accepts convergence properties in `ids`.
-pub fn environment(
+pub(crate) fn environment(
     setting: Setting,
     bounds: Bounds,
     mutant: Mutant,
@@ -232,40 +195,25 @@ pub fn environment(
     }
 }
 
-/// A schedule with its recovery time from some state, or with `None` if it never converges.
-type Convergence = (Schedule, Option<Length>);
-
 /// The result of each of the [`SCHEDULES`] from one state, or `None` if it does not apply.
 type Results = [Option<Convergence>; SCHEDULES.len()];
 
-/// The time until convergence and the converged state, or `None` if the run never converges.
-type Walk = Option<(Length, &'static RoundState)>;
-
-/// Evaluates the convergence properties of one model, and caches the results.
-#[derive(Default)]
-struct ConvergenceCache {
-    rounds: RoundCache,
-    walks: Memo<Walk>,
-    undisturbed: Memo<bool>,
-    worst_graphs: Memo<Convergence>,
-}
-
-impl LivenessCheck for ConvergenceCache {
+impl LivenessCheck for RunCache {
     fn holds(&self, model: &Environment, property: &str, world: &World) -> bool {
-        self.violating_schedule(model, property, world).is_none()
+        self.scheduler(model).violating(property, world).is_none()
     }
 
     fn explain(&self, model: &Environment, property: &str, world: &World) -> Option<String> {
-        let schedule = self.violating_schedule(model, property, world)?;
-        let runs = self.under(model, schedule);
+        let scheduler = self.scheduler(model).violating(property, world)?;
+        let schedule = scheduler.schedule;
         if property == UNDISTURBED {
-            let leader = stable_leader(model, &runs.scheduler.start_from(world))?;
+            let leader = stable_leader(model, &scheduler.start_from(world))?;
             return Some(format!(
                 "server {leader} serves with a quorum; without faults from here ({schedule}), it does \
                  not stay the only leader until the ensemble has converged"
             ));
         }
-        let rounds = runs.describe(world, MAX_ROUNDS, 0);
+        let rounds = scheduler.describe(world, MAX_ROUNDS, 0);
         let end = rounds.lines().next_back().unwrap_or_default();
         Some(format!(
             "without faults from here ({schedule}), the ensemble does not converge: {end}"
@@ -273,98 +221,63 @@ impl LivenessCheck for ConvergenceCache {
     }
 
     fn describe_suffix(&self, model: &Environment, property: &str, world: &World) -> String {
-        let rounds = if property == UNDISTURBED {
-            PRINTED_ROUNDS
-        } else {
-            MAX_ROUNDS
-        };
-        let describe = |schedule| {
-            self.under(model, schedule)
-                .describe(world, rounds, PRINTED_ROUNDS)
-        };
-        let schedule = self.violating_schedule(model, property, world);
-        schedule.map(describe).unwrap_or_default()
+        match self.scheduler(model).violating(property, world) {
+            None => String::new(),
+            Some(scheduler) if property == UNDISTURBED => {
+                scheduler.describe(world, PRINTED_ROUNDS, PRINTED_ROUNDS)
+            }
+            Some(scheduler) => scheduler.describe(world, MAX_ROUNDS, PRINTED_ROUNDS),
+        }
     }
 }
 
-impl ConvergenceCache {
-    fn under<'a>(&'a self, model: &'a Environment, schedule: Schedule) -> ScheduledRuns<'a> {
-        let (cache, walks) = (&self.rounds, &self.walks);
-        let scheduler = Scheduler {
-            model,
-            cache,
-            schedule,
-        };
-        ScheduledRuns { scheduler, walks }
-    }
-
-    /// Returns the first schedule that violates `property` from `world`. Returns `None` if the
-    /// property holds or is not a convergence property.
-    fn violating_schedule(
-        &self,
-        model: &Environment,
-        property: &str,
-        world: &World,
-    ) -> Option<Schedule> {
-        let diverges = |(schedule, length): Convergence| length.is_none().then_some(schedule);
+impl Scheduler<'_> {
+    /// Returns the scheduler with the first schedule that violates `property` from `world`. Returns
+    /// `None` if the property holds or is not a convergence property.
+    fn violating(self, property: &str, world: &World) -> Option<Self> {
+        let diverges =
+            |(schedule, length): Convergence| length.is_none().then(|| self.under(schedule));
         match property {
-            CONVERGES => self
-                .results(model, world)
-                .into_iter()
-                .flatten()
-                .find_map(diverges),
-            LED => diverges(self.worst_graph(model, world)),
+            CONVERGES => self.results(world).into_iter().flatten().find_map(diverges),
+            LED => diverges(self.worst_graph(world)),
             UNDISTURBED => {
-                let ensemble = self
-                    .under(model, Schedule::Restart)
-                    .scheduler
-                    .start_from(world);
-                let leader = stable_leader(model, &ensemble)?;
-                [Schedule::Restart, Schedule::Reversed]
-                    .into_iter()
-                    .find(|schedule| {
-                        let runs = self.under(model, *schedule);
-                        let keeps_leading = || runs.keeps_leading(leader, ensemble.clone());
-                        !self
-                            .undisturbed
-                            .get(runs.scheduler.key(&ensemble), keeps_leading)
-                    })
+                let ensemble = self.start_from(world);
+                let leader = stable_leader(self.model, &ensemble)?;
+                let all =
+                    [Schedule::Restart, Schedule::Reversed].map(|schedule| self.under(schedule));
+                all.into_iter()
+                    .find(|scheduler| !scheduler.keeps_leading(leader, &ensemble))
             }
             _ => None,
         }
     }
 
-    /// Returns the result of each schedule. Caches the last query, because each state is queried
-    /// once for the property and once for the measurement.
-    fn results(&self, model: &Environment, world: &World) -> Results {
+    /// Returns the result of each schedule. Caches the last query, because each state is queried once
+    /// for the property and once for the measurement.
+    fn results(&self, world: &World) -> Results {
         thread_local! {
-            /// The model id, state fingerprint and results of this thread's last query.
-            static LAST: Cell<Option<((u64, u64), Results)>> = const { Cell::new(None) };
+                    /// The model id, state fingerprint and results of this thread's last query.
+                    static LAST: Cell<Option<((u64, u64), Results)>> = const { Cell::new(None) };
         }
-        let query = (model.id, world.fingerprint);
+        let query = (self.model.id, world.fingerprint);
         if let Some((_, results)) = LAST.get().filter(|(last, _)| *last == query) {
             return results;
         }
         let results = SCHEDULES.map(|schedule| {
-            let applies = schedule != Schedule::Down || can_stay_down(model, world);
-            applies.then(|| (schedule, self.under(model, schedule).recovery_time(world)))
+            let applies = schedule != Schedule::Down || can_stay_down(self.model, world);
+            applies.then(|| (schedule, self.under(schedule).recovery_time(world)))
         });
         LAST.set(Some((query, results)));
         results
     }
 
-    /// Returns the link graph with the slowest convergence, or the first graph that does not
-    /// converge.
-    fn worst_graph(&self, model: &Environment, world: &World) -> Convergence {
-        let scheduler = self.under(model, Schedule::Restart).scheduler;
-        let ensemble = scheduler.start_from(world);
-        self.worst_graphs.get(scheduler.key(&ensemble), || {
-            let mut worst = (
-                Schedule::Links(LinkGraph::COMPLETE),
-                Some(Length::default()),
-            );
-            for schedule in LinkGraph::all(model.size()).map(Schedule::Links) {
-                match self.under(model, schedule).walk(ensemble.clone()) {
+    /// Returns the link graph with the slowest convergence, or the first graph that does not converge.
+    fn worst_graph(&self, world: &World) -> Convergence {
+        let ensemble = self.start_from(world);
+        self.cache.worst_graphs.get(self.key(&ensemble), || {
+            let mut worst = (Schedule::Restart, None);
+            for schedule in LinkGraph::all(self.model.size()).map(Schedule::Links) {
+                match self.under(schedule).walk(ensemble.clone()) {
                     None => return (schedule, None),
                     Some((length, _)) if Some(length) > worst.1 => worst = (schedule, Some(length)),
                     Some(_) => {}
@@ -373,36 +286,27 @@ impl ConvergenceCache {
             worst
         })
     }
-}
 
-/// The runs of one model under one schedule.
-pub struct ScheduledRuns<'a> {
-    pub scheduler: Scheduler<'a>,
-    walks: &'a Memo<Walk>,
-}
-
-impl ScheduledRuns<'_> {
     /// Returns the time until the run from `world` converges, or `None` if it never does.
-    pub fn recovery_time(&self, world: &World) -> Option<Length> {
+    fn recovery_time(&self, world: &World) -> Option<Length> {
         let (before, ensemble) = self.start(world)?;
         Some(before + self.walk(ensemble)?.0)
     }
 
-    /// Returns the state from which the run continues without further old messages, and the part of
-    /// the recovery time before it. Returns `None` if the run never gets there.
+    /// Returns the state from which the run continues without further old messages, and the part of the
+    /// recovery time before it. Returns `None` if the run never gets there.
     fn start(&self, world: &World) -> Option<(Length, RoundState)> {
-        let scheduler = self.scheduler;
-        let ensemble = scheduler.start_from(world);
-        let (before, ensemble) = match scheduler.schedule {
+        let ensemble = self.start_from(world);
+        let (before, ensemble) = match self.schedule {
             Schedule::Delayed => {
-                let (ensemble, first) = scheduler.round(&ensemble);
-                let (ensemble, second) = scheduler.round(&ensemble);
+                let (ensemble, first) = self.round(&ensemble);
+                let (ensemble, second) = self.round(&ensemble);
                 (first + second, ensemble)
             }
             Schedule::VeryLate => (Length::default(), self.walk(ensemble)?.1.clone()),
             _ => return Some((Length::default(), ensemble)),
         };
-        Some((before, scheduler.with_old_messages(ensemble, world)))
+        Some((before, self.with_old_messages(ensemble, world)))
     }
 
     /// Runs rounds until the state has a cached result, the state repeats, or [`MAX_ROUNDS`] is
@@ -410,26 +314,23 @@ impl ScheduledRuns<'_> {
     pub fn walk(&self, start: RoundState) -> Walk {
         let (mut rounds, mut walk) = (Vec::new(), None);
         let run = schedule::follow(start, MAX_ROUNDS, |ensemble| {
-            let key = self.scheduler.key(ensemble);
-            if let Some(cached) = self.walks.find(key) {
+            let key = self.key(ensemble);
+            if let Some(cached) = self.cache.walks.find(key) {
                 walk = cached;
                 return None;
             }
             let is_converged = self.is_converged(ensemble);
-            let (next, length) = if is_converged && self.scheduler.model.setting.election_alone {
+            let (next, length) = if is_converged && self.model.setting.election_alone {
                 // This model drops the messages of later phases, so the agreement could not last.
                 (ensemble.clone(), Length::default())
             } else {
-                self.scheduler.round(ensemble)
+                self.round(ensemble)
             };
             rounds.push((key, is_converged, length));
             Some(next)
         });
-        if let Some(first) = run.cycle_start
-            && rounds[first..]
-                .iter()
-                .all(|(_, is_converged, _)| *is_converged)
-        {
+        let cycle = run.cycle_start.map(|first| &rounds[first..]);
+        if cycle.is_some_and(|cycle| cycle.iter().all(|(_, is_converged, _)| *is_converged)) {
             walk = Some((Length::default(), &*Box::leak(Box::new(run.last))));
         }
         for (key, is_converged, length) in rounds.into_iter().rev() {
@@ -438,7 +339,7 @@ impl ScheduledRuns<'_> {
             {
                 *rest = *rest + length;
             }
-            self.walks.insert(key, walk);
+            self.cache.walks.insert(key, walk);
         }
         walk
     }
@@ -446,15 +347,13 @@ impl ScheduledRuns<'_> {
     /// Returns whether the ensemble has converged: all running servers serve clients in the epoch
     /// of one established leader, and have delivered its whole history including the scheduler's
     /// write. In the election-only model, it is sufficient that all running servers agree on a
-    /// running leader. No server that should start may be unable to start from its disk.
+    /// running leader. If the schedule starts servers, each of them must be able to start.
     ///
     /// With an incomplete link graph, the condition applies only to the servers that are connected
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
     /// server leads.
     pub fn is_converged(&self, ensemble: &RoundState) -> bool {
-        let Scheduler {
-            model, schedule, ..
-        } = self.scheduler;
+        let (model, schedule) = (self.model, self.schedule);
         let cannot_start = ensemble.servers().any(|(_, process)| {
             process.state.is_none() && process.disk.incomplete_epoch().is_some()
         });
@@ -491,39 +390,37 @@ impl ScheduledRuns<'_> {
 
     /// Returns whether `leader` remains the only leader and keeps serving until the ensemble
     /// converges.
-    fn keeps_leading(&self, leader: ServerId, mut ensemble: RoundState) -> bool {
-        let walk = self.walk(ensemble.clone());
-        let rounds = walk.map_or(MAX_ROUNDS, |(length, _)| length.rounds.into());
-        (0..rounds).all(|_| {
-            ensemble = self.scheduler.round(&ensemble).0;
-            ensemble.those(|_, state| state.is_leading()) == ServerSet::of(leader)
-                && ensemble.those(|_, state| state.serving()).contains(leader)
+    fn keeps_leading(&self, leader: ServerId, start: &RoundState) -> bool {
+        self.cache.undisturbed.get(self.key(start), || {
+            let walk = self.walk(start.clone());
+            let rounds = walk.map_or(MAX_ROUNDS, |(length, _)| length.rounds.into());
+            let mut ensemble = start.clone();
+            (0..rounds).all(|_| {
+                ensemble = self.round(&ensemble).0;
+                ensemble.those(|_, state| state.is_leading()) == ServerSet::of(leader)
+                    && ensemble.those(|_, state| state.serving()).contains(leader)
+            })
         })
     }
 
     /// Follows the run from `world` for `max_rounds` rounds or until it repeats, and describes the
     /// first `printed` of them.
     fn describe(&self, world: &World, max_rounds: usize, printed: usize) -> String {
-        let scheduler = self.scheduler;
-        let mut text = format!("\nWithout faults from here ({}):\n", scheduler.schedule);
+        let mut text = format!("\nWithout faults from here ({}):\n", self.schedule);
         let Some((_, start)) = self.start(world) else {
             return text;
         };
-        if matches!(scheduler.schedule, Schedule::Delayed | Schedule::VeryLate) {
+        if matches!(self.schedule, Schedule::Delayed | Schedule::VeryLate) {
             text += "the old messages arrive in this state, and the rounds are counted from it\n";
-            text += &changes(&scheduler.start_from(world), &start);
+            text += &changes(&self.start_from(world), &start);
         }
-        let run = schedule::follow(start, max_rounds, |ensemble| {
-            Some(scheduler.round(ensemble).0)
-        });
+        let run = schedule::follow(start, max_rounds, |ensemble| Some(self.round(ensemble).0));
         for (number, ensemble) in (1..=printed).zip(&run.rounds) {
             text += &format!("round {number}\n");
-            text.extend(
-                scheduler
-                    .describe_round(ensemble)
-                    .map(|step| format!("    {step}\n")),
-            );
-            text += &changes(ensemble, &scheduler.round(ensemble).0);
+            for step in self.describe_round(ensemble) {
+                text += &format!("    {step}\n");
+            }
+            text += &changes(ensemble, &self.round(ensemble).0);
         }
         let last = run.rounds.len();
         if let Some(first) = run.cycle_start {
@@ -546,12 +443,11 @@ fn changes(before: &RoundState, after: &RoundState) -> String {
         .collect()
 }
 
-/// Returns whether some server is down, and the others form a quorum in the history of every server.
+/// Returns whether some server is down, and the others form a quorum in the history of every
+/// server.
 fn can_stay_down(model: &Environment, world: &World) -> bool {
-    let up: ServerSet = world
-        .ids()
-        .filter(|id| world.state(*id).is_some())
-        .collect();
+    let is_up = |id: &ServerId| world.state(*id).is_some();
+    let up: ServerSet = world.ids().filter(is_up).collect();
     let suffices = |storage: &Storage<Writes>| {
         let configured = &model.zab.config.membership;
         storage.history.voter_config(configured).is_quorum(&up)

@@ -13,7 +13,7 @@ pub struct Outcome {
     pub elapsed: Duration,
     /// The reason why the check failed, in one line.
     pub failure: Option<String>,
-    /// The counterexample or the slowest recovery as text. It is empty if there is none to show.
+    /// The counterexample or the slowest recovery as text. It can be empty.
     pub trace: String,
     /// The counterexample as an SVG sequence diagram.
     pub diagram: Option<String>,

@@ -29,6 +29,7 @@ pub enum Check {
 /// The amount of output.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
+    /// No output.
     Quiet,
     /// The tables and any counterexample.
     Tables,

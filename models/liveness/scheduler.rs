@@ -27,16 +27,28 @@ const WRITE: u8 = u8::MAX;
 #[derive(Clone, Copy)]
 pub struct Scheduler<'a> {
     pub model: &'a Environment,
-    pub cache: &'a RoundCache,
+    pub cache: &'a RunCache,
     pub schedule: Schedule,
 }
 
 /// The caches that the schedulers of one model share.
 #[derive(Default)]
-pub struct RoundCache {
+pub struct RunCache {
     inboxes: Interner<Inbox>,
     server_rounds: Memo<&'static ServerRound>,
+    /// The results of the runs from each state, by [`Scheduler::key`].
+    pub walks: Memo<Walk>,
+    /// Whether the stable leader of a state keeps leading.
+    pub undisturbed: Memo<bool>,
+    /// The link graph with the slowest convergence from a state.
+    pub worst_graphs: Memo<Convergence>,
 }
+
+/// The time until convergence and the converged state, or `None` if the run never converges.
+pub type Walk = Option<(Length, &'static RoundState)>;
+
+/// A schedule with its recovery time from some state, or with `None` if it never converges.
+pub type Convergence = (Schedule, Option<Length>);
 
 /// A deterministic way to continue a run. Each schedule is a variation of the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,7 +189,22 @@ impl RoundState {
     }
 }
 
+impl RunCache {
+    /// Returns a scheduler that uses this cache, with the schedule [`Schedule::Restart`].
+    pub fn scheduler<'a>(&'a self, model: &'a Environment) -> Scheduler<'a> {
+        Scheduler {
+            model,
+            cache: self,
+            schedule: Schedule::Restart,
+        }
+    }
+}
+
 impl Scheduler<'_> {
+    /// Returns this scheduler with another schedule.
+    pub fn under(self, schedule: Schedule) -> Self {
+        Self { schedule, ..self }
+    }
     /// Converts a state of the model into the scheduler's initial state. All needed timers start
     /// with their full duration.
     pub fn start_from(&self, world: &World) -> RoundState {
@@ -211,15 +238,11 @@ impl Scheduler<'_> {
 
     /// Returns a cache key that is equal for equal states under schedules with equal rounds.
     pub fn key(&self, ensemble: &RoundState) -> Key {
-        let schedule = self.schedule;
-        let rules = (
-            schedule == Schedule::Down,
-            schedule == Schedule::Reversed,
-            schedule.graph(),
-        );
+        let (schedule, graph) = (self.schedule, self.schedule.graph());
+        let rules = (schedule == Schedule::Down, schedule == Schedule::Reversed);
         let hash = |part: fn(&Member) -> u64| {
             let parts: SmallVec<[u64; 3]> = ensemble.members.iter().map(part).collect();
-            fingerprint(&(rules, parts))
+            fingerprint(&(rules, graph, parts))
         };
         (
             hash(|member| member.process.fingerprint()),
@@ -297,15 +320,11 @@ impl Scheduler<'_> {
             .max_by_key(|(_, state)| state.epoch())
             .filter(|(_, state)| !has_write(state))
             .map(|(id, _)| id);
-        let up = ensemble.those(|_, _| true);
+        let (up, graph) = (ensemble.those(|_, _| true), self.schedule.graph());
         let members = (1..).map(ServerId).zip(&ensemble.members);
         members.map(move |(id, member)| {
             let state = member.process.state.as_ref();
-            let links = self
-                .model
-                .setting
-                .links
-                .then(|| self.schedule.graph().links(id, up));
+            let links = self.model.setting.links.then(|| graph.links(id, up));
             let inputs = Inputs {
                 start: state.is_none() && self.schedule != Schedule::Down,
                 elected: elected.filter(|_| state.is_some_and(is_looking)),
@@ -336,11 +355,8 @@ pub fn elect(model: &Environment, up: &[(ServerId, &State<Writes>)]) -> Option<S
     let together: ServerSet = looking.clone().map(|(id, _)| *id).collect();
     let voters = looking.filter(|(id, state)| model.zab.voter_config(state).votes(*id));
     let (best, state) = voters.max_by_key(|(id, state)| (state.summary(), *id))?;
-    model
-        .zab
-        .voter_config(state)
-        .is_quorum(&together)
-        .then_some(*best)
+    let voters = model.zab.voter_config(state);
+    voters.is_quorum(&together).then_some(*best)
 }
 
 fn is_looking(state: &State<Writes>) -> bool {

@@ -62,17 +62,17 @@ fn every_state_converges_within_the_recorded_rounds() {
 #[test]
 fn each_round_shortens_the_remaining_run_by_one() {
     let checked = checked("ensemble", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
-    let runs = checked.under(Schedule::Restart);
+    let scheduler = checked.under(Schedule::Restart);
     let world = stateright::Model::init_states(&checked.model).remove(0);
-    let mut ensemble = runs.scheduler.start_from(&world);
-    let (whole, _) = runs.walk(ensemble.clone()).expect("it converges");
+    let mut ensemble = scheduler.start_from(&world);
+    let (whole, _) = scheduler.walk(ensemble.clone()).expect("it converges");
     for gone in 0..whole.rounds {
-        assert!(!runs.is_converged(&ensemble), "after {gone} rounds");
-        let (left, _) = runs.walk(ensemble.clone()).expect("it converges");
+        assert!(!scheduler.is_converged(&ensemble), "after {gone} rounds");
+        let (left, _) = scheduler.walk(ensemble.clone()).expect("it converges");
         assert_eq!(left.rounds, whole.rounds - gone);
-        ensemble = runs.scheduler.round(&ensemble).0;
+        ensemble = scheduler.round(&ensemble).0;
     }
-    assert!(runs.is_converged(&ensemble));
+    assert!(scheduler.is_converged(&ensemble));
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn lead_five(mutant: Mutant) -> Result<(u16, usize), String> {
     let (mut worst, mut led) = (Length::default(), 0);
     for hub in world.ids() {
         let star = LinkGraph::mutual(5, |one, other| one == hub || other == hub);
-        let walk = within(star).walk(within(star).scheduler.start_from(&world));
+        let walk = within(star).walk(within(star).start_from(&world));
         let (_, ensemble) = walk.ok_or_else(|| format!("no leader is elected when {star}"))?;
         let ensemble = with_a_write_at(&checked.model, ensemble, hub);
         for graph in graphs_of_five() {
@@ -208,12 +208,12 @@ fn converges_after_power_loss(
     after: &Storage<Writes>,
 ) -> bool {
     let checked = checked("zab", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
-    let runs = checked.under(Schedule::Restart);
+    let scheduler = checked.under(Schedule::Restart);
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let torn = torn::between(mutant, before, after);
     assert!(!torn.is_empty());
     torn.into_iter().all(|left| {
-        let mut ensemble = runs.scheduler.start_from(&world);
+        let mut ensemble = scheduler.start_from(&world);
         for (member, disk) in ensemble
             .members
             .iter_mut()
@@ -226,7 +226,7 @@ fn converges_after_power_loss(
                 state: None,
             });
         }
-        runs.walk(ensemble).is_some()
+        scheduler.walk(ensemble).is_some()
     })
 }
 

@@ -64,7 +64,12 @@ pub fn is_between_epochs(world: &World) -> bool {
 
 impl Unbounded {
     /// Appends all enabled actions.
-    pub fn all_actions(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
+    pub(crate) fn all_actions(
+        &self,
+        memory: &SearchCache,
+        world: &World,
+        actions: &mut Vec<Action>,
+    ) {
         if is_between_epochs(world) {
             return self.epoch_starts(memory, world, actions);
         }
@@ -206,7 +211,7 @@ impl Unbounded {
 
     /// Returns whether a server can start an epoch by itself after it loses its role through
     /// `lost`.
-    pub fn is_quorum_alone(&self, world: &World, server: ServerId, lost: RoleLoss) -> bool {
+    pub(crate) fn is_quorum_alone(&self, world: &World, server: ServerId, lost: RoleLoss) -> bool {
         let leader = server;
         let then = [
             model::Action::Restart(server),
@@ -223,7 +228,7 @@ impl Unbounded {
 
     /// Returns the distinct ways in which a server can lose its role. The list includes `None` if
     /// the server is LOOKING.
-    pub fn role_losses(
+    pub(crate) fn role_losses(
         &self,
         world: &World,
         steps: &[model::Action],

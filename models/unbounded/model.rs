@@ -23,11 +23,11 @@ use zab::{Role, Stage};
 
 /// The unbounded model of an ensemble.
 pub struct Unbounded {
-    pub environment: Environment,
-    pub bounds: Bounds,
+    pub(crate) environment: Environment,
+    pub(crate) bounds: Bounds,
     properties: Vec<Property<Self>>,
     /// The number of steps that were skipped because they exceed the limit on epochs.
-    pub pruned_steps: AtomicU64,
+    pub(super) pruned_steps: AtomicU64,
 }
 
 /// The caches for one search.
@@ -59,7 +59,7 @@ impl Unbounded {
 
     /// Builds a model for the liveness check. The check starts from every state, so epochs overlap.
     /// With the real election, the model includes all four phases.
-    pub fn for_liveness(bounds: Bounds, mutant: Mutant) -> Self {
+    pub(crate) fn for_liveness(bounds: Bounds, mutant: Mutant) -> Self {
         if !bounds.election {
             return Self::new(bounds.with_overlap(), mutant, &[]);
         }
@@ -81,13 +81,13 @@ impl Unbounded {
     }
 
     /// Returns the transformations of this model's states.
-    pub fn quotient<'a>(&'a self, memory: &'a SearchCache) -> Quotient<'a> {
+    pub(crate) fn quotient<'a>(&'a self, memory: &'a SearchCache) -> Quotient<'a> {
         let (environment, cache) = (&self.environment, &memory.parts);
         Quotient { environment, cache }
     }
 
     /// Converts a state to canonical form. Returns `None` if the state exceeds the limit on epochs.
-    pub fn canonical(&self, memory: &SearchCache, world: &World) -> Option<World> {
+    pub(crate) fn canonical(&self, memory: &SearchCache, world: &World) -> Option<World> {
         let (mut next, numbering) = self.quotient(memory).canonical(world, self.retain());
         if numbering.trims() {
             // Trimming the shared prefix can make different messages equal, so normalize again.
@@ -111,7 +111,7 @@ impl Unbounded {
 
     /// Returns the information that renumbering must retain. With wipes, no prefix is trimmed,
     /// because a wiped disk loses even the shared transactions.
-    pub fn retain(&self) -> Retain {
+    pub(crate) fn retain(&self) -> Retain {
         let mut retain = Retain::MINIMAL;
         retain.leaders = !self.bounds.sorts_by_epoch();
         if self.bounds.shared.wipes > 0 {
@@ -128,7 +128,7 @@ impl Unbounded {
 
     /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
     /// bounds.
-    pub fn successor(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
+    fn successor(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
         let mut next = self.steps(memory).take(world, action)?;
         if !self.bounds.election {
             next = self.canonical(memory, &self.normalize(memory, next))?;
@@ -146,7 +146,7 @@ impl Unbounded {
     }
 
     /// Returns whether the leader has fewer transactions in flight than the limit.
-    pub fn can_write(&self, world: &World, server: ServerId) -> bool {
+    pub(crate) fn can_write(&self, world: &World, server: ServerId) -> bool {
         world.state(server).is_some_and(|state| {
             let history = &state.storage().history;
             let snapshot = history.snapshot();

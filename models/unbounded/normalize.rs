@@ -57,7 +57,7 @@ impl ActiveEpochs {
 impl Unbounded {
     /// Returns the active epochs. In a sorted run, only the latest epoch is active, and only until
     /// servers step down to start the next one.
-    pub fn active_epochs(&self, world: &World) -> ActiveEpochs {
+    pub(super) fn active_epochs(&self, world: &World) -> ActiveEpochs {
         let is_sorted = self.bounds.sorts_by_epoch();
         let is_between_epochs = is_between_epochs(world);
         let processes = || world.nodes.iter().map(|node| node.process);
@@ -74,7 +74,7 @@ impl Unbounded {
 
     /// Sends all possible messages, drops irrelevant ones, and makes servers step down from roles
     /// that cannot make progress.
-    pub fn normalize(&self, memory: &SearchCache, world: World) -> World {
+    pub(super) fn normalize(&self, memory: &SearchCache, world: World) -> World {
         let quotient = self.quotient(memory);
         let mut world = if is_between_epochs(&world) {
             quotient.without_dead_fields(world) // Servers that have stepped down send nothing.
@@ -102,7 +102,7 @@ impl Unbounded {
 
     /// Takes all steps that only send messages, until a fixed point. This disables nothing, because
     /// a message in flight does not have to arrive.
-    pub fn send_all(&self, memory: &SearchCache, world: World) -> World {
+    pub(super) fn send_all(&self, memory: &SearchCache, world: World) -> World {
         let quotient = self.quotient(memory);
         let mut world = quotient.without_dead_fields(world);
         let active_epochs = self.active_epochs(&world);

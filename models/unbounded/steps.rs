@@ -20,7 +20,7 @@ pub struct Steps<'a> {
 
 impl Unbounded {
     /// Returns the executor of this model's actions.
-    pub fn steps<'a>(&'a self, memory: &'a SearchCache) -> Steps<'a> {
+    pub(crate) fn steps<'a>(&'a self, memory: &'a SearchCache) -> Steps<'a> {
         Steps {
             model: self,
             memory,

@@ -36,14 +36,10 @@ const MUTANT_STATE_LIMITS: [usize; 4] = [300, 3_000, 30_000, 300_000];
 /// Like [`check`], but first searches for a counterexample within small limits on states.
 pub fn check_mutant(model: &Unbounded, limits: Limits) -> Outcome {
     let is_lower = |states: &usize| limits.max_states.is_none_or(|most| *states < most);
-    for max_states in MUTANT_STATE_LIMITS.into_iter().filter(is_lower).map(Some) {
-        let outcome = check(
-            model,
-            Limits {
-                max_states,
-                ..limits
-            },
-        );
+    let mut lower = limits;
+    for states in MUTANT_STATE_LIMITS.into_iter().filter(is_lower) {
+        lower.max_states = Some(states);
+        let outcome = check(model, lower);
         if outcome.failure.is_some() || outcome.is_complete || run::interrupted() {
             return outcome;
         }
@@ -52,45 +48,34 @@ pub fn check_mutant(model: &Unbounded, limits: Limits) -> Outcome {
 }
 
 /// Checks both liveness properties from every state of the model, within `limits`.
-pub fn check(model: &Unbounded, limits: Limits) -> Outcome {
+pub fn check(model: &Unbounded, mut limits: Limits) -> Outcome {
     let started = Instant::now();
     // With the real election, the faults are transitions of the liveness graph itself.
     let (worlds, faults, min_states) = if model.bounds.election {
-        (
-            vec![model.environment.init_states().remove(0)],
-            None,
-            MIN_STATES_WITH_ELECTION,
-        )
+        let first = model.environment.init_states().remove(0);
+        (vec![first], None, MIN_STATES_WITH_ELECTION)
     } else {
         let (worlds, faults) = all_states(model, limits);
         (worlds, Some(faults), MIN_STATES_WITH_ORACLE)
     };
-    let max_states = limits.max_states.map(|most| most.max(min_states));
-    let limits = Limits {
-        max_states,
-        ..limits
-    };
+    limits.max_states = limits.max_states.map(|most| most.max(min_states));
     let mut live = Live::new(model, true);
     let explored = live.explore(&worlds, limits);
     let violation = violations(&explored).next();
     let counterexample = violation.map(|(property, lasso)| {
         let Some(faults) = &faults else {
-            let (init, steps) = (worlds[0].clone(), Vec::new());
             let path = Path {
                 init_index: 0,
-                init,
-                steps,
+                init: worlds[0].clone(),
+                steps: Vec::new(),
             };
             return live.counterexample(&path, &explored, property, &lasso);
         };
         let first = &explored.states[lasso.first as usize];
         let world = worlds.iter().find(|world| world.nodes == first.nodes);
         let world = world.expect("a lasso starts in a state of the model");
-        without_renaming(
-            model,
-            &faults.path_to(model, engine::fingerprint(world)),
-            limits,
-        )
+        let path = faults.path_to(model, engine::fingerprint(world));
+        without_renaming(model, &path, limits)
     });
     let is_start =
         |state: &&LiveState| matches!(state.stage, Stage::Faults | Stage::Held { faults: true });
@@ -217,13 +202,11 @@ impl Live<'_> {
         lasso: &Lasso,
     ) -> (Trace, String) {
         let mut trace = Trace::of(self.model, path, None);
-        let mut worlds = vec![path.init.clone()];
-        worlds.extend(path.steps.iter().map(|step| step.state.clone()));
-        let mut actions: Vec<_> = path
-            .steps
-            .iter()
-            .map(|step| Some(step.action.step()))
-            .collect();
+        let (mut worlds, mut actions) = (vec![path.init.clone()], Vec::new());
+        for step in &path.steps {
+            worlds.push(step.state.clone());
+            actions.push(Some(step.action.step()));
+        }
         let (mut state, mut prefix) = (&explored.states[lasso.first as usize], String::new());
         for (index, taken) in lasso.stem.iter().chain(&lasso.cycle).enumerate() {
             let (event, _) = self.transitions(state).swap_remove(taken.number);
@@ -274,17 +257,17 @@ impl Live<'_> {
 
 /// Returns each violated property with a lasso that violates it.
 pub fn violations(explored: &Explored<LiveState>) -> impl Iterator<Item = (&'static str, Lasso)> {
-    let (serves, is_caught_up): (Vec<_>, Vec<_>) = (explored.states.iter())
-        .map(|state| lagging(state).unwrap_or_default())
-        .map(|(not_serving, late)| (not_serving.is_empty(), not_serving.union(&late).is_empty()))
-        .unzip();
-    let violation = |goal| explored.graph.violation(&explored.first, goal);
-    let never_serves = violation(LivenessGoal::EventuallyAlways(&serves));
-    let never_delivers = violation(LivenessGoal::InfinitelyOften(&is_caught_up));
-    let never_serves = never_serves.map(|lasso| (SERVES, lasso));
-    never_serves
-        .into_iter()
-        .chain(never_delivers.map(|lasso| (DELIVERS, lasso)))
+    let (mut serves, mut is_caught_up) = (Vec::new(), Vec::new());
+    for state in &explored.states {
+        let (not_serving, late) = lagging(state).unwrap_or_default();
+        serves.push(not_serving.is_empty());
+        is_caught_up.push(not_serving.is_empty() && late.is_empty());
+    }
+    let violation =
+        |property, goal| Some((property, explored.graph.violation(&explored.first, goal)?));
+    let never_serves = violation(SERVES, LivenessGoal::EventuallyAlways(&serves));
+    let never_delivers = violation(DELIVERS, LivenessGoal::InfinitelyOften(&is_caught_up));
+    never_serves.into_iter().chain(never_delivers)
 }
 
 /// Returns the healthy servers that do not serve in the epoch of the expected leader, and those
@@ -317,7 +300,7 @@ fn lagging(LiveState { stage, nodes }: &LiveState) -> Option<(ServerSet, ServerS
     Some((not_serving, late))
 }
 
-/// Returns the target with the real election: the current leader (server 1 if there is none), and
+/// Returns the target with the real election: the current leader (server 1 if no server leads), and
 /// the server that is down.
 fn elected(nodes: &Nodes) -> Target {
     let down = nodes.iter().find(|node| node.process.state.is_none());

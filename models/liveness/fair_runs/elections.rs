@@ -56,12 +56,8 @@ impl Live<'_> {
     /// Returns the enabled actions. Their classes apply only after the faults have ended.
     fn enabled(&self, faults: bool, network: &Network) -> Enabled {
         let world = &network.world;
-        let malformed_votes = if faults {
-            &self.malformed_votes[..]
-        } else {
-            &[]
-        };
-        let mut enabled = network.deliveries(malformed_votes);
+        let malformed_votes = faults.then_some(&self.malformed_votes[..]);
+        let mut enabled = network.deliveries(malformed_votes.unwrap_or_default());
         let mut steps = Vec::new();
         self.model.environment.actions_of_servers(world, &mut steps);
         steps.retain(|step| match *step {
@@ -98,15 +94,9 @@ impl Live<'_> {
     /// Returns the transition that ends the faults. The server `down`, if any, stays down
     /// permanently.
     fn end(&self, nodes: &Nodes, down: Option<ServerId>) -> Transition {
-        let without = |id| {
-            // The server never restarts, so its disk contents do not matter.
-            let gone = self.model.environment.intern_process(Process {
-                disk: Storage::default(),
-                unsaved: Vec::new(),
-                state: None,
-            });
-            self.with(nodes, id, gone)
-        };
+        // A server that is down never restarts, so its disk contents do not matter.
+        let gone = Process::down(Storage::default());
+        let without = |id| self.with(nodes, id, self.model.environment.intern_process(gone));
         let (nodes, _) = self.renumber(&down.map_or_else(|| nodes.clone(), without));
         Event::End { down }.leads_to(Stage::Held { faults: false }, nodes)
     }
