@@ -252,8 +252,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Returns the result of each schedule. Caches the last query, because each state is queried once
-    /// for the property and once for the measurement.
+    /// Returns the result of each schedule. Caches the last query, because each state is queried
+    /// once for the property and once for the measurement.
     fn results(&self, world: &World) -> Results {
         thread_local! {
                     /// The model id, state fingerprint and results of this thread's last query.
@@ -271,7 +271,8 @@ impl Scheduler<'_> {
         results
     }
 
-    /// Returns the link graph with the slowest convergence, or the first graph that does not converge.
+    /// Returns the link graph with the slowest convergence, or the first graph that does not
+    /// converge.
     fn worst_graph(&self, world: &World) -> Convergence {
         let ensemble = self.start_from(world);
         self.cache.worst_graphs.get(self.key(&ensemble), || {
@@ -293,8 +294,8 @@ impl Scheduler<'_> {
         Some(before + self.walk(ensemble)?.0)
     }
 
-    /// Returns the state from which the run continues without further old messages, and the part of the
-    /// recovery time before it. Returns `None` if the run never gets there.
+    /// Returns the state from which the run continues without further old messages, and the part of
+    /// the recovery time before it. Returns `None` if the run never gets there.
     fn start(&self, world: &World) -> Option<(Length, RoundState)> {
         let ensemble = self.start_from(world);
         let (before, ensemble) = match self.schedule {

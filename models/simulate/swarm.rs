@@ -16,7 +16,8 @@ pub struct EventKind {
     pub is_fault: bool,
 }
 
-/// Defines an enum of a model's kinds of event, and the arrays `EVENTS` and `KINDS` in the same order.
+/// Defines an enum of a model's kinds of event, and the arrays `EVENTS` and `KINDS` in the same
+/// order.
 macro_rules! kinds {
     ($($nature:ident $name:ident: $label:literal,)*) => {
         /// A kind of event.

@@ -104,8 +104,8 @@ pub fn run(
     Ok(stats)
 }
 
-/// Runs one batch in a child process. Returns `None` if a signal ended the child, as Ctrl-C does for
-/// the whole process group.
+/// Runs one batch in a child process. Returns `None` if a signal ended the child, as Ctrl-C does
+/// for the whole process group.
 fn run_batch(
     plan: &Plan,
     seeds: &Range<u64>,

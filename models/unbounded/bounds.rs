@@ -45,10 +45,10 @@ impl Options {
 /// total number of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// The options that the bounded model also has. A budget of 1 for snapshots, disk errors or wipes
-    /// allows any number of them, and the membership alternates any number of times between the initial
-    /// voters and those of the reconfiguration. The other budgets have their default values and no
-    /// effect.
+    /// The options that the bounded model also has. A budget of 1 for snapshots, disk errors or
+    /// wipes allows any number of them, and the membership alternates any number of times between
+    /// the initial voters and those of the reconfiguration. The other budgets have their default
+    /// values and no effect.
     pub shared: budgets::Bounds,
     /// The maximum number of transactions in a history that some server does not have yet.
     pub max_in_flight: u8,

@@ -216,8 +216,8 @@ impl Quotient<'_> {
             promised |= summary.promised;
             later.extend_from_slice(&summary.later);
         }
-        // Preserve the fact that the accepted epoch of a server is above its current epoch. Such a server
-        // may be partway through synchronization with a later leader.
+        // Preserve the fact that the accepted epoch of a server is above its current epoch. Such a
+        // server may be partway through synchronization with a later leader.
         later.sort_unstable_by_key(|(_, accepted)| *accepted);
         for (current, accepted) in later {
             let between = ((2 << accepted.0) - 1) & !((2 << current.0) - 1);
@@ -292,7 +292,8 @@ impl Quotient<'_> {
         for node in &mut world.nodes {
             *node = self.cache.plain.get(key(*node, 0), || {
                 let mut process = node.process.without_dead_fields();
-                // A leader responds to every server, whether or not that server is in its active set.
+                // A leader responds to every server, whether or not that server is in its active
+                // set.
                 if let Some(Role::Leading(leader)) = process.role_mut() {
                     let all = (1..=self.environment.size()).map(ServerId);
                     leader.active = all.filter(|id| *id != node.id).collect();
@@ -335,8 +336,8 @@ impl Quotient<'_> {
     pub fn intern(self, id: ServerId, mut process: Process, mut inbox: Inbox) -> Interned<Node> {
         inbox.sort_by_key(|envelope| envelope.order());
         inbox.dedup();
-        // Merge equal consecutive saves. Otherwise, promises for epochs that never start would accumulate
-        // without limit on a slow disk.
+        // Merge equal consecutive saves. Otherwise, promises for epochs that never start would
+        // accumulate without limit on a slow disk.
         for index in (1..process.unsaved.len()).rev() {
             if process.unsaved[index] == process.unsaved[index - 1] {
                 process.unsaved.remove(index);

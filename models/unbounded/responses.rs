@@ -13,8 +13,8 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, Lineage, Message, State};
 
 impl Quotient<'_> {
-    /// Returns the steps that send messages and leave the server unchanged. They are triggered by its
-    /// inbox, by a FollowerInfo from any peer, and by the heartbeat of a leader.
+    /// Returns the steps that send messages and leave the server unchanged. They are triggered by
+    /// its inbox, by a FollowerInfo from any peer, and by the heartbeat of a leader.
     pub fn responses(self, node: Interned<Node>) -> &'static [&'static LocalStep] {
         let find = || -> &'static Vec<_> {
             let process = node.process;
@@ -36,9 +36,9 @@ impl Quotient<'_> {
             .as_slice()
     }
 
-    /// Returns the response of a leader with a snapshot to an AckEpoch whose history is older than the
-    /// leader's log. Such an AckEpoch can always be in flight, although the canonical form no longer
-    /// represents that history.
+    /// Returns the response of a leader with a snapshot to an AckEpoch whose history is older than
+    /// the leader's log. Such an AckEpoch can always be in flight, although the canonical form no
+    /// longer represents that history.
     fn snapshot_offer(self, node: &Node, to: ServerId) -> Option<&'static LocalStep> {
         let (environment, process) = (self.environment, &node.process.process);
         let state = process.state.as_ref()?;

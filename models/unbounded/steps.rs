@@ -111,8 +111,8 @@ impl Steps<'_> {
         Some(self.flushed(world, server))
     }
 
-    /// Makes a server propose an epoch that receives no promise, and then step down. Returns `None` if
-    /// only its own promise changed, which is always true for the unmodified protocol.
+    /// Makes a server propose an epoch that receives no promise, and then step down. Returns `None`
+    /// if only its own promise changed, which is always true for the unmodified protocol.
     fn failed_proposal(self, looking: &World, server: ServerId, accepted: Epoch) -> Option<World> {
         let before = self.flushed(looking.clone(), server).server(server).mark;
         let proposed = self.proposed(looking, server, accepted)?;
@@ -122,8 +122,8 @@ impl Steps<'_> {
         (!is_promise).then(|| self.without_role(&proposed, Some(model::Action::Timeout(server))))
     }
 
-    /// Makes a LOOKING server follow the sender of a NewEpoch message and receive it. A new promise is
-    /// flushed in the same step, because it has no effect until it is durable.
+    /// Makes a LOOKING server follow the sender of a NewEpoch message and receive it. A new promise
+    /// is flushed in the same step, because it has no effect until it is durable.
     fn joined(self, looking: &World, by: Interned<Envelope>) -> Option<World> {
         let (server, leader) = (by.dst, by.src);
         let follows = self.step(looking, model::Action::Elect { server, leader })?;
@@ -134,8 +134,8 @@ impl Steps<'_> {
         Some(next)
     }
 
-    /// Makes `first` promise the epoch that `leader` proposes, and delivers that promise to the leader.
-    /// Returns `None` if `first` does not promise.
+    /// Makes `first` promise the epoch that `leader` proposes, and delivers that promise to the
+    /// leader. Returns `None` if `first` does not promise.
     fn promise_received(self, world: &World, leader: ServerId, first: ServerId) -> Option<World> {
         let epoch = world.state(leader)?.leading()?.epoch()?;
         let proposal = *world.node(first).inbox.iter().find(|envelope| {

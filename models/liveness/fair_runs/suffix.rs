@@ -112,7 +112,8 @@ impl<'a> Network<'a> {
         }
     }
 
-    /// Returns the deliveries that change their recipient, of the repeated and the `extra` messages.
+    /// Returns the deliveries that change their recipient, of the repeated and the `extra`
+    /// messages.
     pub fn deliveries(&self, extra: &[Interned<Envelope>]) -> Enabled {
         let all = self.repeated.iter().chain(extra).copied();
         all.filter(|envelope| self.changes(*envelope))

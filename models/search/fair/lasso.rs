@@ -26,8 +26,8 @@ pub struct Taken {
 }
 
 impl Graph {
-    /// Searches for a fair run from one of the `first` states that violates `goal`. Returns the lasso
-    /// with the shortest path to its cycle.
+    /// Searches for a fair run from one of the `first` states that violates `goal`. Returns the
+    /// lasso with the shortest path to its cycle.
     pub fn violation(&self, first: &[u32], goal: LivenessGoal) -> Option<Lasso> {
         let components = Components::new(self, goal);
         let (first, stem) = match first.iter().find(|state| components.is_trap(**state)) {
@@ -45,8 +45,8 @@ impl Graph {
         let members: Vec<u32> = (0..of.len() as u32)
             .filter(|state| of[*state as usize] == within)
             .collect();
-        // The cycle must take a step of each required class, disable each other class in some state, and
-        // visit a state that violates the predicate.
+        // The cycle must take a step of each required class, disable each other class in some
+        // state, and visit a state that violates the predicate.
         let mut to_take = components.required(&members);
         let mut to_disable = self.enabled(first) & !to_take;
         let mut has_violated = goal.violates(first);
