@@ -48,8 +48,8 @@ pub use watches;
 
 use crate::clock::{Clock, Time};
 use crate::digest::Digests;
-use crate::hooks::Condition::OutboxIsEmpty;
 use crate::hooks::Hooks;
+use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
 use crate::leader::transfer::Declining;
 use crate::reconfig::EnsembleStatus;

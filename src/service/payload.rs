@@ -1,6 +1,7 @@
 //! The transactions and snapshots that Zab replicates for the service.
 
 use crate::reconfig;
+use crate::requests::prepare::new_txn;
 use std::sync::Arc;
 use types::quorum::Membership;
 use zab::{Change, Payload};
@@ -8,17 +9,6 @@ use znode::{SessionId, Tree, Txn, TxnBody};
 
 /// The cxid of transactions that no connection waits for.
 pub const NO_CXID: i32 = i32::MIN;
-
-/// Returns a transaction without a digest.
-pub(crate) fn new_txn(session: SessionId, cxid: i32, time: i64, body: TxnBody) -> Txn {
-    Txn {
-        session,
-        cxid,
-        time,
-        body,
-        digest: None,
-    }
-}
 
 /// Returns a transaction that no client has requested.
 pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
 
-use crate::hooks::Condition::RemovalHasChildren;
+use crate::hooks::condition::Condition::RemovalHasChildren;
 use crate::requests::prepare::{self, ANY_VERSION, Requester};
 use crate::requests::visible;
 use jute::{CreateMode, KeeperWrite};

@@ -6,7 +6,7 @@
 
 use crate::Config;
 use crate::clock::Clock;
-use crate::hooks::Condition::ContainerWasUsed;
+use crate::hooks::condition::Condition::ContainerWasUsed;
 use zab::mutant;
 use znode::{Lifetime, Tree};
 

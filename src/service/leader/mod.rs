@@ -16,14 +16,14 @@ pub use crate::payload::NO_CXID;
 
 use crate::clock::Clock;
 use crate::digest::Differing;
-use crate::hooks::Condition::{ConnectionOwnsSession, SessionIsOpen, StreamIsStale};
+use crate::hooks::condition::Condition::{ConnectionOwnsSession, SessionIsOpen, StreamIsStale};
 use crate::leader::queue::Queue;
 use crate::leader::transfer::Transfer;
-use crate::payload::{internal_txn, new_txn};
+use crate::payload::internal_txn;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Forward, Inbox};
-use crate::requests::prepare::{self, Requester};
+use crate::requests::prepare::{self, Requester, new_txn};
 use crate::sessions::secret::{self, Secret};
 use crate::sessions::tracker::{self, Expiry};
 use crate::{Config, Env, PeerMsg};

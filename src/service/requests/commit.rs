@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::Condition::WatcherMayRead;
+use crate::hooks::condition::Condition::WatcherMayRead;
 use crate::requests::classify::ResponseKind;
 use crate::requests::{response, visible};
 use crate::sessions::connection::{Pending, Waiting};

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::Condition::{ConnectionIsIdle, ServerIsBehind};
+use crate::hooks::condition::Condition::{ConnectionIsIdle, ServerIsBehind};
 use crate::keeper::features::Features;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::long_read::{LongRead, Query};

@@ -8,7 +8,7 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D35 in `spec/deviations.toml`.
 
-use crate::hooks::Condition::MayUpgradeSession;
+use crate::hooks::condition::Condition::MayUpgradeSession;
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::sessions::connection::{Connection, Handshake, SessionStage};
