@@ -74,7 +74,7 @@ impl AllBounds {
             "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other \
              protocols"
         } else if self.shared.is_some() && model.is_none() {
-            "bounds need a model; to see all models: check list models"
+            "bounds need a model, as in check run zab --writes 1; to see all models: check list models"
         } else {
             return Ok(());
         };
@@ -158,7 +158,8 @@ impl AllBounds {
         };
         if shared != accepted || !is_valid_size {
             return Err(Error::usage(format!(
-                "the model {name} accepts only --timeouts, --crashes, --partitions, --timely, and {}",
+                "the model {name} has {}; its only other bounds are --timeouts, --crashes, \
+                 --partitions and --timely",
                 first.size_options()
             )));
         }

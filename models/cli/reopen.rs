@@ -6,7 +6,7 @@ use clap::Parser;
 use explore::exploration::Exploration;
 use explore::trace::{self, Trace};
 use models::liveness::convergence;
-use models::mutants::cases;
+use models::mutants::{self, cases};
 use models::service;
 use models::unbounded::{self, Unbounded};
 use models::zab::catalogue;
@@ -36,7 +36,12 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
         }
         Target::Unbounded(Some(bounds)) => {
             let ids = invariants(trace, &of_zab, unbounded::invariants(bounds))?;
-            Unbounded::new(bounds, zab_mutant(trace)?, &ids).into()
+            let mutant = zab_mutant(trace)?;
+            let mut model = Unbounded::new(bounds, mutant, &ids);
+            // The report prints this name in the command that opens the explorer.
+            let case = mutants::unbounded::cases().find(|case| case.mutant == mutant);
+            model.environment.mutant = case.map(|case| case.name);
+            model.into()
         }
         Target::Service(Some(bounds)) => {
             let mutant = service::mutants::find(&trace.mutant)

@@ -119,11 +119,7 @@ pub fn open_zab(spec: &Spec, mutant: Option<&str>, bounds: Option<Bounds>) -> Re
         return Ok(spec.unmodified(spec.validate(bounds.unwrap_or(spec.bounds[0]))?));
     };
     let model = spec.setting.name;
-    let of_model = || {
-        cases::all()
-            .map(|(_, case)| case)
-            .filter(|case| case.model == model)
-    };
+    let of_model = || cases::all().filter(|case| case.model == model);
     let kind = format!("mutant of {model}");
     let case = find(&kind, name, of_model(), |case| case.name)?;
     let same = of_model().filter(|other| other.mutant == case.mutant);
@@ -177,9 +173,7 @@ pub fn open_service(
 
 /// Returns the first case of the mutant or reproduced bug of the Zab actor called `name`.
 pub fn zab_mutant(name: &str) -> Result<&'static Case> {
-    find("mutant", name, cases::all().map(|(_, case)| case), |case| {
-        case.name
-    })
+    find("mutant", name, cases::all(), |case| case.name)
 }
 
 /// Returns the first of `all` that is called `name`. The error calls the missing item a `kind`.

@@ -8,10 +8,9 @@ use crate::zab::model::{Environment, Setting};
 use explore::exploration::{Exploration, MutantCase};
 use verification::Mutant;
 
-/// Returns the name and the case of every mutant and every reproduced bug of the Zab actor.
-pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
-    let all = super::ALL.iter().chain(bugs::REPRODUCED);
-    all.map(|case| (case.name, case))
+/// Returns the cases of all mutants and reproduced bugs of the Zab actor.
+pub fn all() -> impl Iterator<Item = &'static Case> {
+    super::ALL.iter().chain(bugs::REPRODUCED)
 }
 
 /// Builds a model that runs `mutant` and knows the mutant's name on the command line. `ids` are
@@ -23,9 +22,9 @@ pub fn environment(
     ids: &[&str],
     witnesses: bool,
 ) -> Environment {
-    let matches = |case: &Case| case.mutant == mutant && case.model == setting.name;
+    let matches = |case: &&Case| case.mutant == mutant && case.model == setting.name;
     Environment {
-        mutant: all().find(|(_, case)| matches(case)).map(|(name, _)| name),
+        mutant: all().find(matches).map(|case| case.name),
         ..convergence::environment(setting, bounds, mutant, ids, witnesses)
     }
 }

@@ -16,7 +16,8 @@ use verification::Mutant;
 pub struct Case {
     /// The name of the mutant or the bug on the command line.
     pub name: &'static str,
-    mutant: Mutant,
+    /// The wrong decision that the actor makes.
+    pub mutant: Mutant,
     /// The bounds of the search.
     pub bounds: Bounds,
     invariant: &'static str,
@@ -24,8 +25,8 @@ pub struct Case {
 
 /// Returns a case for each mutant that violates a safety invariant of the zab or election model.
 pub fn cases() -> impl Iterator<Item = Case> {
-    let safe = cases::all().filter(|(_, case)| !convergence::IDS.contains(&case.invariant));
-    safe.filter_map(|(name, case)| {
+    let safe = cases::all().filter(|case| !convergence::IDS.contains(&case.invariant));
+    safe.filter_map(|case| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.mutant) {
             // Each server can start epochs alone, and this search has never been seen to finish.
@@ -44,7 +45,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
             _ => return None,
         };
         Some(Case {
-            name,
+            name: case.name,
             mutant: case.mutant,
             bounds,
             invariant: case.invariant,
@@ -100,9 +101,10 @@ mod tests {
                 engine::search(&case.model(&[case.invariant]), limits, &Progress::default());
             assert_eq!(outcome.end, End::Violation, "{}", case.name);
         }
-        let bounded_only = cases::all().filter(|(name, _)| cases().all(|case| case.name != *name));
-        let safety = bounded_only.filter(|(_, case)| !convergence::IDS.contains(&case.invariant));
-        let names: Vec<_> = safety.map(|(name, _)| name).collect();
+        let bounded_only =
+            cases::all().filter(|bounded| cases().all(|case| case.name != bounded.name));
+        let safety = bounded_only.filter(|case| !convergence::IDS.contains(&case.invariant));
+        let names: Vec<_> = safety.map(|case| case.name).collect();
         assert_eq!(
             names,
             [

@@ -19,8 +19,8 @@ pub struct Scenario {
     pub title: &'static str,
     /// The historical bug, or `None` for the unmodified protocol.
     pub bug: Option<&'static Bug>,
-    /// The name and the test case of the mutant.
-    pub mutant: Option<(&'static str, &'static Case)>,
+    /// The test case of the mutant.
+    pub mutant: Option<&'static Case>,
     /// Whether a save completes in a separate step. Applies only to the unmodified protocol.
     pending_saves: bool,
 }
@@ -58,7 +58,7 @@ fn from_bug(bug: &'static Bug) -> Option<Scenario> {
     let mutant = bug.mutant()?;
     Some(Scenario {
         bug: Some(bug),
-        mutant: Some(cases::all().find(|(name, _)| *name == mutant)?),
+        mutant: Some(cases::all().find(|case| case.name == mutant)?),
         ..unmodified(&bug.name, &bug.title, false)
     })
 }
@@ -67,7 +67,7 @@ impl Scenario {
     /// Returns the bounds of the smallest search that reproduces the bug.
     pub fn smallest_bounds(&self) -> Bounds {
         match self.mutant {
-            Some((_, case)) => case.bounds,
+            Some(case) => case.bounds,
             None => Bounds {
                 pending_saves: self.pending_saves,
                 ..Bounds::new(3, 1, 1, 1)
@@ -95,20 +95,20 @@ impl Scenario {
         // Check only the bug's own invariant. The mutant may violate others earlier as a side
         // effect.
         let (mutant, ids) = match self.mutant {
-            Some((_, case)) => (case.mutant, vec![case.invariant]),
+            Some(case) => (case.mutant, vec![case.invariant]),
             None => (Mutant::Unmodified, spec.invariants()),
         };
         cases::environment(spec.setting, bounds, mutant, &ids, false)
     }
 
     fn spec(&self) -> &'static Spec {
-        let model = self.mutant.map_or("ensemble", |(_, case)| case.model);
+        let model = self.mutant.map_or("ensemble", |case| case.model);
         catalogue::find(model).expect("the scenario names a model of the catalogue")
     }
 
     /// Returns the encoded steps that reproduce the bug. Empty for the unmodified protocol.
     pub fn counterexample(&self) -> &'static str {
-        let steps = |line: &'static str| line.strip_prefix(self.mutant?.0)?.strip_prefix(' ');
+        let steps = |line: &'static str| line.strip_prefix(self.mutant?.name)?.strip_prefix(' ');
         let mut lines = include_str!("steps.txt").lines();
         lines.find_map(steps).unwrap_or_default()
     }
@@ -122,7 +122,7 @@ impl Scenario {
             "happened": self.bug.map_or("", |bug| &bug.happened),
             "decision": self.bug.map_or("", |bug| &bug.decision),
             "address": self.bug.map(|bug| &bug.address),
-            "invariant": self.mutant.map(|(_, case)| case.invariant),
+            "invariant": self.mutant.map(|case| case.invariant),
             "counterexample": self.counterexample(),
         })
     }

@@ -26,9 +26,10 @@ fn send(playground: &mut Playground, request: &Value) -> Value {
 #[test]
 fn recorded_steps_violate_the_invariant_exactly_at_the_last_step() {
     for scenario in scenario::all() {
-        let Some((name, case)) = scenario.mutant else {
+        let Some(case) = scenario.mutant else {
             continue;
         };
+        let name = case.name;
         let hint =
             "regenerate the steps: cargo test -p keepright-models --lib playground -- --ignored";
         let steps = step::read(scenario.counterexample()).expect("valid steps");
@@ -52,7 +53,8 @@ fn recorded_steps_violate_the_invariant_exactly_at_the_last_step() {
 #[ignore = "writes models/playground/steps.txt"]
 fn regenerate_recorded_steps() {
     let mut text = String::new();
-    for (name, case) in cases::all() {
+    for case in cases::all() {
+        let name = case.name;
         if text
             .lines()
             .any(|line| line.split(' ').next() == Some(name))
@@ -61,7 +63,7 @@ fn regenerate_recorded_steps() {
         }
         let Some(scenario) = scenario::all()
             .iter()
-            .find(|scenario| scenario.mutant.is_some_and(|(known, _)| known == name))
+            .find(|scenario| scenario.mutant.is_some_and(|known| known.name == name))
         else {
             continue;
         };

@@ -92,8 +92,8 @@ pub fn find(
         }));
     };
     let mutants = cases::all()
-        .filter(|(_, case)| !convergence::IDS.contains(&case.invariant))
-        .map(|(name, case)| (name, case.mutant));
+        .filter(|case| !convergence::IDS.contains(&case.invariant))
+        .map(|case| (case.name, case.mutant));
     Ok(Box::new(ZabSwarm {
         spec,
         mutant: find_mutant(model, mutant, mutants.collect())?,

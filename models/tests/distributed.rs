@@ -10,8 +10,8 @@ use std::thread;
 /// violation.
 fn found(count: usize) -> (usize, String) {
     // The levels of this search are large enough to be distributed.
-    let bug = cases::all().find(|(name, _)| *name == "zk3911");
-    let (_, case) = bug.expect("zk3911 is a historical bug");
+    let bug = cases::all().find(|case| case.name == "zk3911");
+    let case = bug.expect("zk3911 is a historical bug");
     let free = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let address = |port: TcpListener| port.local_addr().expect("bound").to_string();
     let hosts = Hosts::new(Vec::from_iter(free).into_iter().map(address).collect());

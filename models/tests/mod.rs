@@ -313,7 +313,7 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
 #[test]
 fn every_invariant_has_a_mutant_or_a_bug() {
     for invariant in catalogue::ALL.iter().flat_map(|spec| spec.invariants()) {
-        let mut cases = cases::all().map(|(_, case)| case);
+        let mut cases = cases::all();
         assert!(
             cases.any(|case| case.invariant == invariant),
             "none for {invariant}"
@@ -325,8 +325,8 @@ fn every_invariant_has_a_mutant_or_a_bug() {
 /// mutation.
 #[test]
 fn the_default_bounds_would_have_caught_every_mutant_and_every_bug() {
-    for (name, case) in cases::all() {
-        let spec = catalogue::find(case.model).expect("a case names a model");
+    for case in cases::all() {
+        let (name, spec) = (case.name, case.spec());
         let for_convergence = convergence::DEFAULT.iter();
         let mut for_convergence = for_convergence.filter(|(model, _)| *model == case.model);
         assert!(

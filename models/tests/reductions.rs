@@ -299,10 +299,11 @@ fn por_preserves_reachable_storage_contents() {
 /// rejects its truncation.
 #[test]
 fn por_hides_no_mutant_or_bug() {
-    let cases = cases::all().filter(|(_, case)| case.model == "zab");
+    let cases = cases::all().filter(|case| case.model == "zab");
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let (mut compared, mut passed) = (0, 0);
-    for (name, case) in cases {
+    for case in cases {
+        let name = case.name;
         let mut ids = spec.invariants();
         ids.push(case.invariant);
         ids.sort_unstable();
@@ -332,13 +333,13 @@ fn por_hides_no_mutant_or_bug() {
 fn reductions_preserve_counterexample_lengths() {
     let cases: Vec<_> = cases::all().collect();
     let mut compared = 0;
-    for (name, case) in &cases {
+    for case in &cases {
         let Case {
+            name,
             mutant,
             model,
             bounds,
             invariant,
-            ..
         } = **case;
         let spec = catalogue::find(model).expect("a case names a model");
         let search_case = Search {

@@ -361,7 +361,7 @@ mod tests {
             compare(&spec.unmodified(Bounds::new(3, 2, 1, 1)));
             compare(&spec.unmodified(Bounds::new(1, 1, 1, 1)));
         }
-        for (_, case) in cases::all() {
+        for case in cases::all() {
             compare(&case.environment());
         }
     }

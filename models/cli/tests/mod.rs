@@ -31,7 +31,8 @@ fn opened(model: &str, flags: &str) -> (Option<String>, Target) {
 
 #[test]
 fn printed_command_opens_the_same_bounds_mutant_and_invariant() {
-    for (name, case) in cases::all() {
+    for case in cases::all() {
+        let name = case.name;
         let flags = case.environment().info().flags;
         let (mutant, Target::Zab(spec, bounds)) = opened(case.model, &flags) else {
             panic!("{name}: not a Zab model");

@@ -34,7 +34,7 @@ use std::sync::{Mutex, OnceLock};
 const LIMITS: Limits = Limits::none_in_tests(2);
 
 fn of_zab() -> impl Iterator<Item = Named> {
-    mutants::cases::all().map(|(_, case)| case.named())
+    mutants::cases::all().map(|case| case.named())
 }
 
 fn of_others() -> impl Iterator<Item = Named> {
@@ -130,7 +130,7 @@ fn every_counterexample_names_the_violating_values() {
 #[test]
 fn zab_explanations_agree_with_the_predicates() {
     let broken: Mutex<BTreeSet<&str>> = Mutex::default();
-    for (_, case) in mutants::cases::all() {
+    for case in mutants::cases::all() {
         let spec = catalogue::find(case.model).expect("a case names a model");
         let (setting, ids) = (spec.setting, spec.invariants());
         let model = Environment::new(setting, case.bounds, case.mutant, &ids, false);
@@ -193,6 +193,17 @@ fn saved_counterexamples_replay_identically() {
         assert_eq!(again.address, counterexample.address, "{name}");
         assert_eq!(again.diagram, counterexample.diagram, "{name}");
     }
+}
+
+#[test]
+fn replay_in_the_unbounded_model_prints_the_same_explorer_command() {
+    let case = mutants::unbounded::all().filter(|(name, _)| *name == "current_without_accepted");
+    let (name, counterexample) = &counterexamples(case)[0];
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join(name);
+    trace_file::save(&file, &counterexample.trace).expect("it can be written");
+    let (_, again) = files::file(&file).expect(name);
+    assert_eq!(again.command, counterexample.command);
 }
 
 /// Saves the counterexample of `gap_accepted`, applies `change` to the file, and returns the error
