@@ -138,13 +138,12 @@ impl Diagram {
         let text_width = widest(texts) + INDENT_CHARS * CHAR_WIDTH_PX;
         let states = self.rows.iter().flat_map(|row| &row.states);
         let label_width = widest(states.map(|state| &state.label));
-        let rails_width =
-            width_of(&rails, |rail| rail.to_right) + width_of(&rails, |rail| !rail.to_right);
+        let side = |to_right| width_of(&rails, |rail| rail.to_right == to_right);
         let mut pen = Pen {
             diagram: self,
             svg: String::new(),
             left: MARGIN_PX + text_width + 2 * GAP_PX,
-            lane: LANE_WIDTH_PX.max(label_width + 2 * GAP_PX) + rails_width,
+            lane: LANE_WIDTH_PX.max(label_width + 2 * GAP_PX) + side(true) + side(false),
             rows,
             end,
             rails,

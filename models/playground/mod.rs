@@ -82,6 +82,7 @@ impl Playground {
         progress: &(dyn Fn(usize, usize) + Sync),
     ) -> Result<Value, Error> {
         let request: Request = serde_json::from_str(request)?;
+        // Listing the scenarios needs no run, so only the other operations report this error.
         let run = load(&mut self.run, &request);
         let appended = |steps: Vec<_>| json!({ "steps": step::write(&steps) });
         Ok(match request.operation {

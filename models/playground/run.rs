@@ -68,11 +68,11 @@ impl Run {
     pub fn of(scenario: &'static Scenario) -> Self {
         let model = scenario.environment();
         let first = Frame::first(&model, 0).expect("every model has an initial state");
-        let frames = vec![first];
+
         Self {
             scenario,
             model,
-            frames,
+            frames: vec![first],
         }
     }
 
@@ -285,7 +285,7 @@ impl Frame {
     }
 
     pub fn is_disconnected(&self, one: ServerId, other: ServerId) -> bool {
-        self.disconnected
-            .contains(&(one.min(other), one.max(other)))
+        let link = (one.min(other), one.max(other));
+        self.disconnected.contains(&link)
     }
 }

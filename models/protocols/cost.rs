@@ -32,13 +32,14 @@ pub fn measure<P: Protocol>() -> (Cost, Option<Cost>) {
 /// none is in flight. A timer fires only when nothing else can happen, which is how a leader is
 /// elected.
 fn drive<P: Protocol>(model: &Ensemble<P>, world: &mut World<P>, command: u8) -> Cost {
-    let (src, mut requests) = (client(), Vec::new());
-    let earlier = model.protocol.requests(command - 1).len();
-    for (dst, message) in model.protocol.requests(command).split_off(earlier) {
-        requests.push(Action::Deliver(Envelope { src, dst, message }));
-    }
-    let (mut cost, mut rounds) = (Cost::default(), 0);
-    let mut waiting = requests.clone();
+    let (src, earlier) = (client(), model.protocol.requests(command - 1).len());
+    let send_requests = |waiting: &mut Vec<_>| {
+        for (dst, message) in model.protocol.requests(command).into_iter().skip(earlier) {
+            waiting.push(Action::Deliver(Envelope { src, dst, message }));
+        }
+    };
+    let (mut cost, mut rounds, mut waiting) = (Cost::default(), 0, Vec::new());
+    send_requests(&mut waiting);
     loop {
         for delivery in std::mem::take(&mut waiting) {
             waiting.append(&mut take(model, world, &delivery, &mut cost));
@@ -59,7 +60,7 @@ fn drive<P: Protocol>(model: &Ensemble<P>, world: &mut World<P>, command: u8) ->
         waiting = take(model, world, &timer, &mut cost);
         // The election does not count toward the command's delays. The client repeats its requests,
         // and the rounds are counted from zero again.
-        waiting.extend_from_slice(&requests);
+        send_requests(&mut waiting);
         rounds = 0;
     }
 }

@@ -117,13 +117,12 @@ impl Actor for SchemeOne {
     }
 
     fn on_timeout(&self, _: Id, state: &mut Cow<'_, State>, _: &Retry, out: &mut Out<Self>) {
-        match **state {
-            State::Proposer(Proposer::Asking(_)) => out.send(self.acceptor(), Msg::Prepare),
-            State::Proposer(Proposer::Holding(value)) => {
-                out.send(self.acceptor(), Msg::Accept(value));
-            }
+        let message = match **state {
+            State::Proposer(Proposer::Asking(_)) => Msg::Prepare,
+            State::Proposer(Proposer::Holding(value)) => Msg::Accept(value),
             State::Proposer(Proposer::Idle | Proposer::Decided(_)) | State::Acceptor(_) => return,
-        }
+        };
+        out.send(self.acceptor(), message);
         out.set_timer(Retry, WAIT);
     }
 }

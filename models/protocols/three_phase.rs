@@ -114,12 +114,8 @@ impl Actor for ThreePhase {
 impl ThreePhase {
     /// Sets the timer of a participant that has no outcome yet, and cancels it otherwise.
     fn wait(&self, phase: Phase, out: &mut Out<Self>) {
-        let waits = match phase {
-            Phase::Working => true,
-            Phase::Prepared | Phase::PreCommitted => self.broken != Some(Rule::Timeouts),
-            Phase::Ended(_) => false,
-        };
-        if waits {
+        let blocks = phase != Phase::Working && self.broken == Some(Rule::Timeouts);
+        if !matches!(phase, Phase::Ended(_)) && !blocks {
             out.set_timer(Wait, transaction::WAIT)
         } else {
             out.cancel_timer(Wait)

@@ -103,13 +103,11 @@ impl Actor for TwoPhase {
             (State::Coordinator(coordinator @ Coordinator::Collecting(_)), Timer::Votes) => {
                 *coordinator = self.decide(Outcome::Abort, out);
             }
-            (State::Participant(phase @ Phase::Working), Timer::Abort) => {
-                self.end(phase, Outcome::Abort, out);
-            }
-            (State::Participant(phase @ Phase::Prepared), Timer::Abort)
-                if self.broken == Some(Rule::WaitsForDecision) =>
-            {
-                self.end(phase, Outcome::Abort, out);
+            (State::Participant(phase), Timer::Abort) => {
+                // A participant that has voted yes must not decide alone.
+                if *phase == Phase::Working || self.broken == Some(Rule::WaitsForDecision) {
+                    self.end(phase, Outcome::Abort, out);
+                }
             }
             // The server left that phase before the timer fired.
             (State::Coordinator(_) | State::Participant(_), Timer::Votes | Timer::Abort) => {}
