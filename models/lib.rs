@@ -4,8 +4,6 @@
 //! interleaving of messages and faults. The `check` program in `models/cli` is their command line,
 //! and [`playground`] is the interactive model that runs in a browser.
 
-#![allow(missing_docs, clippy::missing_errors_doc)]
-
 pub mod bugs;
 mod erase;
 pub mod liveness;

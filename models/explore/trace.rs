@@ -19,7 +19,6 @@ pub struct Trace {
     /// The bounds as command-line flags.
     pub bounds: String,
     /// The name of the mutant, or [`UNMODIFIED`].
-    #[serde(rename = "variant")]
     pub mutant: String,
     /// The invariant that the last state violates, if any.
     pub invariant: Option<String>,

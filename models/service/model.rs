@@ -182,13 +182,13 @@ fn saved(action: &Action) -> Value {
             json!({ "connect": { "client": client + 1, "server": server } })
         }
         Action::Send { client, .. } => json!({ "send": { "client": client + 1 } }),
-        Action::Receive { client, .. } => json!({ "hear": { "client": client + 1 } }),
+        Action::Receive { client, .. } => json!({ "receive": { "client": client + 1 } }),
         Action::Disconnect { client, late } => {
-            json!({ "cut": { "client": client + 1, "late": late } })
+            json!({ "disconnect": { "client": client + 1, "late": late } })
         }
-        Action::DetectCrash(client) => json!({ "break": { "client": client + 1 } }),
+        Action::DetectCrash(client) => json!({ "detect_crash": { "client": client + 1 } }),
         Action::DeliverLate { client, index } => {
-            json!({ "arrive": { "client": client + 1, "connection": index } })
+            json!({ "deliver_late": { "client": client + 1, "connection": index } })
         }
         Action::Deliver(envelope) => {
             let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);
@@ -196,12 +196,12 @@ fn saved(action: &Action) -> Value {
         }
         Action::Commit(zxid) => json!({ "commit": { "zxid": zxid } }),
         Action::LearnCommit { server, zxid } => {
-            json!({ "tell": { "server": server, "zxid": zxid } })
+            json!({ "learn_commit": { "server": server, "zxid": zxid } })
         }
         Action::Elect { server, kept } => json!({ "elect": { "server": server, "kept": kept } }),
         Action::Follow(server) => json!({ "follow": { "server": server } }),
-        Action::LoseLeader(server) => json!({ "lose": { "server": server } }),
-        Action::InstallSnapshot(server) => json!({ "snap": { "server": server } }),
+        Action::LoseLeader(server) => json!({ "lose_leader": { "server": server } }),
+        Action::InstallSnapshot(server) => json!({ "install_snapshot": { "server": server } }),
         Action::Crash(server) => json!({ "crash": { "server": server } }),
         Action::Restart(server) => json!({ "restart": { "server": server } }),
         Action::Expire(client) => json!({ "expire": { "client": client + 1 } }),

@@ -23,7 +23,8 @@ use zab::{Role, Stage};
 
 /// The unbounded model of an ensemble.
 pub struct Unbounded {
-    pub(crate) environment: Environment,
+    /// The bounded model whose steps this model takes.
+    pub environment: Environment,
     pub(crate) bounds: Bounds,
     properties: Vec<Property<Self>>,
     /// The number of steps that were skipped because they exceed the limit on epochs.

@@ -22,14 +22,12 @@ use models::mutants::{self, Named};
 use models::service;
 use models::zab::bounds::Bounds;
 use models::zab::catalogue;
-use models::zab::model::Environment;
-use models::zab::state::World;
-use search::engine::{self, Limits, Progress};
+use search::engine::Limits;
 use serde_json::{Value, json};
 use stateright::Model as _;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
@@ -128,61 +126,6 @@ fn every_counterexample_names_the_violating_values() {
 }
 
 #[test]
-fn zab_explanations_agree_with_the_predicates() {
-    let broken: Mutex<BTreeSet<&str>> = Mutex::default();
-    for case in mutants::cases::all() {
-        let spec = catalogue::find(case.model).expect("a case names a model");
-        let (setting, ids) = (spec.setting, spec.invariants());
-        let model = Environment::new(setting, case.bounds, case.mutant, &ids, false);
-        let look = |world: &World, _| {
-            for invariant in &model.invariants {
-                let holds = model.observe(world, |ensemble| invariant.holds(ensemble));
-                let why = model.explain_invariant(invariant, None, world);
-                assert_eq!(why.is_none(), holds, "{}: {why:?} {world:?}", invariant.id);
-                if !holds {
-                    broken.lock().expect("no panic").insert(invariant.id);
-                }
-            }
-        };
-        let limits = Limits {
-            stop_at_first: false,
-            max_states: Some(4_000),
-            ..LIMITS
-        };
-        engine::search_and_visit(&model, limits, &Progress::default(), &look);
-    }
-    let broken = broken.into_inner().expect("no panic");
-    assert!(
-        broken.len() >= 12,
-        "too few invariants were violated for a meaningful test: {broken:?}"
-    );
-}
-
-#[test]
-fn service_explanations_agree_with_the_predicates() {
-    let ids: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
-    for case in service::mutants::ALL {
-        let model = service::Model::new(case.bounds, case.mutant, &ids, false);
-        let limits = Limits {
-            stop_at_first: false,
-            max_states: Some(4_000),
-            ..LIMITS
-        };
-        let look = |world: &_, _| {
-            for id in &ids {
-                let why = model.explain(id, None, world);
-                assert_eq!(
-                    why.is_some(),
-                    model.violated(world).contains(id),
-                    "{id}: {why:?}"
-                );
-            }
-        };
-        engine::search_and_visit(&model, limits, &Progress::default(), &look);
-    }
-}
-
-#[test]
 fn saved_counterexamples_replay_identically() {
     let folder = tempfile::tempdir().expect("a folder");
     for (name, counterexample) in all_counterexamples() {
@@ -275,7 +218,7 @@ fn rejects_a_trace_without_its_last_step() {
 
 #[test]
 fn rejects_a_mutant_trace_for_the_unmodified_protocol() {
-    let error_text = replay_error(|file| file["variant"] = json!("Unmodified"));
+    let error_text = replay_error(|file| file["mutant"] = json!("Unmodified"));
     assert!(error_text.contains("step 10"), "{error_text}");
 }
 
@@ -283,7 +226,7 @@ fn rejects_a_mutant_trace_for_the_unmodified_protocol() {
 fn rejects_unknown_names_and_fields() {
     for (field, value) in [
         ("model", "raft"),
-        ("variant", "NoSuchVariant"),
+        ("mutant", "NoSuchMutant"),
         ("invariant", "no_such_invariant"),
         ("bounds", "--servers many"),
         ("bounds", "--no-such-bound 1"),

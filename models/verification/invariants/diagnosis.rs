@@ -4,8 +4,9 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
+use super::record::better_supporter;
 use super::synchronization::{Omission, left_behind};
-use super::{Ensemble, Recorded, better_supporter, delivered, is_durable, whole};
+use super::{Ensemble, Recorded, delivered, is_durable, whole};
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Entry, Message, Payload, Role, State, Storage};

@@ -1,0 +1,156 @@
+//! The history variables of a run, which record facts about earlier steps for the invariants.
+
+use super::Recorded;
+use super::{delivered, is_excluded, serves_too_early};
+use serde::{Deserialize, Serialize};
+use types::quorum::ServerSet;
+use types::{Epoch, ServerId, Zxid};
+use zab::{Broadcast, Election, Entry, Payload, Role, Stage, State, StateSummary};
+
+/// The history variables of a run: facts about earlier steps that only the invariants read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Record<T> {
+    /// The servers that have been established leaders in each epoch, sorted by epoch.
+    pub leaders: Vec<(Epoch, ServerSet)>,
+    /// The last zxid of each epoch's initial history, for every leader that started the epoch.
+    pub initial: Vec<(Epoch, Zxid)>,
+    /// All transactions that a leader has proposed, sorted by zxid and then by time of proposal.
+    pub proposed: Vec<Entry<T>>,
+    /// The longest sequence of transactions that any server has delivered.
+    pub delivered: Vec<Entry<T>>,
+    /// Whether a server has sent a promise or an acknowledgement that was not durable.
+    pub sent_before_durable: bool,
+    /// Whether a server has served clients before it delivered the initial history of its epoch.
+    pub served_too_early: bool,
+    /// Whether a leader has omitted a message that a follower needs; see [`leaves_behind`].
+    pub left_behind: bool,
+    /// The transactions that each server committed while it ran standalone.
+    pub alone: Vec<(ServerId, Entry<T>)>,
+    /// Whether a server has won an election although one of its supporters had a better vote.
+    pub lower_vote_won: bool,
+}
+
+impl<T> Default for Record<T> {
+    fn default() -> Self {
+        Self {
+            leaders: Vec::new(),
+            initial: Vec::new(),
+            proposed: Vec::new(),
+            delivered: Vec::new(),
+            sent_before_durable: false,
+            served_too_early: false,
+            left_behind: false,
+            alone: Vec::new(),
+            lower_vote_won: false,
+        }
+    }
+}
+
+impl<T: Clone + PartialEq> Record<T> {
+    /// Records a step of the server `id`. `others` returns the state of any other running server.
+    pub fn observe<'a, P: Recorded<Txn = T>>(
+        &mut self,
+        id: ServerId,
+        before: Option<&State<P>>,
+        after: &State<P>,
+        others: impl Fn(ServerId) -> Option<&'a State<P>>,
+    ) {
+        // A service may propose in the same step that establishes its leader.
+        let proposes =
+            |before: &&State<P>| before.next_zxid().is_some() || after.next_zxid().is_some();
+        if let Some(before) = before.filter(proposes) {
+            self.observe_proposals(before, after);
+        }
+        if let Some(before) = before
+            && let Some(epoch) = rolled_over_epoch(before, after)
+        {
+            self.observe_proposals(before, after);
+            self.observe_established(id, epoch);
+        }
+        if let Some(broadcast) = after.broadcast() {
+            self.observe_broadcast(id, broadcast);
+        }
+        if after.is_leading()
+            && let Some(Role::Looking(election)) = before.map(State::role)
+        {
+            self.lower_vote_won |= better_supporter(id, after, election, others).is_some();
+        }
+        self.served_too_early |= serves_too_early(&self.initial, before, after);
+        let delivered = delivered(after);
+        if delivered.len() > self.delivered.len() {
+            self.delivered = delivered.into_iter().cloned().collect();
+        }
+    }
+
+    /// Records the transactions that an established leader appended, which are its proposals.
+    fn observe_proposals<P: Recorded<Txn = T>>(&mut self, before: &State<P>, after: &State<P>) {
+        let last = before.storage().history.last_zxid();
+        for entry in after.storage().history.after(last) {
+            if !self.proposed.contains(entry) {
+                let index = self.proposed.partition_point(|t| t.zxid <= entry.zxid);
+                self.proposed.insert(index, entry.clone());
+            }
+        }
+    }
+
+    fn observe_broadcast(&mut self, id: ServerId, broadcast: &Broadcast) {
+        let initial = (broadcast.epoch, broadcast.initial);
+        if let Err(index) = self.initial.binary_search(&initial) {
+            self.initial.insert(index, initial);
+        }
+        if broadcast.established {
+            self.observe_established(id, broadcast.epoch);
+        }
+    }
+
+    fn observe_established(&mut self, id: ServerId, epoch: Epoch) {
+        match self.leaders.binary_search_by_key(&epoch, |(led, _)| *led) {
+            Ok(index) => _ = self.leaders[index].1.insert(id),
+            Err(index) => self.leaders.insert(index, (epoch, ServerSet::of(id))),
+        }
+    }
+}
+
+/// Returns the old epoch if one step both established a leader and made it propose the next epoch.
+/// This happens if a proposal in that step uses the last zxid counter.
+fn rolled_over_epoch<P: Payload>(before: &State<P>, after: &State<P>) -> Option<Epoch> {
+    let broadcast = before.broadcast()?;
+    let proposes_epoch = matches!(after.leading()?.stage, Stage::NewEpoch { .. });
+    (proposes_epoch && !broadcast.established).then_some(broadcast.epoch)
+}
+
+/// Returns a supporter of the election's winner that had a better vote than the winner.
+///
+/// Only servers that currently vote for the winner count. A server that followed the winner before
+/// a restart, or that has moved on since, did not choose it. The check is also skipped if the vote
+/// describes a different history than the winner has, because a crash lost unsaved data after the
+/// vote was cast.
+pub(super) fn better_supporter<'a, P: Payload>(
+    winner: ServerId,
+    state: &State<P>,
+    election: &Election,
+    others: impl Fn(ServerId) -> Option<&'a State<P>>,
+) -> Option<ServerId> {
+    if state.summary() != StateSummary::from(election.vote) {
+        return None;
+    }
+    let rank = |sid, state: &State<P>| (state.summary(), sid);
+    let is_better = |sid: &ServerId| {
+        others(*sid).is_some_and(|other| match other.role() {
+            // A server is not a candidate if its own history excludes it or if it declines
+            // leadership. A server that knows its links may decline because of them, so it is not
+            // compared either.
+            Role::Looking(theirs)
+                if theirs.round == election.round && theirs.vote == election.vote =>
+            {
+                let is_candidate = !is_excluded(&other.storage().history, *sid)
+                    && !other.service_declines
+                    && other.links.is_none();
+                is_candidate && rank(*sid, other) >= rank(winner, state)
+            }
+            Role::Looking(_) | Role::Following(_) | Role::Leading(_) => false,
+        })
+    };
+    let mut supporters = election.supporters.iter().filter(|sid| *sid != winner);
+    supporters.find(is_better)
+}
