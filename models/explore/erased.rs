@@ -6,6 +6,7 @@
 use super::checked::StateLine;
 use super::checked::{Checked, ModelInfo};
 use super::coverage::Coverage;
+use super::exploration::Exploration;
 use super::properties::{self, IndexedProperties};
 use super::trace;
 use display::svg::Diagram;
@@ -39,10 +40,13 @@ pub struct AnyAction(Arc<dyn Erasable>);
 impl AnyModel {
     /// Erases the type of `model`.
     pub fn of(model: impl Checked + Send + 'static) -> Self {
-        let properties = model.properties();
-        let (invariants, witnesses) = properties
-            .into_iter()
-            .partition(|property| property.expectation == Expectation::Always);
+        let (mut invariants, mut witnesses) = (Vec::new(), Vec::new());
+        for property in model.properties() {
+            match property.expectation {
+                Expectation::Always => invariants.push(property),
+                _ => witnesses.push(property),
+            }
+        }
         let model = Arc::new(WithProperties {
             model,
             invariants,
@@ -61,6 +65,14 @@ impl AnyModel {
             keeps_idle_steps: true,
             ..self
         }
+    }
+}
+
+/// The conversion is defined here, so that the search of erased models is compiled in this crate.
+impl From<AnyModel> for Box<dyn Exploration> {
+    #[inline(never)]
+    fn from(model: AnyModel) -> Self {
+        Box::new(model)
     }
 }
 

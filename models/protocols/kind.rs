@@ -99,7 +99,7 @@ impl Kind {
     /// `bounds`, or one for each of the default bounds.
     pub fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>> {
         let chosen = bounds.map_or_else(|| self.info.bounds.to_vec(), |bounds| vec![bounds]);
-        let run = |bounds| Box::new((self.model)(bounds, None, self.invariant_ids(), true)) as _;
+        let run = |bounds| (self.model)(bounds, None, self.invariant_ids(), true).into();
         chosen.into_iter().map(run).collect()
     }
 
@@ -126,7 +126,7 @@ impl Kind {
         };
         let bounds = bounds.unwrap_or(cases[0].bounds);
         let ids = cases.iter().map(|case| case.property.id).collect();
-        Ok(Box::new((self.model)(bounds, mutant, ids, false)))
+        Ok((self.model)(bounds, mutant, ids, false).into())
     }
 
     /// Returns the model in which a saved counterexample for the property `id` was found.
@@ -151,7 +151,7 @@ impl Kind {
                 )));
             }
         }
-        Ok(Box::new((self.model)(bounds, mutant, ids, false)))
+        Ok((self.model)(bounds, mutant, ids, false).into())
     }
 
     /// Returns each mutant's name with a configuration in which it violates an invariant.
@@ -209,7 +209,7 @@ impl MutantCase for Case {
 
     fn exploration(&self) -> Box<dyn Exploration> {
         let ids = vec![self.property.id];
-        Box::new((self.model)(self.bounds, self.mutant, ids, false))
+        (self.model)(self.bounds, self.mutant, ids, false).into()
     }
 
     fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
