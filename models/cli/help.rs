@@ -27,7 +27,7 @@ Examples:
   check run unbounded                      cover executions of any length in an abstract model
   check run service --scenario locks --expirations 1
   check run paxos                          also find the known weaknesses of Paxos
-  check run paxos --proposers 2 --acceptors 3 --crashes 1
+  check run paxos --proposers 2 --acceptors 3 --timeouts 0 --crashes 1
   check run two_phase --claim coordinator_blocks --svg it.svg
   check run ensemble --workers 2           use two processes
 
