@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// Builds a `check run --json` command with these options.
 fn check(options: &str) -> Command {
     let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
-    program.arg("run").args(options.split(' ')).arg("--json");
+    program.args(["run", "--json"]).args(options.split(' '));
     program.stdout(Stdio::piped()).stderr(Stdio::piped());
     program
 }

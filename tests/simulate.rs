@@ -25,11 +25,11 @@ fn timeless(text: &str) -> Vec<&str> {
 
 #[test]
 fn result_does_not_depend_on_the_number_of_processes() {
-    let (one, code) = check("simulate ensemble --runs 230 --threads 1");
-    let (three, _) = check("simulate ensemble --runs 230 --threads 3");
+    let (one, code) = check("simulate election --runs 230 --threads 1");
+    let (three, _) = check("simulate election --runs 230 --threads 3");
     assert_eq!(timeless(&one), timeless(&three));
     assert!(
-        one.contains("PASSED: ensemble, seeds 1 to 230: 230 runs"),
+        one.contains("PASSED: election, seeds 1 to 230: 230 runs"),
         "{one}"
     );
     assert_eq!(code, Some(0));
@@ -115,22 +115,22 @@ fn merged_shards_are_reported_as_one_simulation() {
         let file = directory.path().join(format!("{shard}.json"));
         let file = file.to_str().expect("text").to_owned();
         let (text, code) = check(&format!(
-            "simulate ensemble --runs 230 --shard {shard}/3 --results {file}"
+            "simulate election --runs 230 --shard {shard}/3 --results {file}"
         ));
         assert_eq!(code, Some(0), "{text}");
         file
     });
-    let (whole, _) = check("simulate ensemble --runs 230");
+    let (whole, _) = check("simulate election --runs 230");
     let (merged, code) = check(&format!("merge {}", files.join(" ")));
     assert_eq!(timeless(&merged), timeless(&whole));
-    let last = "PASSED: ensemble, seeds 1 to 230: 230 runs";
+    let last = "PASSED: election, seeds 1 to 230: 230 runs";
     assert!(merged.contains(last), "{merged}");
     assert_eq!(code, Some(0));
 
     for [one, other] in [[0, 1], [0, 2], [1, 2]] {
         let (missing, code) = check(&format!("merge {} {}", files[one], files[other]));
         assert!(
-            missing.contains("INCOMPLETE: ensemble, seeds 1 to 230"),
+            missing.contains("INCOMPLETE: election, seeds 1 to 230"),
             "{missing}"
         );
         assert_eq!(code, Some(1));

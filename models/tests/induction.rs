@@ -18,6 +18,7 @@ use serde_json::Value;
 use stateright::Model as _;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
+use verification::Process;
 
 /// Converts a value to the induction's convention, in which a transaction is the id of its leader
 /// and not the number of the write.
@@ -123,7 +124,8 @@ fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
             for id in world.ids() {
                 if let Some(server) = server(&observer, &world, id) {
                     stages.insert(stage(&server));
-                    servers.insert(server.clone());
+                    let process = &world.server(id).get().process;
+                    servers.insert((id, translated::<Process>(&observer, process)));
                     let message = format!("{at}: {server:?} is not listed");
                     assert!(observer.lists_server(server), "{message}");
                 }
@@ -155,5 +157,6 @@ fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
         }
     }
     // Check that the runs were diverse.
-    assert!(servers.len() > 300 && envelopes.len() > 100 && stages.len() == 8);
+    let counts = (servers.len(), envelopes.len(), stages.len());
+    assert!(matches!(counts, (301.., 101.., 8)), "{counts:?}");
 }

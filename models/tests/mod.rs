@@ -457,7 +457,7 @@ fn record() -> Vec<(&'static Spec, Bounds, usize, usize)> {
             counts.and_then(|(distinct, _)| distinct.parse().ok()),
             counts.and_then(|(_, depth)| depth.parse().ok()),
         ) else {
-            panic!("{row} is not of {start}: cargo run --release --bin check -- --record spec/checked.txt")
+            panic!("{row} is not of {start}: cargo run --release --bin check -- --all --record spec/checked.txt")
         };
         (spec, bounds, distinct, depth)
     });
@@ -466,8 +466,8 @@ fn record() -> Vec<(&'static Spec, Bounds, usize, usize)> {
     recorded
 }
 
-/// Configurations with at least this many states are too slow for the default test run.
-const MANY: usize = 100_000;
+/// Configurations with at least this many states are left to `check --all`, which CI runs.
+const MANY: usize = 10_000;
 
 fn assert_recorded(wanted: impl Fn(usize) -> bool) {
     for (spec, bounds, distinct, depth) in record() {

@@ -133,7 +133,10 @@ pub const SUBJECTS: &[Subject] = &[
     },
 ];
 
-/// The unit test program of the model checker.
+/// The unit test program of the models.
+pub const MODELS_TARGET: &str = "lib models";
+
+/// The unit test program of the `check` program.
 pub const CHECKER_TARGET: &str = "lib checker";
 
 const TRANSPORT_SUITES: &[Suite] = &[
@@ -281,14 +284,14 @@ const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "pairs",
         description: "each kind of write followed by each kind of request",
-        target: CHECKER_TARGET,
+        target: MODELS_TARGET,
         arguments: &["service::tests::pairs"],
         timeout_s: 120,
     },
     Suite {
         name: "counts",
         description: "state counts of the service model",
-        target: CHECKER_TARGET,
+        target: MODELS_TARGET,
         arguments: &[
             "service_state_counts_are_as_recorded",
             "recorded_service_rows_match",
@@ -357,14 +360,14 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "counts",
         description: "state counts of small models",
-        target: CHECKER_TARGET,
+        target: MODELS_TARGET,
         arguments: COUNTS,
         timeout_s: 120,
     },
     Suite {
         name: "witnesses",
         description: "the recorded depth of each invariant's witness",
-        target: CHECKER_TARGET,
+        target: MODELS_TARGET,
         arguments: &[WITNESSES],
         timeout_s: 60,
     },
@@ -399,14 +402,12 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "models",
         description: "the other model tests, with small bounds",
-        target: CHECKER_TARGET,
+        target: MODELS_TARGET,
         arguments: &[
             "--skip",
             COUNTS[0],
             "--skip",
             COUNTS[1],
-            "--skip",
-            MUTANTS_AND_BUGS,
             "--skip",
             WITNESSES,
         ],
@@ -415,7 +416,7 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "default",
         description: "state counts with the default bounds",
-        target: CHECKER_TARGET,
+        target: MODELS_TARGET,
         arguments: &["--ignored", "large_recorded_counts_are_correct"],
         timeout_s: 3600,
     },
