@@ -6,7 +6,6 @@
 use super::checked::StateLine;
 use super::checked::{Checked, ModelInfo};
 use super::coverage::Coverage;
-use super::exploration::Exploration;
 use super::properties::{self, IndexedProperties};
 use super::trace;
 use display::svg::Diagram;
@@ -65,14 +64,6 @@ impl AnyModel {
             keeps_idle_steps: true,
             ..self
         }
-    }
-}
-
-/// The conversion is defined here, so that the search of erased models is compiled in this crate.
-impl From<AnyModel> for Box<dyn Exploration> {
-    #[inline(never)]
-    fn from(model: AnyModel) -> Self {
-        Box::new(model)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Object-safe traits that let the command line handle models of different types uniformly.
 
 use super::checked::{Checked, ModelInfo};
+use super::erased::AnyModel;
 use super::error::Error;
 use super::exact::{self, Comparison};
 use super::run::{self, Run};
@@ -99,6 +100,14 @@ impl<M: Checked + Send + 'static> Exploration for M {
 
     fn compare(self: Box<Self>, limits: Limits) -> Comparison {
         exact::compare(*self, limits)
+    }
+}
+
+/// The conversion is defined here, so that the search of erased models is compiled in this crate.
+impl From<AnyModel> for Box<dyn Exploration> {
+    #[inline(never)]
+    fn from(model: AnyModel) -> Self {
+        Box::new(model)
     }
 }
 
