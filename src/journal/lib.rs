@@ -294,6 +294,7 @@ pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
 ///
 /// # Errors
 /// Returns an error if the content is not a valid header.
+#[inline] // Only a program that reads journals compiles the decoder.
 pub fn read_header(content: &[u8]) -> Result<Header, postcard::Error> {
     postcard::from_bytes(content)
 }
@@ -315,6 +316,7 @@ pub struct Record<'a> {
 ///
 /// # Errors
 /// Returns an error if the content is too short or is not a valid input.
+#[inline]
 pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
     let (head, bytes) = content
         .split_at_checked(RECORD_HEADER_BYTES)
