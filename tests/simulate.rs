@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-/// Runs `check`. Returns its standard output, or its standard error if that is empty, and its exit code.
+/// Runs `check`. Returns its standard output, or its standard error if that is empty, and its exit
+/// code.
 fn check(arguments: &str) -> (String, Option<i32>) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
     command.args(arguments.split_whitespace());

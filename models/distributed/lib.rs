@@ -25,8 +25,8 @@ type Words = Vec<Vec<u64>>;
 /// A message with the index of its sender, or the reason why that process sends no more.
 type Delivery = (usize, Result<Vec<u64>, Failure>);
 
-/// A frame is a 64-bit length in bytes, followed by a message. If this bit is set in the length, the
-/// frame contains the reason for an abort instead.
+/// A frame is a 64-bit length in bytes, followed by a message. If this bit is set in the length,
+/// the frame contains the reason for an abort instead.
 const ABORT: u64 = 1 << 63;
 
 /// The reason why the processes of a search could not be connected.
@@ -159,8 +159,8 @@ impl Member {
         Some(Cost { sent, memory })
     }
 
-    /// Sends the reason for a failure to the other processes, and waits until they have received it.
-    /// Call it instead of [`Self::leave`].
+    /// Sends the reason for a failure to the other processes, and waits until they have received
+    /// it. Call it instead of [`Self::leave`].
     pub fn abort(&self, Failure(why): &Failure) {
         let text = format!("process {} aborted: {why}", self.index);
         for stream in self.streams.iter().flatten() {

@@ -205,6 +205,7 @@ impl Scheduler<'_> {
     pub fn under(self, schedule: Schedule) -> Self {
         Self { schedule, ..self }
     }
+
     /// Converts a state of the model into the scheduler's initial state. All needed timers start
     /// with their full duration.
     pub fn start_from(&self, world: &World) -> RoundState {

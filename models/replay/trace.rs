@@ -71,8 +71,8 @@ struct Received {
 }
 
 impl Step {
-    /// Builds the part of a step that is known before it runs. `sent` is the step that sent the input,
-    /// if it is a message.
+    /// Builds the part of a step that is known before it runs. `sent` is the step that sent the
+    /// input, if it is a message.
     pub fn begin(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>) -> Self {
         let mut step = Self {
             number,

@@ -143,7 +143,8 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
             if cxid <= last {
                 let (name, entry) = (name(index), describe_entry(entry));
                 return Some(format!(
-                    "{entry}, which is request {cxid} of {name}, is committed after its request {last}"
+                    "{entry}, which is request {cxid} of {name}, is committed after its request \
+                     {last}"
                 ));
             }
             last = cxid;
@@ -157,8 +158,8 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
                     "sees it, though it was sent before it"
                 };
                 return Some(format!(
-                    "{entry} is request {cxid} of {name}; its read, request {xid}, shows the state at \
-                     {seen}: it {how}"
+                    "{entry} is request {cxid} of {name}; its read, request {xid}, shows the \
+                     state at {seen}: it {how}"
                 ));
             }
         }
@@ -180,13 +181,14 @@ pub fn ephemerals_have_session(_: &Model, world: &World) -> Option<String> {
 
 pub fn local_owns_nothing(_: &Model, world: &World) -> Option<String> {
     locals(world).find_map(|(host, session)| {
-let (id, ..) = trees(world).find(|(.., tree)| {
-tree.sessions().contains_key(&session) || !tree.ephemerals(session).is_empty()
-})?;
-Some(format!(
-"session {session} is local to server {host}, but the tree of server {id} contains it or one of its ephemerals"
-))
-})
+        let (id, ..) = trees(world).find(|(.., tree)| {
+            tree.sessions().contains_key(&session) || !tree.ephemerals(session).is_empty()
+        })?;
+        Some(format!(
+            "session {session} is local to server {host}, but the tree of server {id} contains it \
+             or one of its ephemerals"
+        ))
+    })
 }
 
 pub fn unused_deleted(model: &Model, world: &World) -> Option<String> {
@@ -211,12 +213,13 @@ pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
     let mut succeeded = BTreeMap::new();
     let mut all = conditional(model, world).filter(|(.., ret)| !matches!(ret, Ret::Error(_)));
     all.find_map(|(slot, (path, version), _)| {
-let other = succeeded.insert((path, version), slot)?;
-let (one, two) = (describe_slot(other), describe_slot(slot));
-Some(format!(
-"request {one} and request {two} both expected version {version} of {path}, and both succeeded"
-))
-})
+        let other = succeeded.insert((path, version), slot)?;
+        let (one, two) = (describe_slot(other), describe_slot(slot));
+        Some(format!(
+            "request {one} and request {two} both expected version {version} of {path}, and both \
+             succeeded"
+        ))
+    })
 }
 
 pub fn multi_atomic(model: &Model, world: &World) -> Option<String> {

@@ -52,16 +52,19 @@ pub trait RandomWalk: Checked {
     fn enabled(&self, state: &Self::State, _rng: &mut Rng, actions: &mut Vec<Self::Action>) {
         self.actions(state, actions);
     }
+
     /// Returns whether `action` is enabled in `state`.
     fn is_possible(&self, state: &Self::State, action: &Self::Action) -> bool {
         let mut all = Vec::new();
         self.actions(state, &mut all);
         all.contains(action)
     }
+
     /// Returns whether `action` is a crash in a short window that a normal run would rarely hit.
     fn is_crash_point(&self, _state: &Self::State, _action: &Self::Action) -> bool {
         false
     }
+
     /// Returns the progress that `state` has made.
     fn goals(&self, state: &Self::State) -> Goals;
 }

@@ -78,8 +78,8 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
 }
 
 impl Site {
-    /// Binds `address` and accepts connections in the background. `server` and `protocol` describe the
-    /// site in the log.
+    /// Binds `address` and accepts connections in the background. `server` and `protocol` describe
+    /// the site in the log.
     async fn start(self, server: &str, protocol: &str, address: &HttpAddress) {
         let HttpAddress { port, key, .. } = address;
         match listen(*port, address.host.as_deref()).await {
@@ -91,7 +91,8 @@ impl Site {
             Err(error) if address.is_explicit => {
                 tracing::warn!(%server, port, %error, %key, "cannot start HTTP server; configure another port");
             }
-            // The operator did not ask for this port, and another server on this machine probably has it.
+            // The operator did not ask for this port, and another server on this machine probably
+            // has it.
             Err(error) => {
                 tracing::info!(%server, port, %error, %key, "cannot start HTTP server: the default port is in use");
             }

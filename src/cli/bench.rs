@@ -83,7 +83,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         };
         anyhow!("cannot start all clients: {error}{hint}")
     })?;
-    wait(Duration::from_secs(options.seconds.into()))?;
+    crate::runtime()?.block_on(wait(Duration::from_secs(options.seconds.into())))?;
     let results = test.stop()?;
     if options.json {
         outln!("{}", as_json(&results));
@@ -94,7 +94,6 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
 }
 
 /// Waits until `duration` has passed, or until SIGINT or SIGTERM arrives.
-#[tokio::main(flavor = "current_thread")]
 async fn wait(duration: Duration) -> io::Result<()> {
     let _ = timeout(duration, crate::stop_signal()?).await;
     Ok(())

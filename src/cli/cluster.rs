@@ -70,7 +70,6 @@ impl Server {
 }
 
 /// Runs the ensemble until SIGINT or SIGTERM arrives, or until all servers have exited.
-#[tokio::main(flavor = "current_thread")]
 pub async fn run(options: &Options) -> Result<()> {
     let stop_signal = crate::stop_signal()?;
     let count = options.servers;
@@ -208,8 +207,8 @@ fn configuration(options: &Options, dir: &Path, id: u8) -> String {
     for peer in 1..=options.servers {
         let port = port_of(peer, options.peer_port);
         let client = port_of(peer, options.client_port);
-        // keepright does not use the election port. Clients that parse this line, such as Curator, require
-        // it to differ from the peer port.
+        // keepright does not use the election port. Clients that parse this line, such as Curator,
+        // require it to differ from the peer port.
         let second = port.checked_add(1000).unwrap_or_else(|| port - 1000);
         text += &format!("server.{peer}={HOST}:{port}:{second};{HOST}:{client}\n");
     }

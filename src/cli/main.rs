@@ -150,7 +150,7 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Fsck(directory) => return data_dir::fsck(directory),
         Command::Dump(options) => return data_dir::dump(options),
         Command::Server(options) => serve::run(options, log_filter)?,
-        Command::Cluster(options) => cluster::run(options)?,
+        Command::Cluster(options) => runtime()?.block_on(cluster::run(options))?,
         Command::Shell(options) => shell::run(options)?,
         Command::MoveLeader(options) => move_leader::run(options)?,
         Command::ResetData(directory) => data_dir::reset_data(directory)?,
@@ -161,6 +161,13 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Man { dir } => docs::write_man_pages(Arguments::command(), dir)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Creates a runtime for a command that waits for signals or child processes.
+fn runtime() -> io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
 }
 
 /// Installs handlers for SIGINT and SIGTERM, and returns a future that waits for either signal.

@@ -280,9 +280,9 @@ impl Driver {
                 }
                 call = calls.recv() => {
                     let Some(call) = call else { return Ok(()) };
-                                        if call.is_claimed.swap(true, Ordering::Relaxed) {
-                                            continue; // The caller has reported that the request was not sent.
-                                        }
+                    if call.is_claimed.swap(true, Ordering::Relaxed) {
+                        continue; // The caller has reported that the request was not sent.
+                    }
                     self.xid = self.xid.wrapping_add(1) & i32::MAX;
                     let frame = encode_request(self.xid, &call.request);
                     self.is_closing |= call.request == Request::CloseSession;

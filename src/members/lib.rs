@@ -143,8 +143,7 @@ impl Members {
     }
 
     /// Parses lines that are separated by newlines or commas. A `version` line is kept only if
-    /// it
-    /// marks a list that keepright has committed.
+    /// it marks a list that keepright has committed.
     ///
     /// # Errors
     /// Fails if a line has another key, or if the lines do not form a valid list.

@@ -52,10 +52,10 @@ pub fn warn(peer: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
     let addresses = server.flat_map(|server| &server.addresses);
     let addresses: Vec<String> = addresses.map(|address| address.peer.to_string()).collect();
     tracing::warn!(
-    %peer,
-    address = %addresses.join("|"),
-    silent_s = WARN_AFTER.as_secs(),
-    "no datagrams from peer; check that it is running and that firewalls allow UDP (ZooKeeper uses TCP)"
+        %peer,
+        address = %addresses.join("|"),
+        silent_s = WARN_AFTER.as_secs(),
+        "no datagrams from peer; check that it is running and that firewalls allow UDP (ZooKeeper uses TCP)"
     );
 }
 

@@ -80,8 +80,8 @@ impl ClientPort {
         COMMANDS.iter().map(|names| names[0])
     }
 
-    /// Runs an AdminServer command and returns its JSON response. A failure is reported in the `error`
-    /// field.
+    /// Runs an AdminServer command and returns its JSON response. A failure is reported in the
+    /// `error` field.
     pub async fn command(&self, name: &str) -> String {
         let outcome = self.command_fields(name).await;
         let response = CommandResponse {

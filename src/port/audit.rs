@@ -86,13 +86,12 @@ impl AuditTrail {
                     Request::Multi(operations) => operations,
                     request => std::slice::from_ref(request),
                 };
-                let changes: Vec<_> = operations.iter().map(change).collect();
-                if changes.iter().any(Option::is_some) {
+                if operations.iter().any(|request| change(request).is_some()) {
                     let users: Vec<&str> = self.users.iter().map(String::as_str).collect();
                     self.pending.push_back(PendingWrite {
                         xid: *xid,
                         users: users.join(","),
-                        changes,
+                        changes: operations.iter().map(change).collect(),
                         is_multi: matches!(request, Request::Multi(_)),
                     });
                 }

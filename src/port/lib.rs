@@ -13,13 +13,13 @@
 /// Logs a warning about a client, at most once a minute for each IP address and `kind`. Repetitions
 /// are logged at level `debug`.
 macro_rules! warn_limited {
-($port:expr, $from:expr, $kind:expr => $($event:tt)+) => {
-if $port.log_limiter.is_due(std::time::Instant::now(), $from.ip().to_canonical(), $kind) {
-tracing::warn!(client = %$from, $($event)+)
-} else {
-tracing::debug!(client = %$from, $($event)+)
-}
-};
+    ($port:expr, $from:expr, $kind:expr => $($event:tt)+) => {
+        if $port.log_limiter.is_due(std::time::Instant::now(), $from.ip().to_canonical(), $kind) {
+            tracing::warn!(client = %$from, $($event)+)
+        } else {
+            tracing::debug!(client = %$from, $($event)+)
+        }
+    };
 }
 
 mod admin_commands;
@@ -442,9 +442,9 @@ impl ClientPort {
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
         if let Some(handle) = self.connections.lock().get(&id) {
             warn_limited!(self, handle.address, "ahead" =>
-            client_zxid = %format_args!("{:#x}", seen.0),
-            server_zxid = %format_args!("{:#x}", here.0),
-            "rejected client that has seen a later zxid; this is temporary if the server lags; \
+                client_zxid = %format_args!("{:#x}", seen.0),
+                server_zxid = %format_args!("{:#x}", here.0),
+                "rejected client that has seen a later zxid; this is temporary if the server lags; \
             after a restore, or if the client uses the wrong ensemble, restart the client"
             );
         }

@@ -31,6 +31,7 @@ pub(super) fn text(word: &str, fields: &Value) -> String {
         _ => dump(fields),
     }
 }
+
 /// Formats `dump` as a ZooKeeper follower does: without expiry times, which only the leader tracks.
 fn dump(fields: &Value) -> String {
     let timeouts = &fields["session_id_to_timeout_ms"];

@@ -24,8 +24,8 @@ const METHODS: [&[u8; 4]; 9] = [
 impl WrongProtocol {
     /// Classifies the first four bytes of a connection. `secure` is the TLS port, if there is one.
     ///
-    /// A ZooKeeper client cannot be misclassified: its first message has fewer than 100 bytes, and each
-    /// pattern here would be a length of hundreds of megabytes.
+    /// A ZooKeeper client cannot be misclassified: its first message has fewer than 100 bytes, and
+    /// each pattern here would be a length of hundreds of megabytes.
     pub(super) fn of(first: [u8; 4], secure: Option<u16>) -> Option<Self> {
         let commands = || DEFAULT_COMMANDS.join(" ");
         let (kind, problem, response) = if METHODS.contains(&&first) {

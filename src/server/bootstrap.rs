@@ -39,9 +39,9 @@ pub fn resolve_disk_state(
         DiskState::New if dir.storage().current_epoch > Epoch(0) => DiskState::New,
         DiskState::New if !config.db_autocreate => {
             tracing::warn!(
-            data_dir = %config.data_dir.display(),
-            hint = format!("if this server is new, create the empty file {}", file.display()),
-            "data directory is empty and db.autocreate=false; server does not count toward quorum until it is synchronized"
+                data_dir = %config.data_dir.display(),
+                hint = format!("if this server is new, create the empty file {}", file.display()),
+                "data directory is empty and db.autocreate=false; server does not count toward quorum until it is synchronized"
             );
             DiskState::Wiped
         }

@@ -330,10 +330,10 @@ fn end_iteration(server: &mut Server) {
 /// Warns about a slow disk, which is the most common cause of a slow ensemble.
 fn warn_slow_fsync(config: &Config, elapsed: Duration) {
     tracing::warn!(
-    duration_ms = elapsed.as_millis() as u64,
-    threshold_ms = config.slow_fsync_threshold.as_millis() as u64,
-    dir = %config.data_log_dir.display(),
-    "slow fsync of transaction log"
+        duration_ms = elapsed.as_millis() as u64,
+        threshold_ms = config.slow_fsync_threshold.as_millis() as u64,
+        dir = %config.data_log_dir.display(),
+        "slow fsync of transaction log"
     );
 }
 
@@ -341,13 +341,13 @@ fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, listener
     let storage = dir.storage();
     let ports: Vec<String> = listeners.iter().map(Listener::to_string).collect();
     tracing::info!(
-    id = config.my_id.0,
-    ensemble_size = config.members.as_ref().map_or(1, |members| members.servers().len()),
-    listeners = ports.join(", "),
-    data_dir = %config.data_dir.display(),
-    last_zxid = format_args!("{:#x}", storage.history.last_zxid().0),
-    epoch = storage.current_epoch.0,
-    "starting server"
+        id = config.my_id.0,
+        ensemble_size = config.members.as_ref().map_or(1, |members| members.servers().len()),
+        listeners = ports.join(", "),
+        data_dir = %config.data_dir.display(),
+        last_zxid = format_args!("{:#x}", storage.history.last_zxid().0),
+        epoch = storage.current_epoch.0,
+        "starting server"
     );
 }
 

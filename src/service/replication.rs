@@ -35,6 +35,7 @@ pub trait Replication {
     fn saved(&self) -> Zxid {
         self.committed()
     }
+
     /// Returns which servers are synchronized with this leader, and whether a reconfiguration is in
     /// progress.
     fn ensemble(&self) -> EnsembleStatus;
@@ -43,6 +44,7 @@ pub trait Replication {
     fn synchronizes(&self) -> bool {
         false
     }
+
     /// Proposes a transaction with the zxid from [`Self::next_zxid`].
     fn propose(&mut self, txn: Txn);
     /// Records a snapshot at a committed zxid, which allows earlier transactions to be discarded.

@@ -82,9 +82,9 @@ pub enum BackupError {
     NotABackup(PathBuf),
     /// Old data next to the target has accepted this epoch, which is not below the new one.
     #[error(
-"the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
-.known.0.saturating_add(RESTORE_EPOCH_GAP)
-)]
+        "the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
+        .known.0.saturating_add(RESTORE_EPOCH_GAP)
+    )]
     EpochAlreadyUsed {
         /// The highest accepted epoch of the old data.
         known: Epoch,

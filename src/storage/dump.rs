@@ -84,12 +84,12 @@ fn dump_snapshot(layout: &Layout, show: Show<'_>) -> Result<Option<StorageError>
     let newest = snapshots::read_newest::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
     if let Some((file, Snapshot { zxid, state: tree })) = newest.readable {
         show(json!({
-        "kind": "snapshot",
-        "file": file.display().to_string(),
-        "zxid": hex(zxid),
-        "znodes": tree.znode_count(),
-        "sessions": tree.sessions().len(),
-        "digest": format!("0x{:x}", tree.digest()),
+            "kind": "snapshot",
+            "file": file.display().to_string(),
+            "zxid": hex(zxid),
+            "znodes": tree.znode_count(),
+            "sessions": tree.sessions().len(),
+            "digest": format!("0x{:x}", tree.digest()),
         }))?;
         for (session, timeout_ms) in tree.sessions() {
             let session = session.to_string();

@@ -24,10 +24,10 @@ pub enum StorageError {
     },
     /// A file contains invalid bytes that an interrupted write cannot explain.
     #[error(
-"{} is corrupt at offset {offset}: {problem}. If the other servers are healthy, \
+        "{} is corrupt at offset {offset}: {problem}. If the other servers are healthy, \
          {RESYNC_HINT}; otherwise restore the file from a backup",
-file.display()
-)]
+        file.display()
+    )]
     Corrupt {
         /// The corrupt file.
         file: PathBuf,
@@ -38,10 +38,10 @@ file.display()
     },
     /// A log file does not continue the preceding log or snapshot.
     #[error(
-"transactions are missing: {} continues at zxid 0x{found:x}, but the preceding files end at \
+        "transactions are missing: {} continues at zxid 0x{found:x}, but the preceding files end at \
          zxid 0x{end:x}; restore the missing log or snapshot file, or {RESYNC_HINT}",
-file.display()
-)]
+        file.display()
+    )]
     Gap {
         /// The log file that contains the first transaction after the gap.
         file: PathBuf,
@@ -52,10 +52,10 @@ file.display()
     },
     /// A snapshot is unreadable, and the log does not cover its transactions.
     #[error(
-"no snapshot can be read ({problem}), and the log does not contain all transactions; \
+        "no snapshot can be read ({problem}), and the log does not contain all transactions; \
          restore {} from a backup, or {RESYNC_HINT}",
-file.display()
-)]
+        file.display()
+    )]
     NoSnapshot {
         /// The newest unreadable snapshot.
         file: PathBuf,
@@ -64,10 +64,10 @@ file.display()
     },
     /// The history ends before the zxid at which, according to the lineage, an epoch starts.
     #[error(
-"transactions are missing: epoch {epoch} starts after zxid 0x{after:x}, but the history in \
+        "transactions are missing: epoch {epoch} starts after zxid 0x{after:x}, but the history in \
          {} ends at zxid 0x{end:x}; restore the missing log or snapshot file, or {RESYNC_HINT}",
-dir.display()
-)]
+        dir.display()
+    )]
     EpochGap {
         /// The snapshot directory.
         dir: PathBuf,
@@ -80,13 +80,13 @@ dir.display()
     },
     /// The history ends below the durable high-water mark.
     #[error(
-"transactions are missing at the end of the log: zxid 0x{durable:x} was durable in {file}, \
+        "transactions are missing at the end of the log: zxid 0x{durable:x} was durable in {file}, \
          but the history ends at zxid 0x{end:x}. Restore that file. Or, if the other servers are \
          healthy, run `keepright reset-data {}` so that this server resynchronizes from the \
          leader. As a last resort, remove {}; this discards the missing transactions even if they \
          were acknowledged",
-data_dir.display(), mark.display()
-)]
+        data_dir.display(), mark.display()
+    )]
     MissingTail {
         /// The configured `dataDir`.
         data_dir: PathBuf,
@@ -101,10 +101,10 @@ data_dir.display(), mark.display()
     },
     /// There is no snapshot, and the log does not start with the first transaction.
     #[error(
-"there is no snapshot, and {} begins at zxid 0x{found:x}, so earlier transactions are \
+        "there is no snapshot, and {} begins at zxid 0x{found:x}, so earlier transactions are \
          missing; restore the snapshots or all earlier logs, or {RESYNC_HINT}",
-file.display()
-)]
+        file.display()
+    )]
     MissingPrefix {
         /// The oldest log file.
         file: PathBuf,
@@ -113,11 +113,11 @@ file.display()
     },
     /// Replaying the log does not produce the tree digests that the log records.
     #[error(
-"{}: digest mismatch from zxid 0x{:x} on (computed 0x{:x}, logged 0x{:x}): an earlier file \
+        "{}: digest mismatch from zxid 0x{:x} on (computed 0x{:x}, logged 0x{:x}): an earlier file \
          is missing or belongs to another ensemble. Restore the correct log and snapshot files, or \
          {RESYNC_HINT}. As a last resort, set `digest.enabled=false` to start with the existing data",
-file.display(), mismatch.zxid.0, mismatch.found, mismatch.written
-)]
+        file.display(), mismatch.zxid.0, mismatch.found, mismatch.written
+    )]
     DigestMismatch {
         /// The log file that contains the mismatching transaction.
         file: PathBuf,
@@ -134,9 +134,9 @@ file.display(), mismatch.zxid.0, mismatch.found, mismatch.written
     },
     /// An epoch file has invalid content.
     #[error(
-"{} contains `{text}`, which {problem}; restore it from a backup, or {RESYNC_HINT}",
-file.display()
-)]
+        "{} contains `{text}`, which {problem}; restore it from a backup, or {RESYNC_HINT}",
+        file.display()
+    )]
     Epoch {
         /// The `acceptedEpoch` or `currentEpoch` file.
         file: PathBuf,
@@ -147,10 +147,10 @@ file.display()
     },
     /// Another process holds the lock of the directory.
     #[error(
-"another server uses {} (its lock file is held); stop that server, or give this server its \
+        "another server uses {} (its lock file is held); stop that server, or give this server its \
          own dataDir",
-dir.display()
-)]
+        dir.display()
+    )]
     Locked {
         /// The locked directory.
         dir: PathBuf,
@@ -169,29 +169,29 @@ dir.display()
     },
     /// A path no longer refers to the file or directory that the server opened.
     #[error(
-"{} was moved, removed or replaced while the server was running, so a restart would not \
+        "{} was moved, removed or replaced while the server was running, so a restart would not \
          find new writes. Put the original back, then restart the server",
-path.display()
-)]
+        path.display()
+    )]
     Moved {
         /// The path that changed.
         path: PathBuf,
     },
     /// A directory does not exist, and the configuration forbids creating it.
     #[error(
-"{} does not exist, and datadir.autocreate=false forbids creating it; mount or create it, \
+        "{} does not exist, and datadir.autocreate=false forbids creating it; mount or create it, \
          or remove the key",
-dir.display()
-)]
+        dir.display()
+    )]
     Missing {
         /// The missing directory.
         dir: PathBuf,
     },
     /// A path from the command line is not a data directory.
     #[error(
-"{} {problem}; specify the {} of a server, which is the directory that contains version-2",
-dir.display(), if *is_log_dir { "dataLogDir" } else { "dataDir" }
-)]
+        "{} {problem}; specify the {} of a server, which is the directory that contains version-2",
+        dir.display(), if *is_log_dir { "dataLogDir" } else { "dataDir" }
+    )]
     NoData {
         /// The path as the user gave it.
         dir: PathBuf,

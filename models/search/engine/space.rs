@@ -1,7 +1,7 @@
 //! Hides the types of a model from the engine, so that the engine is compiled only once.
 //!
-//! The engine sees only hashes and opaque lists of states. Each dynamic call processes a whole list,
-//! so the indirection costs nothing per state.
+//! The engine sees only hashes and opaque lists of states. Each dynamic call processes a whole
+//! list, so the indirection costs nothing per state.
 
 use super::frontier::{Batch, Piece};
 use super::{Expand, Successor, fingerprint, touch};

@@ -22,7 +22,8 @@ pub struct Record<T> {
     pub sent_before_durable: bool,
     /// Whether a server has served clients before it delivered the initial history of its epoch.
     pub served_too_early: bool,
-    /// Whether a leader has omitted a message that a follower needs; see [`leaves_behind`].
+    /// Whether a leader has omitted a message that a follower needs; see
+    /// [`super::leaves_behind`].
     pub left_behind: bool,
     /// The transactions that each server committed while it ran standalone.
     pub alone: Vec<(ServerId, Entry<T>)>,

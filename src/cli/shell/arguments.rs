@@ -135,7 +135,8 @@ pub struct Create {
     /// Create a container znode, which is deleted some time after its last child.
     #[arg(short, conflicts_with_all = ["sequential", "ttl"])]
     container: bool,
-    /// Create a TTL znode, which is deleted when it has no children and has not changed for this long.
+    /// Create a TTL znode, which is deleted when it has no children and has not changed for this
+    /// long.
     #[arg(short, value_name = "MILLISECONDS", value_parser = clap::value_parser!(i64).range(1..))]
     ttl: Option<i64>,
     pub path: String,

@@ -36,10 +36,10 @@ const KEY_FILE_HINT: &str = "put each key from `keepright keygen` on its own lin
 pub enum IdentityError {
     /// The key file cannot be read.
     #[error(
-"ensembleKeyFile {} cannot be read: {source}; create one with `keepright keygen`, and copy \
+        "ensembleKeyFile {} cannot be read: {source}; create one with `keepright keygen`, and copy \
          it to all servers",
-path.display()
-)]
+        path.display()
+    )]
     Unreadable {
         /// The key file.
         path: PathBuf,

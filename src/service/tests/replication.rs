@@ -44,24 +44,30 @@ impl crate::replication::Replication for StubReplication {
     fn committed(&self) -> Zxid {
         self.committed
     }
+
     fn leader(&self) -> Option<ServerId> {
         Some(self.leader)
     }
+
     fn epoch(&self) -> Epoch {
         self.epoch
     }
+
     fn history(&self) -> &History<ZooKeeper> {
         &self.history
     }
+
     fn next_zxid(&self) -> Option<Zxid> {
         None
     }
+
     fn ensemble(&self) -> EnsembleStatus {
         EnsembleStatus {
             is_changing: false,
             synchronized: [1, 2, 3].map(ServerId).into_iter().collect(),
         }
     }
+
     fn propose(&mut self, _: Txn) {}
     fn compact(&mut self, snapshot: Snapshot<Tree>) {
         self.snapshots.push(snapshot.zxid);

@@ -1,6 +1,6 @@
 //! Fuzz targets for client input: message framing and requests.
 
-use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE};
+use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target};
 use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
 use port::frames::Frames;
 use std::io;

@@ -1,8 +1,8 @@
 //! Fuzz targets for operator input: configuration, membership lists, JAAS files and PEM files.
 
-use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE, pieces};
+use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
 use ::config::Config;
-use ::config::{ClientAuth, TlsProtocols, Tls, jaas};
+use ::config::{ClientAuth, Tls, TlsProtocols, jaas};
 use members::Members;
 use rustls::pki_types::CertificateDer;
 use std::fs;

@@ -1,6 +1,6 @@
 //! Fuzz targets for data files: log records, snapshots and whole data directories.
 
-use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE, peers, pieces};
+use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, peers, pieces};
 use service::{PeerMsg, ZooKeeper};
 use std::fs;
 use std::path::Path;
@@ -151,9 +151,9 @@ pub const DIRECTORIES: Target = Target {
             let mut content = content.to_vec();
             if number & REPAIR != 0 {
                 if name.starts_with("log.") {
-                repair_records(&mut content);
+                    repair_records(&mut content);
                 } else {
-                repair_line(&mut content);
+                    repair_line(&mut content);
                 }
             }
             fs::write(version.join(name), content).expect("a file");

@@ -2,7 +2,7 @@
 
 use super::ensemble::SERVERS;
 use super::{BASE_BYTES, Target};
-use journal::{Frame, MAGIC, ChainDigests};
+use journal::{ChainDigests, Frame, MAGIC};
 use stateright::actor::Out;
 
 /// The size of the magic number and the version, which precede the frames.
@@ -56,7 +56,8 @@ pub const JOURNALS: Target = Target {
 
 /// Repairs the length complement and the checksum of the first frame.
 fn repair_frame(frames: &mut [u8]) {
-    let Some((head, rest)) = frames.split_first_chunk_mut::<{ journal::FRAME_HEADER_BYTES }>() else {
+    let Some((head, rest)) = frames.split_first_chunk_mut::<{ journal::FRAME_HEADER_BYTES }>()
+    else {
         return;
     };
     let length = u64::from_be_bytes(head[..8].try_into().expect("8 bytes"));

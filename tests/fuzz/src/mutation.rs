@@ -11,8 +11,8 @@ const ROUNDS: usize = 200;
 struct Rng(ChaCha8Rng);
 
 impl Rng {
-fn below(&mut self, bound: usize) -> usize {
-(self.0.next_u64() % bound.max(1) as u64) as usize
+    fn below(&mut self, bound: usize) -> usize {
+        (self.0.next_u64() % bound.max(1) as u64) as usize
     }
 }
 

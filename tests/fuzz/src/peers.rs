@@ -1,7 +1,7 @@
 //! Fuzz targets for peer input: datagrams, channel handshakes and protocol messages.
 
 use super::ensemble::SERVERS;
-use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE, pieces};
+use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
 use config::Credentials;
 use peer::channel::{Channels, Identity};
 use peer::transport::{PROTOCOL, Request, Transport};

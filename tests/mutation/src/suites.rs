@@ -404,12 +404,7 @@ const ZAB_SUITES: &[Suite] = &[
         description: "the other model tests, with small bounds",
         target: MODELS_TARGET,
         arguments: &[
-            "--skip",
-            COUNTS[0],
-            "--skip",
-            COUNTS[1],
-            "--skip",
-            WITNESSES,
+            "--skip", COUNTS[0], "--skip", COUNTS[1], "--skip", WITNESSES,
         ],
         timeout_s: 900,
     },

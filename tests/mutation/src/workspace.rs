@@ -191,7 +191,9 @@ impl Workspace {
                 _ if *target == CHECKER_TARGET => {
                     ["--package=keepright-check".to_owned(), "--lib".to_owned()]
                 }
-                _ if *target == MODELS_TARGET => ["--package=keepright-models", "--lib"].map(str::to_owned),
+                _ if *target == MODELS_TARGET => {
+                    ["--package=keepright-models", "--lib"].map(str::to_owned)
+                }
                 Some(("lib", "simulation")) => {
                     ["--package=keepright-simulation", "--lib"].map(str::to_owned)
                 }
