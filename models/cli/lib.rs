@@ -1,6 +1,6 @@
 //! The command line of `check`: its subcommands and options, and the dispatch to each of them.
 //!
-//! Commands return `Ok(false)` if a check fails, and an [`Error`] if they cannot run.
+//! Commands return `Ok(false)` if a check fails, and an error if they cannot run.
 
 mod bounds;
 mod bugs;

@@ -225,7 +225,7 @@ impl Environment {
     }
 
     /// Returns a bit mask of properties: the violated invariants and the found witnesses among
-    /// `asked`. `key` must be the [`EvaluationCache::key`] of `world`.
+    /// `asked`. `key` must be the `EvaluationCache::key` of `world`.
     pub fn discoveries(
         &self,
         memory: &EvaluationCache,
