@@ -27,7 +27,7 @@ pub type Shape<P> = fn(&World<P>) -> Option<World<P>>;
 
 /// There can be infinitely many normal forms, so the search for a cycle restarts with these growing
 /// limits on states.
-const CYCLE_SEARCH_LIMITS: [usize; 5] = [1_000, 3_000, 10_000, 25_000, 100_000];
+const CYCLE_SEARCH_LIMITS: [usize; 3] = [1_000, 10_000, 100_000];
 
 impl<P: Protocol> Ensemble<P> {
     /// Returns whether a fault-free path leads from `world` to a state that satisfies `goal`.

@@ -169,6 +169,7 @@ pub struct Successor<S> {
 
 /// Prefetches values by reading them. Cache misses dominate a search, and the processor can serve
 /// many independent reads in parallel.
+#[inline]
 pub fn touch(values: impl Iterator<Item = u64>) {
     std::hint::black_box(values.fold(0, |a, b| a ^ b));
 }
@@ -267,6 +268,7 @@ pub trait Expand: Model<State: Hash + Send + Sync + 'static> + Sync {
 }
 
 /// Returns the hash by which the search identifies a state.
+#[inline]
 pub fn fingerprint<S: Hash + ?Sized>(state: &S) -> u64 {
     crate::intern::fingerprint(state).max(NO_PARENT + 1)
 }

@@ -172,6 +172,7 @@ impl<T: Hash + Eq> Interner<T> {
     }
 
     /// Returns the value with the given [`Interned::number`], which must be from this interner.
+    #[inline]
     pub fn numbered(&self, number: u32) -> Interned<T> {
         Interned(self.all[number as usize])
     }

@@ -71,6 +71,7 @@ fn line_index(key: u64, lines: usize) -> usize {
 impl<V: Word> Cache<V> {
     /// Returns the cached result for `key`, or calls `compute` and caches its result. Different
     /// results must have different keys.
+    #[inline]
     pub fn get(&self, key: u64, compute: impl FnOnce() -> V) -> V {
         self.find(key).unwrap_or_else(|| {
             let value = compute();
@@ -81,11 +82,13 @@ impl<V: Word> Cache<V> {
 
     /// Prefetches the line for `key`. Pass the result to [`crate::engine::touch`]; it has no
     /// meaning.
+    #[inline]
     pub fn touch(&self, key: u64) -> u64 {
         self.line(key).map_or(0, Line::touch)
     }
 
     /// Returns the cached result for `key`, if there is one.
+    #[inline]
     pub fn find(&self, key: u64) -> Option<V> {
         self.line(key)?.find(key)
     }

@@ -92,6 +92,7 @@ impl Key {
 
     /// Returns the key for a node that changes to `process` and whose inbox is filtered again. The
     /// filter depends on the durable state of all senders.
+    #[inline]
     fn filtered(
         node: Interned<Node>,
         process: Interned<CachedProcess>,
@@ -244,6 +245,7 @@ impl Environment {
     }
 
     /// Returns the node with the server replaced by `process` and obsolete messages removed.
+    #[inline]
     fn filtered(
         &self,
         node: Interned<Node>,

@@ -265,6 +265,7 @@ impl HashSums {
     }
 
     /// Replaces the hashes of one component.
+    #[inline]
     pub fn replace(&mut self, old: &[u64], new: &[u64]) {
         for ((sum, old), new) in self.0.iter_mut().zip(old).zip(new) {
             *sum = sum.wrapping_sub(*old).wrapping_add(*new);
@@ -353,6 +354,7 @@ pub struct RemoteEffect {
 impl RemoteEffect {
     /// Returns whether the step only repeats messages that are already in flight to `node`. Many
     /// steps do.
+    #[inline]
     pub fn is_repetition(&self, node: &Node) -> bool {
         let mut sent = self.effect.get().sent.iter();
         !self.changes_sender && sent.all(|envelope| node.inbox.contains(envelope))

@@ -42,6 +42,7 @@ impl<V: Word> Slot<V> {
 
 impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
     /// Returns the result for `key`, if this line has it.
+    #[inline]
     pub fn find(&self, key: u64) -> Option<V> {
         self.0.iter().find_map(|slot| {
             let mark = slot.mark.load(Relaxed);
@@ -63,6 +64,7 @@ impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
     }
 
     /// Prefetches the line by reading its first slot.
+    #[inline]
     pub fn touch(&self) -> u64 {
         self.0[0].mark.load(Relaxed)
     }
