@@ -6,7 +6,6 @@ use super::bounds::Bounds;
 use super::claims::{self, Claimed};
 use super::cost::Cost;
 use super::environment::{Action, Ensemble, World};
-use super::kind::Kind;
 use super::multi_paxos::MultiPaxos;
 use super::paxos::Paxos;
 
@@ -24,16 +23,13 @@ use stateright::{Checker, Model};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-/// Returns whether the search of this protocol takes several seconds.
-fn is_large(kind: &Kind) -> bool {
-    kind.info.name == Paxos::INFO.name
-}
-
-/// Explores either the large or the small protocols within their default bounds.
-fn assert_hold(large: bool) {
+/// Paxos and Multi-Paxos take half a minute, so only `check --all` searches them. CI runs it and
+/// compares its counts with the record.
+#[test]
+fn small_protocols_are_safe_with_every_witness_and_have_the_recorded_counts() {
     let record = include_str!("../../spec/checked.txt");
     let mut unknown = Vec::new();
-    for kind in ALL.iter().filter(|kind| is_large(kind) == large) {
+    for kind in ALL.iter().filter(|kind| !kind.info.name.ends_with("paxos")) {
         let name = kind.info.name;
         let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
         let verdicts = summary::invariant_table(&runs);
@@ -51,16 +47,6 @@ fn assert_hold(large: bool) {
         }
     }
     assert!(unknown.is_empty(), "not in the record: {unknown:#?}");
-}
-
-#[test]
-fn every_invariant_holds_with_every_witness_and_the_counts_are_as_recorded() {
-    assert_hold(false);
-}
-
-#[test]
-fn every_invariant_of_paxos_holds_with_every_witness_and_the_counts_are_as_recorded() {
-    assert_hold(true);
 }
 
 #[test]

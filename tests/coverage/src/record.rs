@@ -39,11 +39,11 @@ const UNBOUNDED_STATES: &str = "30000";
 const RUNS: [&[&str]; 11] = [
     &["run", "zab"],
     &["run", "unbounded"],
+    &["live", "zab"],
     &["run", "ensemble"],
     &["run", "election"],
     &["run", "replaced"],
     &["run", "alone"],
-    &["live", "zab"],
     &["live", "ensemble"],
     &["live", "election"],
     &["live", "replaced"],
