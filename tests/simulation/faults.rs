@@ -66,6 +66,8 @@ pub enum FaultKind {
     HalfRequest,
     /// A client floods its server with reads, and may not read the responses.
     GreedyClient,
+    /// A server's fsyncs do not return.
+    HungDisk,
 }
 
 impl FaultKind {
@@ -200,8 +202,7 @@ impl World {
                     delay,
                     jitter,
                     bandwidth,
-                    cut: std::mem::take(&mut self.network.cut),
-                    ..Network::good()
+                    ..self.network.without_degradation()
                 };
                 self.end_later(End::DegradedNetwork, lasts);
             }
@@ -265,6 +266,12 @@ impl World {
                 self.note(|| format!("a flush of server {sid} takes {flush:?}"));
                 self.machine(sid).flush = flush;
                 self.end_later(End::SlowDisk(sid), lasts);
+            }
+            FaultKind::HungDisk => {
+                self.note(|| format!("the disk of server {sid} hangs for {lasts:?}"));
+                let until = self.now + lasts;
+                let machine = self.machine(sid);
+                machine.disk_hangs_until = machine.disk_hangs_until.max(until);
             }
             FaultKind::Clock => {
                 const HOUR_MS: u64 = 3_600_000;
@@ -332,12 +339,7 @@ impl World {
 
     pub(super) fn on_end(&mut self, end: End) {
         match end {
-            End::DegradedNetwork => {
-                self.network = Network {
-                    cut: std::mem::take(&mut self.network.cut),
-                    ..Network::good()
-                };
-            }
+            End::DegradedNetwork => self.network = self.network.without_degradation(),
             End::Links => self.network.cut.clear(),
             End::SlowDisk(sid) => self.machine(sid).flush = super::FLUSH,
             End::Descriptors(sid) => {
@@ -359,6 +361,7 @@ impl World {
         let now = self.now;
         for machine in self.machines.values_mut() {
             machine.flush = super::FLUSH;
+            machine.disk_hangs_until = now;
             machine.break_disk(Plan::None);
             machine.lacks_descriptors = false;
             machine.paused_until = machine.paused_until.min(now);

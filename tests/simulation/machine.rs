@@ -7,7 +7,7 @@
 
 use super::foreign::Foreign;
 use super::port::Port;
-use super::{Options, World, keys, run_log};
+use super::{Event, Options, World, keys, run_log};
 use ::port::ConnectionId;
 use ::port::scheduler::Scheduler;
 use config::Config;
@@ -36,6 +36,8 @@ use zab::{StepOutcome, Storage};
 
 /// The peer port of every server.
 const PORT: u16 = 2888;
+/// The interval at which a hung fsync checks whether the fault has ended.
+const HUNG_DISK_RETRY: Duration = Duration::from_millis(20);
 
 /// Returns the peer address of a server.
 pub fn address(sid: u8) -> SocketAddr {
@@ -227,6 +229,8 @@ pub struct Machine {
     pub skew_ms: i64,
     /// The duration of an fsync.
     pub flush: Duration,
+    /// No fsync returns before this time.
+    pub disk_hangs_until: Instant,
     journals: Option<PathBuf>,
     /// Whether the operator has shut it down permanently.
     pub is_retired: bool,
@@ -260,6 +264,7 @@ impl Machine {
             buffered: 0,
             skew_ms: 0,
             flush: super::FLUSH,
+            disk_hangs_until: now,
             journals: journals.map(|dir| dir.join(format!("server{sid}"))),
             is_retired: false,
             foreign_data: None,
@@ -477,10 +482,15 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
 impl World {
     /// Completes the log write that a server has in progress.
     pub(super) fn on_flushed(&mut self, sid: u8) {
+        let now = self.now;
         let machine = self.machine(sid);
         let Some(process) = &mut machine.process else {
             return;
         };
+        if now < machine.disk_hangs_until {
+            let process_id = process.process_id;
+            return self.schedule(HUNG_DISK_RETRY, Event::Flushed { sid, process_id });
+        }
         match process.write_log() {
             Ok(count) => {
                 if process.log.has_pending_snapshot() {

@@ -23,6 +23,8 @@ pub struct Network {
     pub cut: BTreeSet<(u8, u8)>,
     /// The bandwidth of each link in bytes per second, or `None` for no limit.
     pub bandwidth: Option<u64>,
+    /// The servers with narrow links, each with the bandwidth of its links in bytes per second.
+    pub narrow: BTreeMap<u8, u64>,
     /// The time at which each link's queue becomes empty.
     pub busy: BTreeMap<(u8, u8), Instant>,
     /// A server and a size in bytes. Larger datagrams to that server are lost.
@@ -42,16 +44,27 @@ impl Network {
             jitter: Duration::from_micros(100),
             cut: BTreeSet::new(),
             bandwidth: None,
+            narrow: BTreeMap::new(),
             busy: BTreeMap::new(),
             black_hole: None,
             sent_to: BTreeMap::new(),
         }
     }
 
+    /// Returns a network that has only the failed and the narrow links of this one.
+    pub fn without_degradation(&self) -> Self {
+        Self {
+            cut: self.cut.clone(),
+            narrow: self.narrow.clone(),
+            ..Self::good()
+        }
+    }
+
     /// Returns the queuing and transmission delay of a datagram, or `None` if the link's queue is
     /// full.
     fn wait(&mut self, now: Instant, link: (u8, u8), length: usize) -> Option<Duration> {
-        let Some(bandwidth) = self.bandwidth else {
+        let ends = [link.0, link.1].map(|sid| self.narrow.get(&sid).copied());
+        let Some(bandwidth) = ends.into_iter().flatten().chain(self.bandwidth).min() else {
             return Some(Duration::ZERO);
         };
         let takes = |bytes: u64| Duration::from_nanos(bytes * 1_000_000_000 / bandwidth);
