@@ -273,7 +273,8 @@ impl Erased<'_> {
         match &mut divergence.reason {
             Reason::DuplicateEpoch(epoch) => self.epoch(epoch),
             Reason::Committed(zxid) => self.zxid(zxid),
-            Reason::DisjointQuorums(..) => {}
+            // The unbounded model has no epoch ids, and therefore no ensemble ids.
+            Reason::DisjointQuorums(..) | Reason::OtherEnsemble(..) => {}
         }
         self.zxid(&mut divergence.common);
         self.zxid(&mut divergence.last);

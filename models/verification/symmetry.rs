@@ -13,7 +13,7 @@ use types::quorum::ServerSet;
 use types::{EpochId, ServerId};
 use zab::lineage::Reason;
 use zab::{Divergence, EpochRecord, Leader, Lineage, Message, Payload, PeerState, Role, Stage};
-use zab::{State, Storage};
+use zab::{EnsembleId, State, Storage};
 
 /// A function that returns the new id of each server.
 pub type Names<'a> = &'a dyn Fn(ServerId) -> ServerId;
@@ -133,9 +133,16 @@ impl Rename for Lineage {
             voters: record.voters.renamed(names),
             ..*record
         });
-        if !renamed.clone().eq(self.records().iter().copied()) {
-            *self = Self::of(renamed.collect());
+        let ensemble = self.ensemble().renamed(names);
+        if ensemble != self.ensemble() || !renamed.clone().eq(self.records().iter().copied()) {
+            *self = Self::of(renamed.collect()).with_ensemble(ensemble);
         }
+    }
+}
+
+impl Rename for EnsembleId {
+    fn rename(&mut self, names: Names<'_>) {
+        self.founder.rename(names);
     }
 }
 
@@ -143,6 +150,10 @@ impl Rename for Divergence {
     fn rename(&mut self, names: Names<'_>) {
         match &mut self.reason {
             Reason::DisjointQuorums(one, other) => {
+                one.rename(names);
+                other.rename(names);
+            }
+            Reason::OtherEnsemble(one, other) => {
                 one.rename(names);
                 other.rename(names);
             }

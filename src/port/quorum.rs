@@ -20,6 +20,9 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
     let mut text = String::new();
     let mut line = |name: &str, value: &str| text += &format!("{name}: {value}\n");
     line("Server", &quorum.sid.to_string());
+    if let Some(ensemble) = quorum.ensemble {
+        line("Ensemble", &ensemble.to_string());
+    }
     line("Role", &role(&quorum.role));
     line("Quorum", if quorum.has_quorum() { "yes" } else { "no" });
     let (accepted, current) = (quorum.accepted_epoch, quorum.current_epoch);
@@ -113,6 +116,10 @@ mod tests {
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
         let quorum = QuorumStatus {
             sid: one,
+            ensemble: Some(zab::EnsembleId {
+                epoch: Epoch(1),
+                founder: "1-9f0c".parse().unwrap(),
+            }),
             role: ServerRole::Leading {
                 established: true,
                 active: active.into(),
@@ -136,6 +143,7 @@ mod tests {
         };
         let expected = "\
 Server: 1
+Ensemble: 0000000000009f0c
 Role: LEADING
 Quorum: yes
 Epoch: 2, accepted 2

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use tracing::field::display;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use zab::{Divergence, ElectionReason, Role, StepOutcome};
+use zab::{Divergence, ElectionReason, EnsembleId, Role, StepOutcome};
 
 /// Remembers what has been logged, so that only changes produce new lines.
 #[derive(Default)]
 pub struct StateLogger {
     me: ServerId,
+    ensemble: Option<EnsembleId>,
     role: Option<RoleSummary>,
     /// The reason for the latest election, until it is logged.
     election_reason: Option<ElectionReason>,
@@ -83,6 +84,7 @@ impl StateLogger {
 
     /// Logs everything that has changed since the last call.
     pub fn log_changes(&mut self, state: &State) {
+        self.log_ensemble(state);
         self.log_mismatch(state);
         self.log_divergence(state);
         let was_read_only = std::mem::replace(&mut self.read_only, state.service().is_read_only());
@@ -91,6 +93,16 @@ impl StateLogger {
             tracing::info!("Read-only server started");
         }
         self.log_role(state);
+    }
+
+    /// Logs the ensemble id at startup, or as soon as it is binding.
+    fn log_ensemble(&mut self, state: &State) {
+        let ensemble = state.zab().storage().ensemble();
+        if std::mem::replace(&mut self.ensemble, ensemble) != ensemble
+            && let Some(ensemble) = ensemble
+        {
+            tracing::info!(%ensemble, "data belongs to ensemble");
+        }
     }
 
     fn log_role(&mut self, state: &State) {
@@ -133,7 +145,9 @@ impl StateLogger {
                 peer = peer.0,
                 reason = divergence.to_string(),
                 hint = "decide which history to keep, then stop each server that has the other \
-                        history and run `keepright reset-data` on its dataDir",
+                        history and run `keepright reset-data` on its dataDir; if the remaining \
+                        servers are not a quorum, first run `keepright force-new-cluster` on the \
+                        one with the newest data",
                 "rejected peer: transaction logs have diverged"
             );
         }
@@ -155,8 +169,8 @@ impl StateLogger {
             zxid = hex(mismatch.zxid.0),
             digest = hex(mismatch.own),
             leader_digest = mismatch.leader_digest.map(hex),
-            hint = "stop this server, move its data directory away except for myid, and restart \
-                    it; it then resynchronizes from the leader",
+            hint = "stop this server, run `keepright reset-data` on its dataDir, and restart it; \
+                    it then resynchronizes from the leader",
             "data tree differs from the ensemble's; not serving clients"
         );
     }

@@ -8,13 +8,15 @@ use crate::replica::State;
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskState, Divergence, Role};
+use zab::{DiskState, Divergence, EnsembleId, Role};
 
 /// One server's current view of the membership and of replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumStatus {
     /// The id of this server.
     pub sid: ServerId,
+    /// The id of this server's ensemble, or `None` before its first transaction.
+    pub ensemble: Option<EnsembleId>,
     /// The role of this server.
     pub role: ServerRole,
     /// The latest epoch that this server has accepted from a prospective leader.
@@ -106,6 +108,7 @@ impl Replica {
         let diverged = zab.diverged().iter().map(|(sid, d)| (*sid, d.divergence));
         QuorumStatus {
             sid: self.config().sid,
+            ensemble: zab.storage().ensemble(),
             role,
             accepted_epoch: zab.storage().accepted_epoch,
             current_epoch: zab.storage().current_epoch,

@@ -356,15 +356,7 @@ fn restored_state(
         // Restoring the same backup into a different epoch gives a different id.
         incarnation: tree.digest() ^ u64::from(epoch.0),
     };
-    // Give the last epoch a new id. A server that has its transactions under the old id is then
-    // recognized as diverged, even if the epoch's voters are unknown.
-    let mut records = found.lineage.up_to(last).records().to_vec();
-    if let Some(record) = records.last_mut()
-        && record.id != EpochId::NONE
-    {
-        record.id = name;
-    }
-    let lineage = Lineage::of(records).begin(EpochRecord {
+    let lineage = Lineage::new_ensemble(EpochRecord {
         epoch,
         id: name,
         after: last,

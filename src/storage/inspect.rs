@@ -289,6 +289,9 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
         found.storage.accepted_epoch,
         found.storage.current_epoch,
     );
+    if let Some(ensemble) = found.storage.ensemble() {
+        text += &format!(", ensemble {ensemble}");
+    }
     let added = found.repairs.iter().filter(rewritten).count();
     if added > 0 {
         text += &format!(" (startup adds {added} files that ZooKeeper does not need)");

@@ -1,12 +1,13 @@
-//! The lineage file, which stores the epochs of the history and whether the disk was wiped.
+//! The lineage file, which stores the ensemble id, the epochs of the history and whether the disk
+//! was wiped.
 //!
 //! The file has one checksummed line, and ZooKeeper ignores it. The line starts with the disk
-//! state: `kept` (intact), `new` or `forgot` (wiped). One field per epoch follows, oldest first. It
-//! contains the epoch's number, its id, the last zxid before it (hexadecimal) and the ids of its
-//! voters:
+//! state: `kept` (intact), `new` or `forgot` (wiped). The ensemble id follows, if there is one.
+//! Then there is one field per epoch, oldest first. It contains the epoch's number, its id, the last
+//! zxid before it (hexadecimal) and the ids of its voters:
 //!
 //! ```text
-//! kept 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
+//! kept ensemble=1/3-9f0c 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
 //! ```
 //!
 //! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
@@ -18,7 +19,10 @@ use crate::layout::Layout;
 use std::path::PathBuf;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskState, EpochRecord, Lineage};
+use zab::{DiskState, EnsembleId, EpochRecord, Lineage};
+
+/// The prefix of the field that contains the ensemble id.
+const ENSEMBLE: &str = "ensemble=";
 
 /// Reads the lineage file, if it exists.
 pub(crate) fn read(layout: &Layout) -> Result<Option<(DiskState, Lineage)>, StorageError> {
@@ -55,21 +59,37 @@ pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
         let voters: Vec<_> = record.voters.iter().map(|sid| sid.to_string()).collect();
         format!(" {epoch}/{id}/{after:x}/{}", voters.join(","))
     });
-    format!("{state}{}", records.collect::<String>())
+    let ensemble = match lineage.ensemble() {
+        EnsembleId::NONE => String::new(),
+        EnsembleId { epoch, founder } => format!(" {ENSEMBLE}{epoch}/{founder}"),
+    };
+    format!("{state}{ensemble}{}", records.collect::<String>())
 }
 
 pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
-    let mut fields = line.split(' ');
+    let mut fields = line.split(' ').peekable();
     let disk_state = match fields.next()? {
         "kept" => DiskState::Intact,
         "new" => DiskState::New,
         "forgot" => DiskState::Wiped,
         _ => return None,
     };
+    let ensemble = match fields.next_if(|field| field.starts_with(ENSEMBLE)) {
+        Some(field) => ensemble(&field[ENSEMBLE.len()..])?,
+        None => EnsembleId::NONE,
+    };
     let records: Vec<_> = fields.map(record).collect::<Option<_>>()?;
     let ordered =
         records.is_sorted_by(|one, next| one.epoch < next.epoch && one.after <= next.after);
-    ordered.then(|| (disk_state, Lineage::of(records)))
+    ordered.then(|| (disk_state, Lineage::of(records).with_ensemble(ensemble)))
+}
+
+fn ensemble(word: &str) -> Option<EnsembleId> {
+    let (epoch, founder) = word.split_once('/')?;
+    Some(EnsembleId {
+        epoch: Epoch(epoch.parse().ok()?),
+        founder: founder.parse().ok()?,
+    })
 }
 
 fn record(word: &str) -> Option<EpochRecord> {
@@ -119,7 +139,7 @@ mod tests {
                         voters: voters.into_iter().map(ServerId).collect(),
                     }
                 });
-            Lineage::of(records.collect())
+            records.fold(Lineage::default(), |lineage, record| lineage.begin(record))
         })
     }
 

@@ -53,6 +53,9 @@ pub struct Config {
     /// that is slightly behind does not need the whole snapshot. A leader also keeps those that an
     /// active learner has not acknowledged.
     pub retain: usize,
+    /// The number of earlier epochs that a [lineage](crate::lineage) remembers in addition to the
+    /// current one. It must be at least 1. Older epochs are compared only by their zxids.
+    pub remembered_epochs: usize,
     /// Whether the servers elect their leader themselves.
     pub elections: Elections,
 }
@@ -69,6 +72,7 @@ impl Config {
             finalize_wait: Duration::from_millis(200),
             max_counter: u32::MAX,
             retain: 500,
+            remembered_epochs: 64,
             elections: Elections::Held,
         }
     }

@@ -7,7 +7,7 @@
 //!
 //! You do not need this module to understand the protocol.
 
-use crate::extensions::lineage::Divergence;
+use crate::extensions::lineage::{Divergence, Lineage};
 use crate::extensions::membership::VoterConfig;
 use crate::history::{Difference, History, Payload};
 use crate::message::Proposal;
@@ -156,6 +156,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     /// # Errors
     /// Returns the divergence if they are not.
     fn lineage_check(&self, real: Result<(), Divergence>) -> Result<(), Divergence>;
+    /// Decides which part of the lineage `whole` a new epoch remembers.
+    fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage;
     /// Decides whether an epoch may start, and which voters do not count at first.
     fn recovering_voters(&self, real: Option<ServerSet>) -> Option<ServerSet>;
     /// Decides whether the leader trusts the disk of a late learner.

@@ -172,7 +172,7 @@ mod vote;
 mod testing;
 
 pub use actor::{Config, Elections, Out, Timer, Zab};
-pub use extensions::lineage::{self, Divergence, EpochRecord, Lineage};
+pub use extensions::lineage::{self, Divergence, EnsembleId, EpochRecord, Lineage};
 pub use extensions::membership::{Change, VoterConfig};
 pub use history::{Difference, Entry, History, Payload, Snapshot, retained};
 pub use message::{

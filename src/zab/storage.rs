@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::extensions::lineage::{EpochRecord, HistoryId, Lineage};
+use crate::extensions::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
 use crate::history::{History, Payload};
 use serde::{Deserialize, Serialize};
 use types::{Epoch, EpochId, ServerId, Zxid};
@@ -23,8 +23,8 @@ pub struct Storage<P: Payload> {
     pub current_epoch: Epoch,
     /// The logged transactions (the paper's `h.f`).
     pub history: History<P>,
-    /// The epochs that have transactions in the history, followed by the current epoch. A long
-    /// lineage keeps only the first epoch and the newest ones.
+    /// The ensemble id, and the newest epochs that have transactions in the history, followed by
+    /// the current epoch.
     pub lineage: Lineage,
     /// Whether the disk holds everything that this server has ever promised.
     pub disk_state: DiskState,
@@ -73,6 +73,11 @@ impl<P: Payload> Storage<P> {
         self.lineage.last().filter(|record| {
             record.epoch == self.current_epoch && self.history.last_zxid() < record.after
         })
+    }
+
+    /// Returns the id of this server's ensemble, or `None` while no id is binding.
+    pub fn ensemble(&self) -> Option<EnsembleId> {
+        self.history_id().ensemble()
     }
 
     /// Returns the identity of the history, for comparison with other histories.

@@ -8,7 +8,7 @@ use service::replica::State;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
-use types::EpochId;
+use zab::EnsembleId;
 
 /// The time for which another ensemble runs before its data or datagrams are used.
 const FOREIGN_RUNTIME: Duration = Duration::from_millis(1800);
@@ -24,8 +24,8 @@ pub struct Replay(VecDeque<(u8, u8, Vec<u8>)>);
 /// Identifies the data of another ensemble.
 #[derive(Clone, Copy, Debug)]
 pub struct Foreign {
-    /// The id of that ensemble's first epoch.
-    founding: EpochId,
+    /// The id of that ensemble.
+    ensemble: EnsembleId,
 }
 
 impl World {
@@ -138,22 +138,21 @@ pub(super) fn run_foreign_ensemble(seed: u64, options: &Options, copy: &Path) ->
     other.advance(FOREIGN_RUNTIME);
     let machine = other.machines.get(&1)?;
     let state = machine.process.as_ref()?.event_loop.state();
-    let founding = state.zab().storage().lineage.records().first()?.id;
+    let ensemble = state.zab().storage().ensemble()?;
     machine.copy_to(copy);
-    Some(Foreign { founding })
+    Some(Foreign { ensemble })
 }
 
 impl Foreign {
     /// Checks that a server with another ensemble's data neither serves nor loses that data.
     pub(super) fn check(self, sid: u8, state: &State) -> Result<(), String> {
-        let lineage = &state.zab().storage().lineage;
-        let founding = lineage.records().first().map(|term| term.id);
+        let ensemble = state.zab().storage().ensemble();
         if state.serving() {
             return Err(format!("server {sid} serves the data of another ensemble"));
         }
-        if founding != Some(self.founding) {
+        if ensemble != Some(self.ensemble) {
             return Err(format!(
-                "server {sid} lost the data of another ensemble: {founding:?}"
+                "server {sid} lost the data of another ensemble: {ensemble:?}"
             ));
         }
         Ok(())

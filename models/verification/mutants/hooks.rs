@@ -9,8 +9,8 @@ use types::{Epoch, ServerId, Zxid};
 use zab::hooks::Hooks;
 use zab::{
     Ack, Broadcast, Difference, DiskState, Divergence, DurableMark, ElectionReason, History,
-    Message, Payload, Proposal, Role, Snapshot, State, StateSummary, Step, StepOutcome, Storage,
-    Vote, VoterConfig,
+    Lineage, Message, Payload, Proposal, Role, Snapshot, State, StateSummary, Step, StepOutcome,
+    Storage, Vote, VoterConfig,
 };
 
 impl<P: Payload> Hooks<P> for Mutant {
@@ -417,6 +417,10 @@ impl<P: Payload> Hooks<P> for Mutant {
             Self::EpochIdsIgnored => Ok(()),
             _ => real,
         }
+    }
+
+    fn remembered_lineage(&self, real: Lineage, _whole: &Lineage) -> Lineage {
+        real
     }
 
     fn recovering_voters(&self, real: Option<ServerSet>) -> Option<ServerSet> {

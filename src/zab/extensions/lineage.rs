@@ -8,6 +8,9 @@
 //! [`Lineage`] that lists its epochs. [`HistoryId::may_follow`] compares two lineages and decides
 //! whether one history may be truncated to match the other without losing an acknowledged write.
 //!
+//! A lineage remembers only the newest epochs. Its [`EnsembleId`] distinguishes histories with
+//! different origins, however old those are.
+//!
 //! Spec: `spec/10-lineage.md`.
 
 use serde::{Deserialize, Serialize};
@@ -15,9 +18,32 @@ use std::sync::Arc;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Zxid};
 
-/// The maximum number of records in a lineage. A lineage keeps the first epoch of its history and
-/// the newest ones.
-const MAX_RECORDS: usize = 64;
+/// The identity of an ensemble, like etcd's cluster id. It is the number and the id of the epoch
+/// that started the ensemble. Every later epoch inherits it.
+///
+/// Departs from ZooKeeper: D120 in `spec/deviations.toml`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct EnsembleId {
+    /// The number of the ensemble's first epoch.
+    pub epoch: Epoch,
+    /// The id of that epoch.
+    pub founder: EpochId,
+}
+
+impl EnsembleId {
+    /// The value for a history without an id, such as an empty one or one from Apache ZooKeeper.
+    pub const NONE: Self = Self {
+        epoch: Epoch(0),
+        founder: EpochId::NONE,
+    };
+}
+
+/// Formats the random part of the id as 16 hexadecimal digits.
+impl std::fmt::Display for EnsembleId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}", self.founder.incarnation)
+    }
+}
 
 /// The record of how an epoch started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,10 +72,13 @@ impl EpochRecord {
     }
 }
 
-/// The epochs that have transactions in a history, oldest first, followed by the current epoch,
-/// which may have none yet.
+/// The ensemble to which a history belongs, and the newest epochs that have transactions in it,
+/// oldest first. They are followed by the current epoch, which may have none yet.
+///
+/// The records are always consecutive. The only gap is before the oldest record, whose
+/// [`after`](EpochRecord::after) states where that gap ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Lineage(Arc<Vec<EpochRecord>>);
+pub struct Lineage(Arc<(EnsembleId, Vec<EpochRecord>)>);
 
 /// Evidence that one history must not be truncated to match another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -74,6 +103,8 @@ pub enum Reason {
     /// After their common prefix, the histories were written by these two sets of voters, whose
     /// majorities need not intersect. Both may have been acknowledged to clients.
     DisjointQuorums(ServerSet, ServerSet),
+    /// The histories belong to these two different ensembles.
+    OtherEnsemble(EnsembleId, EnsembleId),
 }
 
 impl std::fmt::Display for Divergence {
@@ -106,91 +137,114 @@ impl std::fmt::Display for Divergence {
                 f,
                 "one was written by the voters {one:?}, the other by {two:?}"
             ),
+            Reason::OtherEnsemble(one, two) => {
+                write!(
+                    f,
+                    "one belongs to ensemble {one}, the other to ensemble {two}"
+                )
+            }
         }
     }
 }
 
 impl Lineage {
-    /// Creates a lineage from its records, oldest first.
+    /// Creates a lineage without an ensemble id from its records, oldest first.
     pub fn of(records: Vec<EpochRecord>) -> Self {
-        Self(Arc::new(records))
+        Self(Arc::new((EnsembleId::NONE, records)))
+    }
+
+    /// Creates the lineage of a new ensemble whose first epoch is `record`. Servers that pass the
+    /// same record belong to the same ensemble.
+    pub fn new_ensemble(record: EpochRecord) -> Self {
+        Self::default().begin(record)
+    }
+
+    /// Returns the ensemble id, even if it is not binding yet; see [`HistoryId::ensemble`].
+    pub fn ensemble(&self) -> EnsembleId {
+        self.0.0
+    }
+
+    /// Returns the same records with another ensemble id.
+    pub fn with_ensemble(&self, ensemble: EnsembleId) -> Self {
+        Self(Arc::new((ensemble, self.records().to_vec())))
+    }
+
+    /// Returns a lineage of the same ensemble with other records.
+    pub fn with_records(&self, records: Vec<EpochRecord>) -> Self {
+        Self(Arc::new((self.ensemble(), records)))
     }
 
     /// Returns the records, oldest first.
     pub fn records(&self) -> &[EpochRecord] {
-        &self.0
+        &self.0.1
     }
 
     /// Returns the newest record.
     pub fn last(&self) -> Option<&EpochRecord> {
-        self.0.last()
+        self.records().last()
     }
 
     /// Returns this lineage with `record` appended as the current epoch. Earlier epochs that have
-    /// no transactions up to `record.after` are dropped. If the lineage is full, the second-oldest
-    /// record is dropped too, and the oldest is kept.
+    /// no transactions up to `record.after` are dropped. If the lineage has no ensemble id, this
+    /// epoch provides one.
     pub fn begin(&self, record: EpochRecord) -> Self {
-        let mut records = self.up_to(record.after).0.to_vec();
+        let mut records = self.up_to(record.after).records().to_vec();
         records.push(record);
-        let excess = records.len().saturating_sub(MAX_RECORDS);
-        records.drain(1..=excess);
-        Self::of(records)
+        // An id is inherited even if it is not binding here. Another server may hold a transaction
+        // of the first epoch that this server has not received.
+        let mut ensemble = self.ensemble();
+        if ensemble == EnsembleId::NONE && record.id != EpochId::NONE {
+            (ensemble.epoch, ensemble.founder) = (record.epoch, record.id);
+        }
+        Self(Arc::new((ensemble, records)))
     }
 
-    /// Returns the newest records that are known to be consecutive. This excludes the first record
-    /// if records after it may have been dropped.
-    fn recent(&self) -> &[EpochRecord] {
-        match self.records() {
-            [first, rest @ ..]
-                if self.0.len() == MAX_RECORDS && rest[0].after.epoch() != first.epoch =>
-            {
-                rest
-            }
-            all => all,
-        }
+    /// Returns the newest record and at most `earlier` records before it.
+    pub fn newest(&self, earlier: usize) -> Self {
+        let excess = self
+            .records()
+            .len()
+            .saturating_sub(1)
+            .saturating_sub(earlier);
+        self.with_records(self.records()[excess..].to_vec())
     }
 
     /// Returns the records of the epochs that have transactions in a history that ends at `last`.
     pub fn up_to(&self, last: Zxid) -> Self {
         let spans = self.spans(last).map(|(record, _)| *record);
-        Self::of(spans.collect())
+        self.with_records(spans.collect())
     }
 
     /// Returns the records of the epochs whose initial history ends at or before `end`. The store
     /// keeps only these when it truncates the log to `end`, because it no longer has the whole
     /// initial history of any other epoch.
     pub fn begun_by(&self, end: Zxid) -> Self {
-        let records = self.0.iter().filter(|record| record.after <= end);
-        Self::of(records.copied().collect())
+        let records = self.records().iter().filter(|record| record.after <= end);
+        self.with_records(records.copied().collect())
     }
 
     /// Returns the record of the epoch that wrote the transaction `zxid`, if it is known.
     pub(crate) fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
-        self.0.iter().rev().find(|record| record.after < zxid)
+        self.records()
+            .iter()
+            .rev()
+            .find(|record| record.after < zxid)
     }
 
-    /// Applies [`spans`] to all records.
+    /// Returns each epoch that has transactions in a history that ends at `last`, together with the
+    /// zxid of its last transaction in that history.
     fn spans(&self, last: Zxid) -> impl Iterator<Item = (&EpochRecord, Zxid)> {
-        spans(self.records(), last)
+        let ends = self.records().iter().skip(1).map(|next| next.after);
+        let ends = ends.chain([last]).map(move |end| end.min(last));
+        let spans = self.records().iter().zip(ends);
+        spans.filter(|(record, end)| record.after < *end)
     }
 
     /// Returns the epoch of the first transaction after `zxid` in a history that ends at `last`.
     fn epoch_after(&self, zxid: Zxid, last: Zxid) -> Option<&EpochRecord> {
-        spans(self.recent(), last)
-            .find(|(_, end)| *end > zxid)
-            .map(|(record, _)| record)
+        let mut spans = self.spans(last);
+        spans.find(|(_, end)| *end > zxid).map(|(record, _)| record)
     }
-}
-
-/// Returns each epoch that has transactions in a history that ends at `last`, together with the
-/// zxid of its last transaction in that history.
-fn spans(records: &[EpochRecord], last: Zxid) -> impl Iterator<Item = (&EpochRecord, Zxid)> {
-    let ends = records.iter().skip(1).map(|next| next.after);
-    let ends = ends.chain([last]).map(move |end| end.min(last));
-    records
-        .iter()
-        .zip(ends)
-        .filter(|(record, end)| record.after < *end)
 }
 
 /// The identity of a history, which consists of its lineage and its last zxid.
@@ -203,18 +257,42 @@ pub struct HistoryId<'a> {
 }
 
 impl<'a> HistoryId<'a> {
+    /// Returns the id of the ensemble to which the history belongs, if that id is binding.
+    ///
+    /// An id is binding once the history has a transaction that was written under it. A leader
+    /// proposes only after a quorum has adopted its epoch, so every later epoch has the same id.
+    /// Until then, the first epoch may fail, and another leader may choose another id.
+    pub fn ensemble(self) -> Option<EnsembleId> {
+        let id = self.lineage.ensemble();
+        (id != EnsembleId::NONE && self.last.epoch() >= id.epoch).then_some(id)
+    }
+
     fn spans(self) -> impl Iterator<Item = (&'a EpochRecord, Zxid)> {
-        spans(self.lineage.recent(), self.last)
+        self.lineage.spans(self.last)
     }
 
-    /// Returns the epoch of the history's first transaction, if it is known.
-    fn first_epoch(self) -> Option<&'a EpochRecord> {
-        let first = self.lineage.records().first();
-        first.filter(|record| record.after == Zxid::ZERO)
+    /// Returns the zxid after which the lineage describes every transaction, or `None` if it
+    /// describes none.
+    fn known_after(self) -> Option<Zxid> {
+        self.spans().next().map(|(record, _)| record.after)
     }
 
-    /// Returns the last zxid that both histories have in common, or `None` if the lineages do not
-    /// reach back far enough to tell.
+    /// Returns the last transaction of this history that is not after `zxid`, or `zxid` itself if
+    /// the lineage does not reach back that far.
+    fn last_up_to(self, zxid: Zxid) -> Zxid {
+        match self
+            .spans()
+            .filter(|(record, _)| record.after < zxid)
+            .last()
+        {
+            Some((record, end)) if record.epoch <= zxid.epoch() => end.min(zxid),
+            Some((record, _)) => record.after,
+            None => zxid,
+        }
+    }
+
+    /// Returns the last zxid that both histories can have in common, or `None` if a lineage is
+    /// missing. Epochs that a lineage has forgotten are compared only by zxids, as in Zab.
     fn common_prefix(self, other: Self) -> Option<Zxid> {
         let common = self.spans().filter_map(|(record, end)| {
             let mut theirs = other.spans();
@@ -227,16 +305,9 @@ impl<'a> HistoryId<'a> {
         if self.last == Zxid::ZERO || other.last == Zxid::ZERO {
             return Some(Zxid::ZERO);
         }
-        if let (Some(ours), Some(theirs)) = (self.first_epoch(), other.first_epoch())
-            && !ours.may_be(theirs)
-        {
-            return Some(Zxid::ZERO);
-        }
-        // No epoch is in both lineages. This proves that the histories are unrelated only if each
-        // lineage reaches back to before the end of the other history.
-        let begins = |history: Self| history.spans().next().map(|(record, _)| record.after);
-        let (ours, theirs) = (begins(self)?, begins(other)?);
-        (ours < other.last && theirs < self.last).then_some(Zxid::ZERO)
+        // No epoch is in both lineages, so the histories differ after the later of the two gaps.
+        let gap = self.known_after()?.max(other.known_after()?);
+        Some(self.last_up_to(gap).min(other.last_up_to(gap)))
     }
 
     /// Returns an epoch number that occurs in both histories with different ids.
@@ -263,9 +334,19 @@ impl<'a> HistoryId<'a> {
     /// transactions up to `committed` are committed.
     ///
     /// # Errors
-    /// Returns the [`Divergence`] if the transactions that would be truncated may have been
-    /// acknowledged to a client.
+    /// Returns the [`Divergence`] if the histories belong to different ensembles, or if the
+    /// transactions that would be truncated may have been acknowledged to a client.
     pub fn may_follow(self, other: Self, committed: Zxid) -> Result<(), Divergence> {
+        if let (Some(ours), Some(theirs)) = (self.ensemble(), other.ensemble())
+            && ours != theirs
+        {
+            return Err(Divergence {
+                reason: Reason::OtherEnsemble(ours, theirs),
+                common: Zxid::ZERO,
+                last: self.last,
+                other: other.last,
+            });
+        }
         let Some(common) = self.common_prefix(other) else {
             return Ok(()); // There is no evidence of a divergence, so rely on zxids as Zab does.
         };
@@ -373,19 +454,19 @@ mod tests {
     }
 
     #[test]
-    fn histories_are_unrelated_only_if_their_lineages_overlap() {
+    fn forgotten_epochs_are_compared_by_zxids() {
         let (zero, empty, unknown) = (Zxid::ZERO, (Zxid::ZERO, Zxid::ZERO), (at(5, 1), at(5, 1)));
         assert_eq!(common(empty, unknown), Some(zero));
         assert_eq!(common(unknown, empty), Some(zero));
         assert_eq!(common(unknown, unknown), None);
         assert_eq!(common((zero, at(1, 1)), (zero, at(1, 2))), Some(zero));
         let (early, late) = ((zero, at(1, 1)), (at(5, 1), at(6, 1)));
-        assert_eq!(common(early, late), None);
-        assert_eq!(common(late, early), None);
-        // One history ends exactly where the other's lineage starts.
-        let before = (at(4, 1), at(5, 1));
-        assert_eq!(common(before, late), None);
-        assert_eq!(common(late, before), None);
+        assert_eq!(common(early, late), Some(at(1, 1)));
+        assert_eq!(common(late, early), Some(at(1, 1)));
+        // One history continues the forgotten epoch, and another skips it.
+        assert_eq!(common((at(4, 1), at(5, 2)), late), Some(at(5, 1)));
+        assert_eq!(common((at(4, 1), at(7, 2)), late), Some(at(4, 1)));
+        assert_eq!(common((at(5, 1), at(7, 2)), late), Some(at(5, 1)));
     }
 
     #[test]
@@ -467,57 +548,50 @@ mod tests {
         assert_eq!(epochs, [1, 3]);
     }
 
+    fn follows(one: (&Lineage, Zxid), two: (&Lineage, Zxid)) -> Result<(), Reason> {
+        let id = |(lineage, last)| HistoryId { lineage, last };
+        let verdict = id(one).may_follow(id(two), Zxid::ZERO);
+        verdict.map_err(|divergence| divergence.reason)
+    }
+
+    /// Covers every limit up to 4, and every choice of the epochs that have transactions.
     #[test]
-    fn full_lineage_has_no_gap() {
-        let (mut lineage, mut last) = (Lineage::default(), Zxid::ZERO);
-        for epoch in 1..=MAX_RECORDS as u32 {
-            lineage = lineage.begin(record(epoch, 7, last, &ALL));
-            last = at(epoch, 1);
+    fn member_may_follow_however_many_epochs_it_has_missed() {
+        for (limit, written) in (1..=4).flat_map(|limit| (0..256).map(move |set| (limit, set))) {
+            let (mut lineage, mut last, mut members) = (Lineage::default(), Zxid::ZERO, Vec::new());
+            for epoch in 1..=8 {
+                lineage = lineage.begin(record(epoch, 7, last, &ALL)).newest(limit);
+                assert!(lineage.records().len() <= limit + 1);
+                for (earlier, end) in &members {
+                    for now in [lineage.clone(), lineage.up_to(last)] {
+                        assert_eq!(follows((earlier, *end), (&now, last)), Ok(()));
+                    }
+                }
+                if written >> (epoch - 1) & 1 == 1 {
+                    last = at(epoch, 1);
+                }
+                // The second member also has a transaction that is never committed.
+                members.extend([last, at(epoch, 2)].map(|end| (lineage.clone(), end)));
+            }
         }
-        let first = Lineage::of(lineage.records()[..1].to_vec());
-        let id = |lineage, last| HistoryId { lineage, last };
-        let common = id(&lineage, last).common_prefix(id(&first, at(1, 2)));
-        assert_eq!(common, Some(at(1, 1)));
     }
 
     #[test]
-    fn long_lineage_keeps_the_first_and_the_newest_epochs() {
-        let mut lineage = Lineage::default();
-        let mut last = Zxid::ZERO;
-        for epoch in 1..=200 {
-            lineage = lineage.begin(record(epoch, 7, last, &ALL));
-            last = at(epoch, 1);
-        }
-        assert_eq!(lineage.records().len(), MAX_RECORDS);
-        assert_eq!(lineage.last().map(|record| record.epoch.0), Some(200));
-        assert_eq!(lineage.records()[0], record(1, 7, Zxid::ZERO, &ALL));
-        assert_eq!(lineage.records()[1].epoch, Epoch(138));
-        let now = (lineage.records(), last);
-        // A server that has been down since a dropped epoch may follow, wherever its history ends.
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let away = [
-            first,
-            record(2, 7, at(1, 1), &ALL),
-            record(3, 7, at(2, 1), &ALL),
-        ];
-        for (records, last) in [
-            (&away[..1], at(1, 1)),
-            (&away[..], at(3, 1)),
-            (&away[1..], at(3, 1)),
-        ] {
-            assert_eq!(check((records, last), now), Ok(()), "{records:?}");
-        }
-        // A server with a different first epoch may not, however old that epoch is.
-        for (epoch, reason) in [
-            (1, Reason::DuplicateEpoch(Epoch(1))),
-            (2, Reason::Committed(at(2, 1))),
-        ] {
-            let other = [
-                record(epoch, 3, Zxid::ZERO, &ALL),
-                record(9, 3, at(2, 1), &ALL),
-            ];
-            assert_eq!(check((&other, at(9, 1)), now), Err(reason));
-            assert!(check(now, (&other, at(9, 1))).is_err());
-        }
+    fn other_ensemble_is_rejected_even_if_one_history_is_a_prefix() {
+        let old = Lineage::new_ensemble(record(1, 7, Zxid::ZERO, &ALL));
+        let restored = Lineage::new_ensemble(record(9, 8, at(1, 5), &ALL));
+        let later = restored.begin(record(10, 9, at(9, 1), &ALL)).newest(0);
+        let reason = Reason::OtherEnsemble(old.ensemble(), restored.ensemble());
+        assert_eq!(follows((&old, at(1, 2)), (&later, at(10, 1))), Err(reason));
+        assert!(follows((&later, at(10, 1)), (&old, at(1, 2))).is_err());
+    }
+
+    #[test]
+    fn ensemble_id_is_binding_only_with_a_transaction() {
+        // Two leaders continue a history from ZooKeeper, and the first one fails.
+        let [failed, next] = [5, 6].map(|epoch| record(epoch, epoch.into(), at(4, 1), &ALL));
+        let [failed, next] = [failed, next].map(Lineage::new_ensemble);
+        assert_eq!(follows((&failed, at(4, 1)), (&next, at(6, 1))), Ok(()));
+        assert!(follows((&failed, at(5, 1)), (&next, at(6, 1))).is_err());
     }
 }
