@@ -12,7 +12,7 @@ use super::exchange::InputBatch;
 use super::four_letter;
 use super::frames::Frames;
 use super::handle::{Handle, WriterAction};
-use super::scheduler::Scheduler;
+use super::scheduler::{MAX_TOTAL_UNREAD_BYTES, Scheduler};
 use super::stats::LENGTH_PREFIX_BYTES;
 use super::throttle::SessionKind;
 use super::wrong_protocol::WrongProtocol;
@@ -349,9 +349,16 @@ impl Connection<'_> {
         const PROBLEM: &str = "the client does not read its responses";
         let mut bytes = Vec::new();
         loop {
+            // A deferred response keeps its reservation until it is written.
+            let _reservation;
             match self.handle.take(&mut bytes) {
                 WriterAction::Write => {}
-                WriterAction::Make(read) => bytes = self.build_deferred(read).await?,
+                WriterAction::Make(read) => {
+                    let size = read.size().min(MAX_TOTAL_UNREAD_BYTES) as u32;
+                    // The semaphore is never closed.
+                    _reservation = self.port.deferred_memory.acquire_many(size).await;
+                    bytes = self.build_deferred(read).await?;
+                }
                 WriterAction::Close => return writer.shutdown().await,
                 WriterAction::Wait => {
                     self.handle.has_output.notified().await;

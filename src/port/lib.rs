@@ -152,6 +152,9 @@ pub struct ClientPort {
     waiting: Arc<()>,
     /// Limits the deferred responses that are built concurrently to one per processor.
     long_reads: Semaphore,
+    /// The remaining memory budget for deferred responses that are built but not yet written, with
+    /// one permit per byte.
+    deferred_memory: Semaphore,
     lists: Arc<list_cache::ListCache>,
     throttle: Mutex<Throttle>,
     log_limiter: LogLimiter,
@@ -221,6 +224,7 @@ impl ClientPort {
             large_requests: Semaphore::new(throttling.large_request_bytes),
             waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
+            deferred_memory: Semaphore::new(scheduler::MAX_TOTAL_UNREAD_BYTES),
             lists: Arc::default(),
             throttle: Mutex::new(throttle),
             log_limiter: LogLimiter::default(),

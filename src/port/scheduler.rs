@@ -5,7 +5,9 @@
 //! requests, and no connection starves.
 //!
 //! A request with a large response is scheduled only after its client has read all earlier output.
-//! A client that does not read therefore holds at most one large response.
+//! A client that does not read therefore holds at most one large response. The size is only an
+//! estimate, so no request is scheduled while its client has too much unread output. A read that
+//! has to wait inside the service is the service's concern: see [`service::LongRead`].
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -19,10 +21,11 @@ use std::time::Duration;
 pub const LARGE_RESPONSE_BYTES: usize = service::requests::view::MAX_RESPONSE_BYTES;
 /// The maximum number of outstanding requests of one connection.
 const MAX_OUTSTANDING: usize = 500;
-/// The server stops reading from a connection that has this much unread output.
+/// The server neither reads nor schedules the requests of a connection that has this much unread
+/// output.
 const MAX_UNREAD_BYTES: usize = 1 << 20;
 /// Large responses are paused while all connections together have this much unread output.
-const MAX_TOTAL_UNREAD_BYTES: usize = 128 << 20;
+pub(crate) const MAX_TOTAL_UNREAD_BYTES: usize = 128 << 20;
 /// The server time that open connections may use before a closed connection is cleaned up. Cleanup
 /// can be expensive, for example with thousands of watches.
 const CLEANUP_DELAY: Duration = Duration::from_millis(100);
@@ -144,7 +147,8 @@ impl Scheduler {
                 .inputs
                 .front()
                 .is_some_and(|input| size(input) > LARGE_RESPONSE_BYTES);
-            if is_large && !queue.is_closed && !queue.is_drained() {
+            let is_backed_up = queue.unread_bytes >= MAX_UNREAD_BYTES;
+            if !queue.is_closed && (is_backed_up || is_large && !queue.is_drained()) {
                 continue; // `on_written` reschedules the connection.
             }
             if is_large && !queue.is_closed && self.unread_bytes >= MAX_TOTAL_UNREAD_BYTES {
@@ -349,6 +353,16 @@ mod tests {
     }
 
     #[test]
+    fn requests_wait_after_a_response_that_was_larger_than_its_estimate() {
+        let mut scheduler = Scheduler::new(0, 0);
+        (0..2).for_each(|_| scheduler.push(connection(1), request(0)));
+        assert_eq!(serve(&mut scheduler), Some(1));
+        scheduler.on_output(connection(1), 1, MAX_UNREAD_BYTES);
+        assert_eq!(serve(&mut scheduler), None);
+        scheduler.on_written(connection(1), 1);
+        assert_eq!(serve(&mut scheduler), Some(1));
+    }
+    #[test]
     fn the_total_unread_output_is_bounded() {
         let mut scheduler = Scheduler::new(0, 0);
         for n in 0..1000 {
@@ -364,14 +378,18 @@ mod tests {
             (MAX_TOTAL_UNREAD_BYTES >> 20, true)
         );
         for _ in 0..2 {
-            scheduler.push(connection(0), request(LARGE_RESPONSE_BYTES));
-            assert_eq!(serve(&mut scheduler), Some(0), "small responses continue");
+            scheduler.push(connection(1000), request(LARGE_RESPONSE_BYTES));
+            assert_eq!(
+                serve(&mut scheduler),
+                Some(1000),
+                "small responses continue"
+            );
         }
         scheduler.on_written(connection(7), 1 << 20);
         assert!(serve(&mut scheduler).is_some());
         scheduler.on_closed(connection(8));
         assert!(serve(&mut scheduler).is_some());
-        let left = (0..1000).filter(|n| *n != 8);
+        let left = (0..=1000).filter(|n| *n != 8);
         left.for_each(|n| scheduler.on_closed(connection(n)));
         assert_eq!(
             (

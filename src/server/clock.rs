@@ -7,21 +7,39 @@
 use service::clock::Time;
 use std::time::{Duration, Instant};
 
-/// A source of wall-clock time and of the time since the server started.
+/// A source of wall-clock time and of monotonic time.
 pub struct Clock {
+    /// Identifies the origin of the monotonic time. See [`service::Config::boot_id`].
+    pub boot_id: u64,
     started: Instant,
+    /// The monotonic time at `started`.
+    uptime: Duration,
     last_read: Instant,
     /// The last wall-clock time that was reported, since the Unix epoch.
     reported: Duration,
 }
 
 impl Clock {
-    /// Creates the clock of a server that starts at `now`.
+    /// Creates the clock of a server that starts at `now`. Its monotonic time starts at zero.
     pub fn start(now: Instant) -> Self {
         Self {
+            boot_id: 0,
             started: now,
+            uptime: Duration::ZERO,
             last_read: now,
             reported: Duration::ZERO,
+        }
+    }
+
+    /// Creates a clock whose monotonic time starts at the boot of this machine, so that a later process
+    /// can tell how much time has passed. If the operating system does not report the boot, the time
+    /// starts at zero.
+    pub fn since_boot() -> Self {
+        let (boot_id, uptime) = boot().unwrap_or_default();
+        Self {
+            boot_id,
+            uptime,
+            ..Self::start(Instant::now())
         }
     }
 
@@ -33,11 +51,22 @@ impl Clock {
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         Time {
             stamp_ms: ms(self.reported),
-            elapsed_ms: ms(now - self.started),
+            elapsed_ms: ms(self.uptime + (now - self.started)),
         }
     }
 }
 
+/// Returns the id that Linux generated when it booted, and the time since then.
+fn boot() -> Option<(u64, Duration)> {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let id = u128::from_str_radix(&id.trim().replace('-', ""), 16).ok()?;
+    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
+    let seconds = uptime.split(' ').next()?.parse().ok()?;
+    Some((
+        (id >> 64) as u64 ^ id as u64,
+        Duration::try_from_secs_f64(seconds).ok()?,
+    ))
+}
 /// Returns the next wall-clock time to report, `elapsed` after the previous report.
 ///
 /// If the machine's clock was set back, the reported time advances at half speed until that clock

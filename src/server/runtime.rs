@@ -151,7 +151,9 @@ async fn serve(
     let listeners = port.bind().await?;
     log_start(&config, &dir, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
-    let replica = Replica::new(Zab::new(zab), service);
+    let clock = Clock::since_boot();
+    let boot_id = clock.boot_id;
+    let replica = Replica::new(Zab::new(zab), service::Config { boot_id, ..service });
     let journal = journal.map(|dir| {
         Journal::create(dir, &replica).map_err(|error| RunError::Journal(dir.to_owned(), error))
     });
@@ -188,7 +190,7 @@ async fn serve(
         output: OutputBuffer::default(),
         has_views,
         log,
-        clock: Clock::start(Instant::now()),
+        clock,
         flushes: FsyncMonitor::new(config.slow_fsync_threshold),
         progress: ProtocolTracker::new(Instant::now()),
         writes: traces.map(WriteTracer::new),

@@ -7,12 +7,20 @@
 //! or TTL znode has been unchanged with its own monotonic clock, starting when it applies the
 //! change. Any server that becomes leader thus has a measurement that is never too long.
 //!
-//! For changes from before its start, a server has only timestamps. It counts only the part of
-//! their difference that exceeds one day. This applies even if one leader wrote both timestamps,
-//! because its clock may have been corrected in between.
+//! The leader regularly stores its measurements in the tree, as a [`checkpoint`]. A server that
+//! restarts or installs a snapshot continues from there.
+//!
+//! A data directory from ZooKeeper has only timestamps. A server counts only the part of their
+//! difference that exceeds one day. This applies even if one leader wrote both timestamps, because
+//! its clock may have been corrected in between.
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
 
+pub mod checkpoint;
+
+use crate::Config;
+use crate::sessions::secret;
+use checkpoint::{Checkpoint, Written};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::Zxid;
@@ -28,7 +36,8 @@ pub struct Time {
     /// Wall-clock time in milliseconds since the Unix epoch. It never decreases while a server
     /// runs.
     pub stamp_ms: i64,
-    /// Monotonic time in milliseconds since an arbitrary origin.
+    /// Monotonic time in milliseconds. Its origin is the boot of the machine if [`Config::boot_id`]
+    /// is set, and is otherwise arbitrary.
     pub elapsed_ms: i64,
 }
 
@@ -46,12 +55,18 @@ pub struct Clock {
     last_stamp: Option<i64>,
     /// The last change of each container and TTL znode.
     unchanged: OrdMap<Arc<str>, Since>,
+    /// The number of TTL znodes in `unchanged`.
+    ttl_znodes: usize,
+    /// The checkpoint in the tree, and the value of `now_ms` when this server first had it.
+    checkpoint: Option<(Checkpoint, i64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Since {
     mzxid: Zxid,
+    mtime: i64,
     now_ms: i64,
+    has_ttl: bool,
 }
 
 impl Clock {
@@ -81,25 +96,32 @@ impl Clock {
         for (path, node) in expiring_znodes(tree) {
             self.record_change(path, &node, self.before_start(&node));
         }
+        self.read_checkpoint(tree);
     }
 
     /// Updates the idle times after a snapshot has replaced the tree.
     pub fn restore(&mut self, tree: &Tree) {
         let before = std::mem::take(&mut self.unchanged);
+        self.ttl_znodes = 0;
         for (path, node) in expiring_znodes(tree) {
-            match before.get(path) {
-                Some(since) if since.mzxid == node.mzxid => {
-                    self.unchanged.insert(path.into(), *since);
-                }
-                Some(_) | None => self.record_change(path, &node, 0),
-            }
+            let same = before.get(path).filter(|since| since.mzxid == node.mzxid);
+            let before_ms = same.map_or(0, |since| self.now_ms - since.now_ms);
+            self.record_change(path, &node, before_ms);
         }
+        self.read_checkpoint(tree);
     }
 
     /// Updates the idle times after a transaction has been applied. `tree` includes the
     /// transaction.
     pub fn on_applied(&mut self, body: &TxnBody, tree: &Tree) {
         match body {
+            TxnBody::Create { path, .. }
+            | TxnBody::SetData { path, .. }
+            | TxnBody::SetAcl { path, .. }
+                if path == checkpoint::PATH =>
+            {
+                self.read_checkpoint(tree);
+            }
             TxnBody::Create { path, .. }
             | TxnBody::SetData { path, .. }
             | TxnBody::Delete { path } => {
@@ -112,7 +134,7 @@ impl Clock {
                     Some(node) if is_deleted_when_unused(node.lifetime()) => {
                         self.record_change(path, &node, self.before_start(&node));
                     }
-                    Some(_) | None => drop(self.unchanged.remove(&**path)),
+                    Some(_) | None => self.forget(path),
                 }
             }
             TxnBody::Multi(bodies) => bodies.iter().for_each(|body| self.on_applied(body, tree)),
@@ -121,12 +143,64 @@ impl Clock {
     }
 
     /// Returns a lower bound on the milliseconds since the znode at `path` last changed.
-    pub fn unchanged_ms(&self, path: &str, node: &Node<'_>) -> i64 {
+    pub fn unchanged_ms(&self, config: &Config, path: &str, node: &Node<'_>) -> i64 {
         match self.unchanged.get(path) {
-            Some(since) if since.mzxid == node.mzxid => self.now_ms - since.now_ms,
+            Some(since) if since.mzxid == node.mzxid => self.elapsed_since(config, since),
             // The znode has a change that is proposed but not yet committed.
             Some(_) | None => 0,
         }
+    }
+
+    /// Returns whether the deletion of any znode depends on its idle time.
+    pub(crate) fn has_timed_znodes(&self, config: &Config) -> bool {
+        self.ttl_znodes > 0 || config.container_never_used_ms > 0 && !self.unchanged.is_empty()
+    }
+
+    /// Returns the transaction that stores the current idle times in `tree`, or `None` if the tree
+    /// has no place for them.
+    pub(crate) fn write_checkpoint(&self, config: &Config, tree: &Tree) -> Option<TxnBody> {
+        let sum = |since: &Since| {
+            let idle_ms = self.elapsed_since(config, since);
+            (since.mzxid, since.mtime.saturating_add(idle_ms))
+        };
+        let time = Time {
+            stamp_ms: self.stamp_ms,
+            elapsed_ms: self.elapsed_ms?,
+        };
+        let written = Written {
+            boot_id: config.boot_id,
+            time,
+        };
+        let checkpoint = Checkpoint::new(written, self.unchanged.values().map(sum).collect());
+        secret::write_private(tree, checkpoint::PATH, checkpoint.encode())
+    }
+
+    fn read_checkpoint(&mut self, tree: &Tree) {
+        self.checkpoint = Checkpoint::of(tree).map(|checkpoint| (checkpoint, self.now_ms));
+    }
+
+    /// Returns the better of two lower bounds on the time since a change: this server's own
+    /// measurement, and the checkpoint plus the time since it was written.
+    fn elapsed_since(&self, config: &Config, since: &Since) -> i64 {
+        let stored = self.checkpoint.as_ref().and_then(|(checkpoint, read_ms)| {
+            let then_ms = checkpoint.unchanged_ms(since.mzxid, since.mtime)?;
+            let on_this_machine = self.elapsed_on_this_machine(config, checkpoint.written);
+            Some(then_ms.saturating_add(on_this_machine.max(self.now_ms - read_ms)))
+        });
+        stored.unwrap_or(0).max(self.now_ms - since.now_ms)
+    }
+
+    /// Returns the time since a checkpoint was written if that happened on this machine since its
+    /// last boot, and 0 otherwise. This time includes any period in which no server ran.
+    fn elapsed_on_this_machine(&self, config: &Config, written: Written) -> i64 {
+        let is_same_boot = config.boot_id != 0 && config.boot_id == written.boot_id;
+        let Some(elapsed_ms) = self.elapsed_ms.filter(|_| is_same_boot) else {
+            return 0;
+        };
+        // Clones of a running virtual machine have the same boot id but different uptimes. Time
+        // therefore counts only if the wall clock agrees that it has passed.
+        let by_wall_clock = self.stamp_ms.saturating_sub(written.time.stamp_ms);
+        by_wall_clock.min(elapsed_ms.saturating_sub(written.time.elapsed_ms))
     }
 
     /// Returns a lower bound on how long a znode had been unchanged when the server started.
@@ -141,9 +215,18 @@ impl Clock {
     fn record_change(&mut self, path: &str, node: &Node<'_>, before_ms: i64) {
         let since = Since {
             mzxid: node.mzxid,
+            mtime: node.mtime,
             now_ms: self.now_ms - before_ms,
+            has_ttl: matches!(node.lifetime(), Lifetime::Ttl(_)),
         };
-        self.unchanged.insert(path.into(), since);
+        let before = self.unchanged.insert(path.into(), since);
+        self.ttl_znodes += usize::from(since.has_ttl);
+        self.ttl_znodes -= usize::from(before.is_some_and(|before| before.has_ttl));
+    }
+
+    fn forget(&mut self, path: &str) {
+        let before = self.unchanged.remove(path);
+        self.ttl_znodes -= usize::from(before.is_some_and(|before| before.has_ttl));
     }
 }
 

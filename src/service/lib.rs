@@ -83,6 +83,9 @@ pub struct Config {
     /// A random number that is generated at each start. It identifies this process and is part of
     /// the session ids that it generates.
     pub incarnation: u64,
+    /// Identifies the machine and its last boot, or is 0 if these are unknown. Processes with the
+    /// same id have the same monotonic clock.
+    pub boot_id: u64,
     /// The interval at which session timeouts are checked.
     pub session_tick: Duration,
     /// The delay before a forwarded write is retransmitted. The server's event loop overrides it
@@ -139,6 +142,9 @@ pub struct Config {
     pub snap_size: u64,
     /// Whether ClickHouse Keeper's extra operations are enabled (`keeper.operations`).
     pub keeper_operations: bool,
+    /// A response above this size in bytes is not kept in memory if its read had to wait for an
+    /// earlier request. The runtime builds it again when the client is ready to receive it.
+    pub max_queued_response_bytes: usize,
     /// The mutant that the model checker has injected. It is `None` in a server, and is not
     /// serialized.
     #[serde(skip)]
@@ -156,6 +162,7 @@ impl Config {
         Self {
             sid,
             incarnation,
+            boot_id: 0,
             session_tick: tick_time / 2,
             retransmit: Duration::from_millis(100),
             min_session_timeout_ms: ticks(2),
@@ -179,6 +186,7 @@ impl Config {
             digests: true,
             snap_size: 4 << 30,
             keeper_operations: false,
+            max_queued_response_bytes: requests::view::MAX_RESPONSE_BYTES,
             hooks: None,
         }
     }

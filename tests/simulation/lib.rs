@@ -240,8 +240,9 @@ struct Stream {
     /// The number of those messages that have arrived but wait because of backpressure.
     held: usize,
     /// The messages that the client has not read, in order. `None` is the end of the stream.
-    responses: VecDeque<Option<Vec<u8>>>,
-    /// Their total size in bytes.
+    /// Each has the number of bytes that the server holds for it.
+    responses: VecDeque<(Option<Vec<u8>>, usize)>,
+    /// The sum of those numbers.
     unread_bytes: usize,
 }
 

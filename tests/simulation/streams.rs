@@ -22,6 +22,8 @@ impl World {
     /// Encodes a server's output and sends it to the client.
     pub(super) fn send_output(&mut self, stream: u64, output: ClientOutput) {
         let is_response = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
+        // The port builds only one deferred response at a time, so these do not add up in memory.
+        let is_deferred = matches!(output, ClientOutput::LongRead(_));
         let message = match output {
             ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
             ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
@@ -33,7 +35,8 @@ impl World {
             return; // The stream has ended, but the actor does not know yet.
         };
         let bytes = message.as_ref().map_or(0, Vec::len);
-        known.unread_bytes += bytes;
+        let held = if is_deferred { 0 } else { bytes };
+        known.unread_bytes += held;
         let (client, sid, process_id, unread_bytes) = (
             known.client,
             known.sid,
@@ -50,13 +53,14 @@ impl World {
                 "server {sid} holds {unread_bytes} unread bytes for client {client}"
             ));
         }
-        self.send_down(stream, message);
+        self.send_down(stream, message, held);
     }
 
-    /// Sends a message to the client. `None` closes the stream.
-    fn send_down(&mut self, stream: u64, message: Option<Vec<u8>>) {
+    /// Sends a message to the client. `None` closes the stream. The server holds `held` bytes
+    /// until the client reads the message.
+    fn send_down(&mut self, stream: u64, message: Option<Vec<u8>>, held: usize) {
         if let Some(known) = self.streams.get_mut(&stream) {
-            known.responses.push_back(message);
+            known.responses.push_back((message, held));
             self.schedule(CLIENT_DELAY, Event::ToClient(stream));
         }
     }
@@ -72,7 +76,7 @@ impl World {
             let rest = client.not_reading_until - self.now;
             return self.schedule(rest, Event::ToClient(stream));
         }
-        let Some(message) = known.responses.pop_front() else {
+        let Some((message, held)) = known.responses.pop_front() else {
             return;
         };
         let (number, sid, process_id) = (known.client, known.sid, known.process_id);
@@ -86,7 +90,7 @@ impl World {
             }
             return;
         };
-        known.unread_bytes -= message.len();
+        known.unread_bytes -= held;
         if let Some(port) = self.port(sid, process_id) {
             port.scheduler.on_written(connection(stream), message.len());
             self.serve(sid);
@@ -283,7 +287,7 @@ impl World {
             .collect();
         for stream in streams {
             self.send_up(stream, None);
-            self.send_down(stream, None);
+            self.send_down(stream, None, 0);
         }
     }
 }

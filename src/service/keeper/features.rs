@@ -28,7 +28,7 @@ const ALWAYS: [u8; 13] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 13];
 const TTL: u8 = 12;
 
 /// The feature flags that a server advertises.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Features {
     flags: [u8; 2],
 }

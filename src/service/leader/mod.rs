@@ -17,6 +17,7 @@ pub use crate::payload::NO_CXID;
 use crate::clock::Clock;
 use crate::digest::Differing;
 use crate::hooks::condition::Condition::{ConnectionOwnsSession, SessionIsOpen, StreamIsStale};
+use crate::leader::cleanup::CheckpointTimes;
 use crate::leader::queue::Queue;
 use crate::leader::transfer::Transfer;
 use crate::payload::internal_txn;
@@ -55,6 +56,8 @@ pub struct LeaderState {
     pub expiry: Expiry,
     /// The time of the last sweep for unused znodes, according to [`Clock::now_ms`].
     swept_ms: i64,
+    /// When this leader has written age checkpoints, or `None` before the first one.
+    checkpoints: Option<CheckpointTimes>,
     /// The servers whose trees differ from this leader's.
     pub(crate) differing: Differing,
     /// The leadership transfer that has been proposed, if any.
@@ -85,6 +88,8 @@ pub(crate) enum Queued {
     Comparison,
     /// A sweep found this container or TTL znode unused.
     Unused { path: String },
+    /// An age checkpoint is due.
+    Checkpoint,
 }
 
 impl LeaderState {
@@ -109,6 +114,7 @@ impl LeaderState {
             owners: OrdMap::new(),
             expiry: Expiry::default(),
             swept_ms: clock.now_ms(),
+            checkpoints: None,
             differing: Differing::default(),
             pending_transfer: None,
         }
@@ -171,7 +177,7 @@ impl LeaderState {
     }
 
     /// Counts a session tick. Queues the closing of expired sessions, and sweeps for unused znodes
-    /// when that is due.
+    /// and records their idle times when that is due.
     pub fn on_tick(&mut self, config: &Config, clock: &Clock, committed: &Tree) {
         for session in self.expiry.tick() {
             self.waiting.push(Queued::Expired { session });
@@ -179,6 +185,31 @@ impl LeaderState {
         if clock.now_ms() - self.swept_ms >= config.container_check_ms {
             self.sweep(config, clock, committed);
         }
+        if clock.has_timed_znodes(config) {
+            self.record_ages(config, clock);
+        }
+    }
+
+    /// Queues an age checkpoint if one is due.
+    fn record_ages(&mut self, config: &Config, clock: &Clock) {
+        let now_ms = clock.now_ms();
+        match &mut self.checkpoints {
+            Some(times) if times.is_due(config, now_ms) => times.last_ms = now_ms,
+            Some(_) => return,
+            None => {
+                self.checkpoints = Some(CheckpointTimes {
+                    first_ms: now_ms,
+                    last_ms: now_ms,
+                });
+                // If each leadership is shorter than the check interval, no regular sweep ever runs.
+                if self.swept_ms < now_ms {
+                    for path in cleanup::overdue(config, clock, &self.tree) {
+                        self.waiting.push(Queued::Unused { path });
+                    }
+                }
+            }
+        }
+        self.waiting.push(Queued::Checkpoint);
     }
 
     /// Queues the deletion of unused container and TTL znodes.
@@ -230,6 +261,7 @@ impl LeaderState {
                     cleanup::is_unused(config, clock, self.in_use(config, committed), &path)
                         .then(|| internal(TxnBody::Delete { path }))
                 }
+                Queued::Checkpoint => clock.write_checkpoint(config, &self.tree).map(internal),
                 Queued::Members => self.members(config, zxid).map(internal),
                 Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),
             };

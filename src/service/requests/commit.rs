@@ -95,7 +95,11 @@ impl Service {
 
     /// Sends the watch events for the changes of the last applied transaction.
     pub fn fire_watches(&mut self, env: &mut Env, events: &[TreeEvent]) {
-        for change in events {
+        // The ACL of a hidden znode does not stop the superuser's recursive watches.
+        for change in events
+            .iter()
+            .filter(|change| !visible::is_hidden(&change.path))
+        {
             self.send_events(env, change, None);
             if let Some(event) = self.child_set(change) {
                 self.send_events(env, &event, Some(&change.acl));
@@ -198,7 +202,7 @@ impl Service {
         connection.pending.pop_front();
         let session = connection.session;
         if let ResponseKind::Read(read) = form {
-            self.serve_read(env, id, cxid, &auth, read);
+            self.serve_queued_read(env, id, cxid, &auth, read);
         } else {
             let (xid, zxid, result) = (cxid, self.applied, response::written(form, outcome));
             env.reply(id, session, Reply { xid, zxid, result });

@@ -1,4 +1,5 @@
-//! Expensive reads: listings with thousands of names, and counts of large subtrees.
+//! Expensive reads: listings with thousands of names, counts of large subtrees, and large responses
+//! that must wait for the client.
 //!
 //! Cloning the tree is O(1), and the clone is immutable. Another thread can therefore build the
 //! response while the event loop serves other clients. The response is the same as if it had been
@@ -6,11 +7,14 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::requests::response;
+use crate::keeper::features::Features;
+use crate::requests::response::{self, Reader};
 use crate::{keeper::listing, requests::visible};
 use jute::{KeeperList, KeeperRead, Reply, Request};
 use serde::{Serialize, Serializer};
+use stateright::actor::Id;
 use types::Zxid;
+use watches::Watches;
 use znode::{Identities, Node, SessionId, Stat, Tree};
 
 /// A listing is a long read if its estimated size exceeds this.
@@ -42,8 +46,8 @@ pub struct ListVersion {
 }
 
 /// The kind of a long read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Query {
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Query {
     /// Lists the names of a znode's children.
     Names {
         /// Whether the response includes the znode's stat.
@@ -53,6 +57,13 @@ pub enum Query {
     Count,
     /// One of ClickHouse Keeper's listings.
     Keeper(KeeperList),
+    /// A read of any kind that has been executed once already, so its watches are set.
+    Any {
+        request: Request,
+        features: Option<Features>,
+        /// The size of the response in bytes.
+        size: usize,
+    },
 }
 
 impl Query {
@@ -113,6 +124,20 @@ impl LongRead {
                 Query::Names { with_stat } => response::get_children(tree, auth, path, with_stat),
                 Query::Count => response::descendants(tree, auth, path),
                 Query::Keeper(list) => listing::list(tree, auth, path, list),
+                Query::Any {
+                    ref request,
+                    features,
+                    ..
+                } => Reader {
+                    tree,
+                    watches: &mut Watches::default(),
+                    connection: Id::default(),
+                    session: self.session,
+                    auth,
+                    features,
+                    events: Vec::new(),
+                }
+                .read(request.clone()),
             },
         }
     }
@@ -151,6 +176,7 @@ impl LongRead {
         match self.query {
             Query::Names { .. } | Query::Keeper(_) => response::list_size(&self.tree, &self.path),
             Query::Count => 0,
+            Query::Any { size, .. } => size,
         }
     }
 }
@@ -269,7 +295,7 @@ mod tests {
         ] {
             assert_eq!(Query::of(&read, &tree(most)), None);
             let tree = tree(most + 1);
-            assert_eq!(Query::of(&read, &tree), Some((query, "/")));
+            assert_eq!(Query::of(&read, &tree), Some((query.clone(), "/")));
             let of = (SessionId(1), 1, Zxid(1));
             let long = LongRead::new(of, &tree, &[].into(), (query, "/"));
             assert_eq!(long.size(), size);

@@ -3,7 +3,7 @@
 //! An estimate costs only a few tree lookups.
 
 use crate::{Service, requests::response};
-use jute::{KeeperList, KeeperRead, Request};
+use jute::{KeeperList, KeeperRead, MultiResult, Request, Response};
 use znode::Tree;
 
 impl Service {
@@ -36,6 +36,52 @@ pub(crate) fn of_response(tree: &Tree, request: &Request) -> usize {
     }
 }
 
+/// Returns whether a write can make the response to `request` large.
+pub(crate) fn depends_on_tree(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::GetData { .. }
+            | Request::GetChildren { .. }
+            | Request::GetAcl { .. }
+            | Request::GetEphemerals { .. }
+            | Request::MultiRead(_)
+            | Request::KeeperRead(_)
+    )
+}
+
+/// Returns the size in bytes of the response to a read. Fields of a fixed size are approximated.
+pub(crate) fn of_built(response: &Response) -> usize {
+    /// The size of a length prefix.
+    const PREFIX: usize = 4;
+    /// The size of a stat, with room for the header of a result in a multiRead.
+    const STAT: usize = 80;
+    let of_names = |names: &[String]| names.iter().map(|name| PREFIX + name.len()).sum::<usize>();
+    let of_listed = |listed: &jute::Listed| {
+        let data = listed.data.iter().map(|data| PREFIX + data.len());
+        of_names(&listed.names) + listed.stats.len() * STAT + data.sum::<usize>()
+    };
+    let of_result = |result: &MultiResult| match result {
+        MultiResult::Data(data, _) => STAT + data.len(),
+        MultiResult::Children(names) | MultiResult::ChildrenAndStat(names, _) => {
+            STAT + of_names(names)
+        }
+        MultiResult::Listed(listed) => STAT + of_listed(listed),
+        _ => STAT,
+    };
+    STAT + match response {
+        Response::Data(data, _) => data.len(),
+        Response::Children(names)
+        | Response::ChildrenAndStat(names, _)
+        | Response::Ephemerals(names) => of_names(names),
+        Response::Acl(acl, _) => acl
+            .iter()
+            .map(|entry| 3 * PREFIX + entry.who.scheme.len() + entry.who.id.len())
+            .sum(),
+        Response::Listed(listed) => of_listed(listed),
+        Response::Multi(results) => results.iter().map(of_result).sum(),
+        _ => 0,
+    }
+}
 /// Maps the empty path to the root.
 fn root_if_empty(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }

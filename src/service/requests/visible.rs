@@ -1,19 +1,28 @@
-//! The tree as clients see it, without the znode that stores the ensemble's secret.
+//! The tree as clients see it, without the znodes that store the ensemble's secret and the age
+//! checkpoint.
 //!
-//! ZooKeeper has no such znode, and tools that walk the whole tree stop at a znode that they may
-//! not read. The functions here therefore hide it from listings, counts and stats.
+//! ZooKeeper has no such znodes, and tools that walk the whole tree stop at a znode that they may
+//! not read. The functions here therefore hide them from listings, counts and stats.
 //!
 //! Spec: `spec/5-service.md`.
 
+use crate::clock::checkpoint;
 use crate::sessions::secret;
 use znode::{ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path};
 
-/// The parent of the hidden znode.
+/// The parent of the hidden subtree.
 const PARENT: &str = "/zookeeper";
+/// The hidden znodes. The first is the parent of the second.
+const HIDDEN: [&str; 2] = [secret::PATH, checkpoint::PATH];
+
+/// Returns whether clients cannot see the znode at `path`.
+pub fn is_hidden(path: &str) -> bool {
+    HIDDEN.contains(&path)
+}
 
 /// Returns the znode at `path`, unless it is hidden.
 pub fn node<'a>(tree: &'a Tree, path: &str) -> Option<Node<'a>> {
-    tree.node(path).filter(|_| path != secret::PATH)
+    tree.node(path).filter(|_| !is_hidden(path))
 }
 
 /// Returns the visible znode at `path` if a client with the identities `auth` may read it.
@@ -80,6 +89,8 @@ pub fn names<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a [u8]> +
 /// Returns the number of visible descendants of `path`.
 pub fn descendants(tree: &Tree, path: &str) -> Option<usize> {
     let is_above = path == "/" || path == PARENT;
-    let hidden = is_above && tree.contains(secret::PATH);
-    Some(tree.descendants(path)? - usize::from(hidden))
+    let hidden = HIDDEN
+        .iter()
+        .filter(|hidden| is_above && tree.contains(hidden));
+    Some(tree.descendants(path)? - hidden.count())
 }

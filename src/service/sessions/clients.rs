@@ -10,9 +10,12 @@ use crate::keeper::features::Features;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::long_read::{LongRead, Query};
 use crate::requests::response::Reader;
+use crate::requests::size;
 use crate::sessions::connection::{Connection, Handshake, Pending, SessionStage, Waiting};
 use crate::sessions::secret::Secret;
-use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
+use crate::{
+    ClientInput, ClientOutput, Config, Effect, Env, Service, ServingRole, sessions::tracker,
+};
 use bytes::Bytes;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
 use stateright::actor::Id;
@@ -225,13 +228,50 @@ impl Service {
                     xid,
                     auth,
                     request: Waiting::ForEarlierRequests(read),
-                }) => self.serve_read(env, id, xid, &auth, read),
+                }) => self.serve_queued_read(env, id, xid, &auth, read),
                 Some(write) => return connection.pending.push_front(write),
                 None => return,
             }
         }
     }
 
+    /// Serves a read that has waited for an earlier request.
+    ///
+    /// The runtime admitted the read because its response would have been small, but the writes
+    /// since then may have made it large. The read cannot wait for the client, because the
+    /// connection's next write may already be committed. A large response is therefore replaced by
+    /// a [`LongRead`], which shares the tree instead of copying from it.
+    pub(crate) fn serve_queued_read(
+        &mut self,
+        env: &mut Env,
+        id: Id,
+        xid: i32,
+        auth: &Identities,
+        read: Read,
+    ) {
+        let request = match &read {
+            Read::Request(request) if size::depends_on_tree(request) => request.clone(),
+            _ => return self.serve_read(env, id, xid, auth, read),
+        };
+        // Executing the read sets exactly the right watches, and gives the exact size.
+        self.serve_read(env, id, xid, auth, read);
+        let config = env.config;
+        if let Some(Effect::ToClient(to, output)) = env.out.last_mut()
+            && let ClientOutput::Reply { session, reply } = output
+            && (*to, reply.xid) == (id, xid)
+            && let Ok(response) = &reply.result
+            && let size = size::of_built(response)
+            && size > config.max_queued_response_bytes
+        {
+            let query = Query::Any {
+                request,
+                features: Features::of(config),
+                size,
+            };
+            let read = LongRead::new((*session, xid, reply.zxid), &self.tree, auth, (query, ""));
+            *output = ClientOutput::LongRead(Box::new(read));
+        }
+    }
     /// Serves a read. `auth` holds the identities that the client had when it sent the request.
     pub(crate) fn serve_read(
         &mut self,

@@ -28,11 +28,9 @@ pub struct Secret<'a> {
 }
 
 impl<'a> Secret<'a> {
-    /// Returns the secret stored in `tree`. A znode with a different ACL is ignored, because a
-    /// client could have created it.
+    /// Returns the secret stored in `tree`.
     pub fn of(tree: &'a Tree) -> Option<Self> {
-        let node = tree.node(PATH).filter(|node| **node.acl == private_acl())?;
-        let (key, ids) = node.data.bytes().split_first_chunk()?;
+        let (key, ids) = read_private(tree, PATH)?.split_first_chunk()?;
         let (imported, _) = ids.as_chunks();
         Some(Self { key, imported })
     }
@@ -64,23 +62,39 @@ pub fn creation(tree: &Tree, config: &Config) -> Option<TxnBody> {
     let mut data = config.entropy.to_vec();
     let ids = tree.sessions().keys().take(MAX_IMPORTED_SESSIONS);
     data.extend(ids.flat_map(|session| session.0.to_be_bytes()));
-    let (path, data, acl) = (PATH.to_owned(), data.into(), private_acl().into());
-    let Some(node) = tree.node(PATH) else {
+    write_private(tree, PATH, data)
+}
+
+/// Returns the data of the hidden znode at `path`. A znode with a different ACL is ignored, because
+/// a client of ZooKeeper could have created it.
+pub(crate) fn read_private<'a>(tree: &'a Tree, path: &str) -> Option<&'a [u8]> {
+    let node = tree.node(path).filter(|node| **node.acl == private_acl())?;
+    Some(node.data.bytes())
+}
+
+/// Returns the transaction that creates or overwrites the hidden znode at `path`, or `None` if its
+/// parent does not exist.
+pub(crate) fn write_private(tree: &Tree, path: &str, data: Vec<u8>) -> Option<TxnBody> {
+    let (path, data, acl) = (path.to_owned(), data.into(), private_acl().into());
+    let Some(node) = tree.node(&path) else {
         return Some(TxnBody::Create {
+            parent_cversion: tree.next_parent_cversion(znode::path::parent(&path)?)?,
             path,
             data,
             acl,
             lifetime: Lifetime::Persistent,
-            parent_cversion: tree.next_parent_cversion("/zookeeper")?,
         });
     };
-    // A client created a znode at this path. Overwrite its data and ACL.
     let version = node.version.wrapping_add(1);
     let set_data = TxnBody::SetData {
         path: path.clone(),
         data,
         version,
     };
+    if *node.acl == acl {
+        return Some(set_data);
+    }
+    // A client created a znode at this path, so its ACL must be replaced too.
     let version = node.aversion.wrapping_add(1);
     let set_acl = TxnBody::SetAcl { path, acl, version };
     Some(TxnBody::Multi(vec![set_data, set_acl]))

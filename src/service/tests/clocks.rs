@@ -141,7 +141,7 @@ fn unchanged(history: &History<ZooKeeper>) -> i64 {
         service.apply(&mut Env::new(&config), entry.zxid, &entry.txn);
     }
     let node = service.tree().node("/t").unwrap();
-    service.clock.unchanged_ms("/t", &node)
+    service.clock.unchanged_ms(&config, "/t", &node)
 }
 
 /// Clocks may differ or be corrected, but by at most one day.
@@ -171,7 +171,9 @@ fn installing_a_snapshot_does_not_age_znodes() {
     let age = |harness: &Harness, path| {
         let service = harness.service(1);
         let node = service.tree().node(path).unwrap();
-        service.clock.unchanged_ms(path, &node)
+        service
+            .clock
+            .unchanged_ms(&harness.servers[&1].0, path, &node)
     };
     let body = TxnBody::Create {
         path: "/u".into(),

@@ -4,6 +4,7 @@
 //! between servers are delivered only when a test requests it.
 
 mod actor;
+mod ages;
 mod cleanup;
 mod clocks;
 mod digests;
@@ -14,6 +15,7 @@ mod order;
 mod partitioned;
 mod passwords;
 mod permissions;
+mod queued_reads;
 mod quotas;
 mod reads;
 mod reconfig;

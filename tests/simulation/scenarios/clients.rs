@@ -110,6 +110,42 @@ pub fn negative_zxid(world: &mut World) {
     });
 }
 
+/// A client sends a write and, directly behind it, reads whose responses that write makes large.
+/// The client reads nothing for a second. The usual limit on unread output applies.
+pub fn responses_grow(world: &mut World) {
+    world.direct_clients(Workload::Pings, None);
+    let path = "/grows".to_owned();
+    world.ask(1, create(path.clone(), Vec::new()));
+    world.within(SOON, "the znode is created", |world| world.has(&path));
+    world.advance(SECOND);
+    // The write stays uncommitted until the reads have arrived.
+    let flushes: Vec<_> = world
+        .machines
+        .values_mut()
+        .map(|machine| std::mem::replace(&mut machine.flush, SECOND / 2))
+        .collect();
+    world.clients[1].not_reading_until = world.now + SECOND;
+    let (data, version) = (vec![0; 60_000].into(), -1);
+    world.ask(
+        1,
+        Request::SetData {
+            path: path.clone(),
+            data,
+            version,
+        },
+    );
+    for _ in 0..3 {
+        let (path, watch) = (path.clone(), false);
+        world.ask(
+            1,
+            Request::MultiRead(vec![Request::GetData { path, watch }; 100]),
+        );
+    }
+    world.advance(2 * SECOND);
+    for (machine, flush) in world.machines.values_mut().zip(flushes) {
+        machine.flush = flush;
+    }
+}
 /// A client requests hundreds of large responses and reads none. The usual limit on unread output
 /// applies.
 pub fn unread_responses(world: &mut World) {

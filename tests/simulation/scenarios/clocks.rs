@@ -31,6 +31,24 @@ pub fn fast_clock(world: &mut World) {
     });
 }
 
+/// All servers restart every eight seconds, each time with other wall clocks. A znode with a TTL of
+/// 20 s must expire anyway. The oracle checks that it is not deleted early.
+pub fn ttl_over_restarts(world: &mut World) {
+    world.direct_clients(Workload::Pings, None);
+    world.ask(1, create_as("/ttl", CreateMode::Ttl(20_000), true));
+    world.within(SOON, "the znode is created", |world| world.has("/ttl"));
+    for skew_ms in [HOUR_MS, -HOUR_MS, 2 * HOUR_MS] {
+        world.advance(8 * SECOND);
+        world.stop_all();
+        for sid in world.sids() {
+            world.machine(sid).skew_ms = skew_ms;
+        }
+        world.start_all();
+    }
+    world.within(SOON, "a znode with a TTL of 20 s is gone", |world| {
+        !world.has("/ttl")
+    });
+}
 /// Creates a znode with a TTL, and kills the leader.
 fn outlive_leader(world: &mut World, ttl_ms: i64) {
     world.direct_clients(Workload::Pings, None);
