@@ -37,9 +37,10 @@ use zab::{Role, State, Storage};
 const CONVERGES: &str = "converges";
 const UNDISTURBED: &str = "leader_undisturbed";
 const LED: &str = "led_if_possible";
+const RESUMES: &str = "writes_resume";
 
 /// The ids of the convergence properties.
-pub const IDS: [&str; 3] = [CONVERGES, UNDISTURBED, LED];
+pub const IDS: [&str; 4] = [CONVERGES, UNDISTURBED, LED, RESUMES];
 
 /// The schedules that are checked from each state.
 const SCHEDULES: [Schedule; 5] = [
@@ -75,6 +76,7 @@ pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ("ensemble", Bounds::new(2, 1, 1, 1).with(PENDING)),
     ("ensemble", Bounds::new(2, 1, 1, 0).with(RECONFIG)),
     ("links", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
+("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
 ];
 
 /// A bounded model with convergence properties.
@@ -89,8 +91,10 @@ impl ConvergenceModel {
         let ids: &[&str] = if spec.setting.election_alone {
             &[CONVERGES]
         } else if spec.setting.links {
-            &IDS
-        } else {
+            &[CONVERGES, UNDISTURBED, LED]
+} else if spec.setting.health {
+&[CONVERGES, RESUMES]
+} else {
             &[CONVERGES, UNDISTURBED]
         };
         let model = Environment::new(spec.setting, bounds, mutant, &[], false);
@@ -107,6 +111,7 @@ impl ConvergenceModel {
             Property::always(CONVERGES, |model, world| holds(model, CONVERGES, world)),
             Property::always(UNDISTURBED, |model, world| holds(model, UNDISTURBED, world)),
             Property::always(LED, |model, world| holds(model, LED, world)),
+Property::always(RESUMES, |model, world| holds(model, RESUMES, world)),
         ];
         let checked = all.into_iter().filter(|p| ids.contains(&p.name));
         let cache = Arc::new(RunCache::default());
@@ -158,10 +163,10 @@ impl ConvergenceModel {
     fn measure(&self, world: &World, depth: usize, recoveries: &Mutex<BTreeMap<usize, Recovery>>) {
         let (scheduler, fingerprint) = (self.under(Schedule::Restart), engine::fingerprint(world));
         let results = scheduler.results(world);
-        let has_links = self.model.setting.links;
-        let of_links = has_links.then(|| scheduler.worst_graph(world));
+        let has_faults = self.model.setting.links || self.model.setting.health;
+let of_faults = has_faults.then(|| scheduler.worst_fault(world));
         let mut recoveries = recoveries.lock().expect(NOT_POISONED);
-        for (row, result) in results.into_iter().chain([of_links]).enumerate() {
+        for (row, result) in results.into_iter().chain([of_faults]).enumerate() {
             if let Some((schedule, Some(length))) = result {
                 let slowest = Measurement {
                     schedule,
@@ -239,7 +244,7 @@ impl Scheduler<'_> {
             |(schedule, length): Convergence| length.is_none().then(|| self.under(schedule));
         match property {
             CONVERGES => self.results(world).into_iter().flatten().find_map(diverges),
-            LED => diverges(self.worst_graph(world)),
+            LED | RESUMES => diverges(self.worst_fault(world)),
             UNDISTURBED => {
                 let ensemble = self.start_from(world);
                 let leader = stable_leader(self.model, &ensemble)?;
@@ -271,14 +276,21 @@ impl Scheduler<'_> {
         results
     }
 
-    /// Returns the link graph with the slowest convergence, or the first graph that does not
-    /// converge.
-    fn worst_graph(&self, world: &World) -> Convergence {
-        let ensemble = self.start_from(world);
-        self.cache.worst_graphs.get(self.key(&ensemble), || {
-            let mut worst = (Schedule::Restart, None);
-            for schedule in LinkGraph::all(self.model.size()).map(Schedule::Links) {
-                match self.under(schedule).walk(ensemble.clone()) {
+    /// Returns the lasting fault with the slowest convergence, or the first one with which the
+/// ensemble does not converge. The faults are the link graphs, or the faults of one server in
+/// the model `health`.
+fn worst_fault(&self, world: &World) -> Convergence {
+self.cache.worst_faults.get(self.key(&self.start_from(world)), || {
+let faults: Vec<Schedule> = if self.model.setting.health {
+let of_server = |id| [Schedule::HungDisk(id), Schedule::DeadSuccessor(id)];
+world.ids().flat_map(of_server).collect()
+} else {
+LinkGraph::all(self.model.size()).map(Schedule::Links).collect()
+};
+let mut worst = (Schedule::Restart, None);
+for schedule in faults {
+let scheduler = self.under(schedule);
+match scheduler.walk(scheduler.start_from(world)) {
                     None => return (schedule, None),
                     Some((length, _)) if Some(length) > worst.1 => worst = (schedule, Some(length)),
                     Some(_) => {}
@@ -321,8 +333,10 @@ impl Scheduler<'_> {
                 return None;
             }
             let is_converged = self.is_converged(ensemble);
-            let (next, length) = if is_converged && self.model.setting.election_alone {
-                // This model drops the messages of later phases, so the agreement could not last.
+            // The election-only model drops the messages of later phases, so the agreement could not
+// last. With a faulty server, only the time until the first write matters.
+let ends = self.model.setting.election_alone || self.schedule.faulty().is_some();
+let (next, length) = if is_converged && ends {
                 (ensemble.clone(), Length::default())
             } else {
                 self.round(ensemble)
@@ -352,10 +366,16 @@ impl Scheduler<'_> {
     ///
     /// With an incomplete link graph, the condition applies only to the servers that are connected
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
-    /// server leads.
-    pub fn is_converged(&self, ensemble: &RoundState) -> bool {
+    /// server leads. With a faulty server, it is sufficient that another one has committed the write.
+pub fn is_converged(&self, ensemble: &RoundState) -> bool {
         let (model, schedule) = (self.model, self.schedule);
-        let cannot_start = ensemble.servers().any(|(_, process)| {
+        if let Some(faulty) = schedule.faulty() {
+return ensemble.up().any(|(id, state)| {
+let is_committed = state.committed() == state.storage().history.last_zxid();
+id != faulty && is_established(state) && has_write(state) && is_committed
+});
+}
+let cannot_start = ensemble.servers().any(|(_, process)| {
             process.state.is_none() && process.disk.incomplete_epoch().is_some()
         });
         if cannot_start && schedule != Schedule::Down {

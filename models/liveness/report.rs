@@ -145,7 +145,9 @@ durable, the messages of the previous round arrive, and due timers fire. The sch
   delayed    like restart, but the messages in flight arrive in round 3
   very late  like restart, but the messages in flight arrive after convergence
   any links  like restart, for every graph of working links; there must be a leader if and
-             only if some server has two-way links to a quorum";
+             only if some server has two-way links to a quorum
+  bad server one disk hangs, or a named successor has stopped; the others must commit a write
+             although syncLimit and initLimit never expire";
 
 /// Prints the introduction and the header of the table, and returns the table.
 fn print_header(checks: &[Check]) -> StreamingTable {

@@ -13,7 +13,7 @@ use crate::bugs;
 use crate::bugs::case::{Case, case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Weights};
-use crate::zab::features::{DISK_ERROR, PENDING, RECONFIG, WEIGHTS, WIPE};
+use crate::zab::features::{DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, WEIGHTS, WIPE};
 use explore::exploration::MutantCase;
 use verification::Mutant;
 
@@ -162,7 +162,18 @@ pub const ALL: &[Case] = &[
     case("link_change_steps_down", Mutant::LinkChangeStepsDown)
         .within("links", Bounds::new(3, 0, 0, 0))
         .violates("leader_undisturbed"),
-    case("truncate_to_committed", Mutant::TruncateToCommitted)
+    case("stalled_disk_leads", Mutant::StalledDiskLeads)
+.within("health", Bounds::new(3, 0, 0, 0))
+.violates("writes_resume"),
+case("late_voter_ignored", Mutant::LateVoterIgnored)
+.within("health", Bounds::new(3, 0, 0, 0))
+.violates("writes_resume"),
+case("transfer_waits_for_successor", Mutant::TransferWaitsForSuccessor)
+.within("health", Bounds::new(3, 0, 0, 0))
+.violates("writes_resume"),
+case("epoch_below_round", Mutant::EpochBelowRound).within("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE))
+.violates("writes_resume"),
+case("truncate_to_committed", Mutant::TruncateToCommitted)
         .within("zab", Bounds::new(3, 1, 1, 0))
         .violates("committed_survives"),
     case("removed_gives_no_support", Mutant::RemovedGivesNoSupport)

@@ -210,7 +210,7 @@ impl RandomWalk for Environment {
     fn kind(action: &Action) -> usize {
         let name = match action {
             Action::Deliver(envelope) => match envelope.message {
-                Message::Notification(_) => Event::Notification,
+                Message::Notification(_) | Message::Notice(_) => Event::Notification,
                 Message::FollowerInfo(_) => Event::FollowerInfo,
                 Message::NewEpoch(_) => Event::NewEpoch,
                 Message::AckEpoch(_) => Event::AckEpoch,
@@ -228,7 +228,7 @@ impl RandomWalk for Environment {
             Action::Write(_) => Event::Write,
             Action::Timeout(_) => Event::Timeout,
             Action::PeerTimeout { .. } => Event::PeerTimeout,
-            Action::Links { .. } => Event::Links,
+            Action::Links { .. } | Action::Report { .. } => Event::Links,
             Action::Crash { .. } => Event::Crash,
             Action::Outage(_) => Event::Outage,
             Action::DiskError { .. } => Event::DiskError,

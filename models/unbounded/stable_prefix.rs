@@ -29,7 +29,7 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
             Message::NewLeader(new_leader) => end(&mut prefix, new_leader.last_zxid),
             Message::Notification(_)
             | Message::FollowerInfo(_)
-            | Message::Reject(_)
+            | Message::Reject(_) | Message::Notice(_)
             | Message::NewEpoch(_)
             | Message::Propose(_)
             | Message::Ack(_)

@@ -549,7 +549,7 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
         Message::NewEpoch(m) => disk.accepted_epoch >= m.epoch,
         Message::Notification(_)
         | Message::FollowerInfo(_)
-        | Message::Reject(_)
+        | Message::Reject(_) | Message::Notice(_)
         | Message::Sync(_)
         | Message::NewLeader(_)
         | Message::Propose(_)

@@ -112,6 +112,14 @@ mutants! {
         VotesForUnreachable,
         /// A server leaves its role whenever any of its links changes.
         LinkChangeStepsDown,
+/// A server whose disk is stalled remains a candidate, and keeps leading.
+StalledDiskLeads,
+/// A prospective leader waits for initLimit although another voter cannot join it.
+LateVoterIgnored,
+/// During a leadership transfer, no server except the successor is a candidate.
+TransferWaitsForSuccessor,
+/// A prospective leader may propose an epoch that one of its voters has already accepted.
+EpochBelowRound,
         /// A server that leaves its role truncates its history to its commit point.
         TruncateToCommitted,
         /// A server that its own history has removed from the voters supports no candidate,

@@ -208,7 +208,9 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 }
                 Leadership::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
             },
-            // A rejection is sent only once, and only after a fault.
+            // A notice only starts a timer, and the checker may fire any timer at any time.
+Message::Notice(_) => true,
+// A rejection is sent only once, and only after a fault.
             Message::Reject(_) => false,
             Message::AckEpoch(zab::AckEpoch { epoch, .. }) => match stage(to, *epoch) {
                 Leadership::Over => true,
@@ -346,7 +348,8 @@ fn is_irrelevant_to_follower<P: Payload>(
         },
         // Only leaders handle these.
         Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) => true,
-        Message::Reject(_) => false,
+        Message::Notice(_) => true,
+Message::Reject(_) => false,
         // A follower accepts these only from its leader.
         Message::NewEpoch(_)
         | Message::Sync(_)

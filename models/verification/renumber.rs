@@ -76,7 +76,9 @@ impl Erased<'_> {
                     PeerState::Asking | PeerState::Following(_) | PeerState::Leading { .. } => {}
                 }
             }
-            Message::FollowerInfo(m) => self.promised(&mut m.accepted_epoch),
+            // No model keeps a notice in its network.
+Message::Notice(_) => return None,
+Message::FollowerInfo(m) => self.promised(&mut m.accepted_epoch),
             Message::Reject(m) => {
                 self.epoch(&mut m.epoch);
                 self.position(&mut m.current_epoch, &mut m.last_zxid);

@@ -10,7 +10,7 @@ use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
 use std::time::Duration;
 use types::ServerId;
-use zab::{Entry, Msg, Out, State, StepOutcome, Storage, Timer, Zab};
+use zab::{Entry, Message, Msg, Out, State, StepOutcome, Storage, Timer, Zab};
 
 /// An input for which the actor has a handler.
 pub enum Input<'a> {
@@ -44,8 +44,11 @@ impl Input<'_> {
 pub struct Step {
     /// The server after the step.
     pub process: Process,
-    /// The messages that the server sent.
-    pub sent: SmallVec<[Envelope; 8]>,
+    /// The messages that the server sent, except for notices.
+pub sent: SmallVec<[Envelope; 8]>,
+/// The notices that the server sent. A notice only starts a timer, so the search ignores it.
+/// The fair scheduler delivers it.
+pub notices: Vec<Envelope>,
     /// The timer commands in order: a duration for a timer that is set, `None` for one that is
     /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
     /// scheduler follows them.
@@ -65,6 +68,7 @@ impl Step {
         Self {
             process,
             sent: SmallVec::new(),
+notices: Vec::new(),
             timers: SmallVec::new(),
             sent_before_durable: false,
             left_behind: false,
@@ -135,7 +139,10 @@ impl Runtime<'_> {
         let _ = input.run(self.zab, self.id, &mut after, out);
         let mut commands = out.iter().skip(earlier);
         let has_effect = matches!(after, Cow::Owned(_))
-            || commands.any(|command| matches!(command, Command::Send(..) | Command::Save(_)));
+            || commands.any(|command| match command {
+Command::Send(_, Msg::Peer(Message::Notice(_))) => false,
+command => matches!(command, Command::Send(..) | Command::Save(_)),
+});
         (self.on_handled)(input, state, has_effect);
         if let Cow::Owned(after) = after {
             *state = Cow::Owned(after);
@@ -160,7 +167,11 @@ impl Runtime<'_> {
                         let dst = ServerId::from_actor(dst).expect("a server's id");
                         step.sent_before_durable |=
                             !invariants::is_durable(&step.process.disk, &message);
-                        step.sent.push(Envelope { src, dst, message });
+                        if matches!(message, Message::Notice(_)) {
+step.notices.push(Envelope { src, dst, message });
+} else {
+step.sent.push(Envelope { src, dst, message });
+}
                     }
                     Command::Send(..) => unreachable!("the actor sends only peer messages"),
                     Command::Save(save) if self.pending_saves => step.process.unsaved.push(save),

@@ -46,6 +46,9 @@ impl<P: Payload> WithHistory for State<P> {
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
             links: self.links,
+disk_health: self.disk_health,
+transferring: self.transferring,
+yields: self.yields,
             role: match &self.role {
                 Role::Looking(election) => Role::Looking(election.clone()),
                 Role::Following(follower) => Role::Following(follower.clone()),

@@ -42,6 +42,7 @@ const ENSEMBLE: Setting = Setting {
     symmetry: false,
     disks: Disks::Intact,
     links: false,
+health: false,
 };
 
 const REPLACED: Setting = Setting {
@@ -63,6 +64,12 @@ const LINKS: Setting = Setting {
     name: "links",
     links: true,
     ..ENSEMBLE
+};
+
+const HEALTH: Setting = Setting {
+name: "health",
+health: true,
+..ENSEMBLE
 };
 
 const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
@@ -290,6 +297,12 @@ pub const ALL: &[Spec] = &[
         bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
         invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
     },
+Spec {
+setting: HEALTH,
+about: "all four phases, with right or wrong reports about disks and transfers",
+bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
+invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
+},
 ];
 
 /// Returns the model with this name.

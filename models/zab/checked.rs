@@ -154,7 +154,10 @@ fn saved(action: &Action) -> Value {
             let links: Vec<_> = links.servers().iter().collect();
             json!({ "links": { "server": server, "with": links } })
         }
-        Action::Crash { server, left } => json!({ "crash": crash((*server, *left)) }),
+        Action::Report { server, report } => {
+json!({ "report": { "server": server, "fact": format!("{report:?}") } })
+}
+Action::Crash { server, left } => json!({ "crash": crash((*server, *left)) }),
         Action::Outage(outage) => {
             json!({ "outage": { "servers": Vec::from_iter(outage.of_servers().map(crash)) } })
         }

@@ -1,7 +1,7 @@
 //! The initial states and the enabled actions of a model, and its stateright `Model`
 //! implementation.
 
-use super::action::Action;
+use super::action::{Action, Report};
 use super::bounds::Reconfiguration;
 use super::explain;
 use super::faults;
@@ -48,6 +48,7 @@ impl Environment {
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
             has_membership: false,
+            penalty: zab::Penalty::NONE,
         };
         let (round, peer_state) = (Round::first(Epoch(0)), PeerState::Looking(vote));
         (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(move |i| Envelope {
@@ -132,7 +133,9 @@ impl Environment {
             let is_new = |links: &Links| state.links() != Some(links.servers());
             let all = Links::all(server, self.size()).filter(is_new);
             actions.extend(all.map(|links| Action::Links { server, links }));
-        } else if budget.link_failures > 0
+        } else if budget.link_failures > 0 && self.setting.health {
+actions.extend(Report::ALL.map(|report| Action::Report { server, report }));
+} else if budget.link_failures > 0
             && let Role::Leading(leader) = state.role()
         {
             let timeout = |peer| Action::PeerTimeout { server, peer };

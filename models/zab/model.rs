@@ -51,6 +51,9 @@ pub struct Setting {
     /// Whether servers receive reports of reachable peers. If so, the link failure budget limits
     /// the number of these reports.
     pub links: bool,
+/// Whether servers receive reports about their disks and about transfers. If so, the link
+/// failure budget limits the number of these reports.
+pub health: bool,
 }
 
 impl Setting {
@@ -163,6 +166,8 @@ impl Environment {
             heartbeat: timers::HEARTBEAT,
             finalize_wait: timers::FINALIZE,
             peer_timeout: timers::PEER,
+disk_timeout: timers::DISK,
+commit_timeout: timers::PEER,
             establish_timeout: timers::ESTABLISH,
             ..Config::new(bounds.membership())
         };

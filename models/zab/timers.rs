@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use std::time::Duration;
 use types::ServerId;
 use verification::runtime::Input;
-use zab::{Elections, Role, State, Timer};
+use zab::{DiskHealth, Elections, Role, State, Timer};
 
 /// The heartbeat interval. It defines one round of the fair scheduler.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -23,12 +23,15 @@ pub const PEER: Duration = Duration::from_secs(5);
 /// initLimit has ticks.
 pub const ESTABLISH: Duration = Duration::from_secs(10);
 
+/// The time for which an established leader waits for its stalled disk.
+pub const DISK: Duration = Duration::from_secs(2);
+
 /// The running timers of one server, with one byte per timer for the remaining rounds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Timers(u128);
 
 /// The largest server id whose peer timer fits in [`Timers`].
-const LAST_ID: u8 = 12;
+const LAST_ID: u8 = 8;
 
 impl Timers {
     fn index(timer: Timer) -> u32 {
@@ -36,9 +39,12 @@ impl Timers {
             Timer::Heartbeat => 0,
             Timer::Finalize => 1,
             Timer::Establish => 2,
+Timer::Abandon => 3,
+Timer::Disk => 4,
+Timer::Commit => 5,
             Timer::Peer(ServerId(id)) => {
                 assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
-                3 + u32::from(id)
+                6 + u32::from(id)
             }
         }
     }
@@ -88,7 +94,9 @@ pub fn duration(timer: Timer) -> Duration {
         Timer::Heartbeat => HEARTBEAT,
         Timer::Finalize => FINALIZE,
         Timer::Establish => ESTABLISH,
-        Timer::Peer(_) => PEER,
+        Timer::Peer(_) | Timer::Commit => PEER,
+Timer::Abandon => Duration::ZERO,
+Timer::Disk => DISK,
     }
 }
 
@@ -123,6 +131,9 @@ impl Environment {
                 if !leader.established() {
                     needed.push(Timer::Establish);
                 }
+if state.disk_health == DiskHealth::Stalled {
+needed.push(Timer::Disk);
+}
             }
         }
         needed

@@ -242,14 +242,21 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Deliver(envelope), _) => Input::Deliver(envelope.get()),
         (Action::Elect { leader, .. }, _) => Input::Local(Msg::Elected(leader)),
         (Action::Links { links, .. }, _) => Input::Local(Msg::Links(links.servers())),
-        (Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
+        (Action::Report { report, .. }, _) => Input::Local(report.input()),
+(Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
         (Action::Heartbeat(_), _) => Input::Timeout(Timer::Heartbeat),
         (Action::PeerTimeout { peer, .. }, _) => Input::Timeout(Timer::Peer(peer)),
         // These timers fire when a server receives no messages for a long time.
         (Action::Timeout(_), Role::Following(own)) => Input::Timeout(Timer::Peer(own.leader)),
         (Action::Timeout(_), Role::Leading(leader)) => {
             let peers = leader.active.iter().map(Timer::Peer);
-            let timers = peers.chain([Timer::Establish]);
+            // Every timer that ends a role has the same effect. A leader with a pending save may
+// extend `Establish`, but another of these timers can still fire.
+let last = match state.pending_saves() {
+0 => Timer::Establish,
+_ => Timer::Abandon,
+};
+let timers = peers.chain([last]);
             return timers.map(Input::Timeout).collect();
         }
         _ => return SmallVec::new(),

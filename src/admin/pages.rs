@@ -13,7 +13,7 @@ use std::rc::Rc;
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The response of the readiness probe when it fails.
-const NOT_READY: &str = "this server does not serve clients\n";
+const NOT_READY: &str = "this server does not serve clients, or its disk is stalled\n";
 
 /// The set of pages that a port serves.
 pub(super) enum Pages {

@@ -99,6 +99,9 @@ pub struct Config {
     pub audit: bool,
     /// The server logs a warning if an fsync takes longer than this (`fsync.warningthresholdms`).
     pub slow_fsync_threshold: Duration,
+/// A server avoids leadership if a write to its disk takes longer than this
+/// (`diskStallThresholdMs`).
+pub disk_stall_threshold: Duration,
     /// The HTTP endpoints and the log level.
     pub monitoring: Monitoring,
     /// The enabled four-letter commands (`4lw.commands.whitelist`). `*` enables all of them.

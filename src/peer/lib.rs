@@ -4,7 +4,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | [`link_layer`] | flow control, gap repair and leader-loss detection for the replica actor |
+//! | [`link_layer`] | flow control, gap repair and link reports for the replica actor |
 //! | [`transport`] | packs messages into datagrams, fragments large ones, sends link heartbeats |
 //! | [`channel`] | authenticates peers and encrypts datagrams |
 //! | [`peers`] | UDP sockets and name resolution |

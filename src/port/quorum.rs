@@ -9,9 +9,10 @@ use service::quorum::{QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::DiskState;
+use zab::{DiskHealth, DiskState};
 
 const NEW_DISK: &str = "empty; counts toward a quorum only if no server has data";
+const STALLED_DISK: &str = "stalled; a write to it has not completed in time";
 const WIPED_DISK: &str = "was empty; does not count toward a quorum until it has caught up";
 
 /// Returns lines of the form `name: value`. `links` maps each peer from which this server receives
@@ -49,7 +50,10 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
         }
         line(observers, &list(&membership.observers));
     }
-    match quorum.disk_state {
+    if quorum.disk_health == DiskHealth::Stalled {
+line("Disk", STALLED_DISK);
+}
+match quorum.disk_state {
         DiskState::Intact => {}
         DiskState::New => line("Disk", NEW_DISK),
         DiskState::Wiped => line("Disk", WIPED_DISK),
@@ -131,6 +135,7 @@ mod tests {
             committed: Zxid::ZERO,
             diverged: Default::default(),
             disk_state: DiskState::Intact,
+disk_health: DiskHealth::Stalled,
             applied: Zxid(7),
             digest: 0xabc,
             mismatch: Some(Mismatch {
@@ -155,6 +160,7 @@ Group: 3 with weight 1
 Observers: -
 Next voters: 1 2
 Next observers: -
+Disk: stalled; a write to it has not completed in time
 Server 2: not up to date
 Server 3: no contact
 Receives from: 2

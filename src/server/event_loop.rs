@@ -8,6 +8,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use crate::disk_monitor::DiskMonitor;
 use crate::journal::Journal;
 use crate::state_log::StateLogger;
 use crate::timers::Timers;
@@ -97,7 +98,8 @@ pub struct EventLoop<S> {
     /// recorded the inputs that caused them.
     pending_saves: Vec<Save<ZooKeeper>>,
     saves: Saves,
-    timers: Timers<Timer>,
+disk: DiskMonitor,
+timers: Timers<Timer>,
     resend: Resend,
     /// The latest time at which the actor wants its heartbeat timer to fire.
     heartbeat: Instant,
@@ -127,6 +129,7 @@ impl<S: Io> EventLoop<S> {
     ) -> Self {
         let me = replica.config().sid;
         let mut server = Self {
+disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
             heartbeat: io.now(),
             sent_broadcast: false,
             io,
@@ -207,7 +210,8 @@ impl<S: Io> EventLoop<S> {
     ///
     /// Updates the clock first, so that the resulting commits see the current time.
     pub fn on_saved(&mut self, count: usize) {
-        self.update_clock();
+        self.disk.on_saved(self.io.now());
+self.update_clock();
         self.step(Input::Saved(count));
     }
 
@@ -237,7 +241,7 @@ impl<S: Io> EventLoop<S> {
                 // These are inputs. The actor never sends them.
                 Command::Send(
                     _,
-                    Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_),
+                    Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Disk(_) | Msg::Transferring(_) | Msg::Client(_),
                 ) => {}
                 Command::SetTimer(timer, range) => self.set_timer(now(&self.io), timer, range),
                 Command::CancelTimer(timer) => self.timers.cancel(&timer),
@@ -314,11 +318,7 @@ impl<S: Io> EventLoop<S> {
                         self.step(Input::Timeout(Timer::Retransmit));
                     }
                 }
-                Arrival::LeaderLost(peer) => self.on_gone(peer, "the leader stepped down"),
-                Arrival::QuorumLost => {
-                    tracing::info!("leader lost its quorum; starting an election");
-                    self.expire(zab::Timer::Establish);
-                }
+                
                 Arrival::Links(links) => self.step(Input::Links(links)),
             }
         }
@@ -330,22 +330,7 @@ impl<S: Io> EventLoop<S> {
         in_flight.map(|(stream, first, end)| Unaccepted { stream, first, end })
     }
 
-    /// Fires the timeout of a peer early, because the peer is known to be gone.
-    ///
-    /// This is safe because the protocol allows a timer to fire at any time.
-    pub fn on_gone(&mut self, peer: ServerId, reason: &str) {
-        let timer = zab::Timer::Peer(peer);
-        if self.timers.is_set(&Timer::Zab(timer)) {
-            tracing::info!(peer = peer.0, reason, "lost peer");
-            self.expire(timer);
-        }
-    }
-
-    /// Fires a timer before its deadline.
-    fn expire(&mut self, timer: zab::Timer) {
-        self.timers.cancel(&Timer::Zab(timer));
-        self.step(Input::Timeout(Timer::Zab(timer)));
-    }
+    
 
     /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
     pub fn on_timers(&mut self) {
@@ -354,12 +339,7 @@ impl<S: Io> EventLoop<S> {
             if timer == Timer::Session {
                 self.update_clock();
             }
-            if timer == Timer::Zab(zab::Timer::Establish)
-                && let Some(until) = self.init_limit_extension(now)
-            {
-                self.timers.set(now, timer, until - now..until - now);
-                continue;
-            }
+            
             if timer == Timer::Retransmit && !self.resend.on_due(self.unaccepted()) {
                 let period = self.replica.config().retransmit;
                 self.set_timer(now, timer, period..period);
@@ -370,17 +350,22 @@ impl<S: Io> EventLoop<S> {
         self.process_peer_messages();
     }
 
-    /// Returns a later deadline for `initLimit` if a state transfer is making progress, or if a
-    /// sole voter is waiting for its disk.
-    fn init_limit_extension(&self, now: Instant) -> Option<Instant> {
-        let (zab, state) = (self.replica.zab(), self.state().zab());
-        let until = self.link_layer.establish_deadline(now, zab, state)?;
-        tracing::info!("extending initLimit: a state transfer or disk write is still in progress");
-        Some(until)
-    }
+    /// Reports the health of the disk and the transfers in progress, if they have changed.
+fn report_progress(&mut self) {
+let (now, is_busy) = (self.io.now(), self.state().zab().pending_saves() > 0);
+let health = self.disk.update(now, is_busy);
+if health != self.state().zab().disk_health {
+self.step(Input::Disk(health));
+}
+let peers = self.link_layer.transferring(now);
+if peers != self.state().zab().transferring {
+self.step(Input::Transferring(peers));
+}
+}
 
     /// Ends an iteration: writes the journal, sends the datagrams, and queues the saves.
     pub fn end_iteration(&mut self) {
+self.report_progress();
         self.advance_heartbeat();
         if let Some(journal) = &mut self.journal {
             journal.flush();

@@ -13,6 +13,7 @@
 pub mod bootstrap;
 pub mod clock;
 pub mod config_check;
+mod disk_monitor;
 pub mod event_loop;
 mod fsync;
 pub mod journal;

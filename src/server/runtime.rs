@@ -372,6 +372,9 @@ pub fn actor_configs(
         heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
         peer_timeout: config.tick_time * config.sync_limit,
         establish_timeout: config.tick_time * config.init_limit,
+disk_timeout: config.disk_stall_threshold,
+// With short ticks, syncLimit would turn every brief stall of all disks into an election.
+commit_timeout: (config.tick_time * config.sync_limit).max(10 * config.disk_stall_threshold),
         ..zab::Config::new(config.membership())
     };
     let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
@@ -592,7 +595,7 @@ fn on_peer_event(server: &mut Server, event: PeerEvent) {
         }
         PeerEvent::PortClosed(peer) => {
             server.link_layer.transport.links.on_port_closed(peer);
-            server.on_gone(peer, "its port is unreachable");
+            server.process_peer_messages();
         }
     }
 }

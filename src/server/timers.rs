@@ -34,9 +34,7 @@ impl<T: Ord + Clone> Timers<T> {
         self.deadlines.remove(timer);
     }
 
-    pub fn is_set(&self, timer: &T) -> bool {
-        self.deadlines.contains_key(timer)
-    }
+    
 
     /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Instant> {

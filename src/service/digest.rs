@@ -101,10 +101,10 @@ impl Digests {
 }
 
 impl Service {
-    /// Returns whether this server must decline leadership. That is the case during a leadership
-    /// transfer, and while it has a tree that most servers rejected when it led.
+    /// Returns whether this server must decline leadership. That is the case while it has a tree
+/// that most servers rejected when it led.
     pub fn must_not_lead(&self) -> bool {
-        self.digests.outvoted || self.declining.is_some()
+        self.digests.outvoted
     }
 
     /// Returns the mismatch if this server's tree currently differs from that of other servers.

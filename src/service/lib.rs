@@ -51,7 +51,7 @@ use crate::digest::Digests;
 use crate::hooks::Hooks;
 use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
-use crate::leader::transfer::Declining;
+
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Outbox, StreamId};
@@ -268,8 +268,8 @@ pub struct Service {
     /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
     /// stays 0 if that mode is disabled.
     leaderless: u8,
-    /// Set while this server declines leadership because of a leadership transfer.
-    declining: Option<Declining>,
+    /// The epoch of a leadership transfer in which this server yields to another one.
+yielding: Option<Epoch>,
 }
 
 /// The role in which a server serves clients. A *serving period* is an uninterrupted time in which
@@ -399,7 +399,7 @@ impl Service {
     /// Ends the previous serving period and starts a new stream.
     fn begin_period(&mut self, env: &mut Env, epoch: Epoch) {
         self.end(env);
-        self.stop_declining_before(epoch);
+        self.stop_yielding_before(epoch);
         self.stream.incarnation = env.config.incarnation;
         self.stream.period += 1;
     }
@@ -519,9 +519,7 @@ impl Service {
                 // an earlier incarnation for a newer one. The outcome of the forwarded writes is
                 // unknown, so the serving period ends and the clients reconnect.
                 PeerMsg::StreamRejected { stream } if stream == self.stream => self.end(env),
-                PeerMsg::DeclineLeadership { epoch } => {
-                    self.declining = Some(Declining::since(epoch));
-                }
+                PeerMsg::DeclineLeadership { epoch } => self.yielding = Some(epoch),
                 _ => {} // The message is for a leader, or about an earlier stream.
             },
             // The sender will learn about the current leader through Zab.
@@ -565,7 +563,7 @@ impl Service {
     /// sessions to the leader.
     pub fn on_session_timeout(&mut self, env: &mut Env) {
         self.on_local_tick(env);
-        self.on_transfer_tick();
+        
         self.report_mismatch(env);
         let touched = std::mem::take(&mut self.touched);
         let before = std::mem::replace(&mut self.touched_before, touched.clone());

@@ -28,6 +28,10 @@ pub enum Msg {
     Clock(Time),
     /// From the runtime: the servers to which this server has a working link in both directions.
     Links(ServerSet),
+/// From the runtime: how quickly the disk completes saves.
+Disk(zab::DiskHealth),
+/// From the runtime: the servers with which a large message is making progress.
+Transferring(ServerSet),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// To the runtime: a warning to log.

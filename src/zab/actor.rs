@@ -46,6 +46,11 @@ pub struct Config {
     pub establish_timeout: Duration,
     /// The time for which a server waits for a better vote once a quorum supports its vote.
     pub finalize_wait: Duration,
+/// The time after which a pending save shows that the disk is slow. An established leader waits
+/// for the same time again before it steps down.
+pub disk_timeout: Duration,
+/// The time for which a leader waits for the next commit before it steps down.
+pub commit_timeout: Duration,
     /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch
     /// without an election.
     pub max_counter: u32,
@@ -70,6 +75,8 @@ impl Config {
             peer_timeout: Duration::from_secs(10),
             establish_timeout: Duration::from_secs(20),
             finalize_wait: Duration::from_millis(200),
+disk_timeout: Duration::from_millis(500),
+commit_timeout: Duration::from_secs(10),
             max_counter: u32::MAX,
             retain: 500,
             remembered_epochs: 64,
@@ -101,4 +108,10 @@ pub enum Timer {
     Establish,
     /// Fires when this peer has sent nothing for [`Config::peer_timeout`].
     Peer(ServerId),
+/// Fires immediately after a message has shown that the server's role cannot succeed.
+Abandon,
+/// Fires every [`Config::disk_timeout`] while a leader's disk is stalled.
+Disk,
+/// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
+Commit,
 }

@@ -54,6 +54,9 @@ impl<P: Payload> Step<'_, '_, P> {
         self.storage_mut().history.append(zxid, txn.clone());
         // The leader does not wait for this save. It counts itself once the save is durable.
         self.save();
+if after <= self.state.committed {
+self.expect_commit();
+}
 
         // If this transaction turns an observer into a follower, that server lacks the earlier
         // uncommitted proposals. The next heartbeat resends them.
@@ -161,7 +164,8 @@ impl<P: Payload> Step<'_, '_, P> {
             self.leader_mut().serving = true;
             self.out.cancel_timer(Timer::Establish);
         }
-        self.readmit_recovered();
+        self.expect_commit();
+self.readmit_recovered();
 
         let observers = self.voter_config().observers();
         for peer in self.broadcast().synchronized().iter() {

@@ -151,7 +151,10 @@ impl<P: Payload> Step<'_, '_, P> {
 impl<P: Payload> Step<'_, '_, P> {
     /// Becomes a prospective leader, which waits for the accepted epochs of a quorum.
     pub(crate) fn lead(&mut self, round: Round) {
-        let highest = self.state.storage.accepted_epoch;
+        // No voter of this round had accepted an epoch above the round's. An epoch that one of them
+// cannot promise would make the leader depend on the others, whose disks may hang.
+let highest = self.state.storage.accepted_epoch.max(round.epoch);
+mutant!(self.hooks, highest = highest_known_epoch(self.state));
         self.state.to_mut().role = Role::Leading(Leader {
             round,
             active: ServerSet::EMPTY,

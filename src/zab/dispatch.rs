@@ -70,6 +70,9 @@ impl<P: Payload> Zab<P> {
             Msg::Snapshot(snapshot) => step.on_snapshot(snapshot),
             Msg::Elected(leader) => step.on_elected(leader),
             Msg::Links(links) => step.on_links(links),
+Msg::Disk(health) => step.on_disk(health),
+Msg::Transferring(peers) => step.on_transferring(peers),
+Msg::Yield(yields) => step.on_yield(yields),
         }
     }
 
@@ -90,13 +93,17 @@ impl<P: Payload> Zab<P> {
             Timer::Finalize => step.on_finalize_timeout(),
             Timer::Establish => step.on_establish_timeout(),
             Timer::Peer(peer) => step.on_peer_timeout(peer),
+Timer::Abandon => step.on_abandon_timeout(),
+Timer::Disk => step.on_disk_timeout(),
+Timer::Commit => step.on_commit_timeout(),
         }
     }
 }
 
 impl<P: Payload> Step<'_, '_, P> {
     fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
-        match message {
+        self.notify_stray_learner(peer, &message);
+match message {
             // Phase 0: election.
             Message::Notification(notification) => self.on_notification(peer, notification),
             // Phase 1: discovery.
@@ -113,6 +120,8 @@ impl<P: Payload> Step<'_, '_, P> {
             Message::Inform(inform) => self.on_inform(peer, inform),
             // Extension: diverged histories.
             Message::Reject(rejection) => self.on_rejection(peer, rejection),
+// Extension: futile roles.
+Message::Notice(notice) => self.on_notice(peer, notice),
         }
     }
 
@@ -148,14 +157,13 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Starts a new election if discovery and synchronization have not finished in time.
     fn on_establish_timeout(&mut self) -> StepOutcome {
-        let has_finished = match &self.state.role {
-            Role::Looking(_) => true,
-            Role::Following(follower) => follower.serving,
-            Role::Leading(leader) => leader.established(),
-        };
-        if has_finished {
-            return StepOutcome::Ignored(Ignored::Obsolete);
-        }
+        if !self.is_establishing() {
+return StepOutcome::Ignored(Ignored::Obsolete);
+}
+if self.needs_more_time() {
+self.set_timer(Timer::Establish);
+return StepOutcome::Handled;
+}
         self.step_down(match self.blocking_empty_disks() {
             Some(servers) => ElectionReason::EmptyDisks(servers),
             None => ElectionReason::NotEstablished,

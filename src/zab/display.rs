@@ -3,9 +3,9 @@
 //! Spec: `spec/8-reports.md`.
 
 use crate::history::{Difference, Entry, Payload};
-use crate::message::Message;
+use crate::message::{Message, Notice};
 use crate::state::{Role, Stage};
-use crate::vote::{Notification, PeerState};
+use crate::vote::{Notification, PeerState, Penalty};
 use std::fmt::{self, Display, Formatter};
 
 /// The maximum number of transactions that are listed. A longer list shows only its first and last
@@ -18,7 +18,8 @@ impl<P: Payload> Display for Message<P> {
         let counted = |counts| if counts { "" } else { ", not counted yet" };
         match self {
             Self::Notification(m) => write!(f, "Notification({m})"),
-            Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
+            Self::Notice(m) => write!(f, "Notice({m})"),
+Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
             Self::NewEpoch(m) => {
                 let (epoch, current, last) = (m.epoch, m.current_epoch, m.last_zxid);
                 write!(f, "NewEpoch({epoch}, leader has {current}/{last})")
@@ -57,14 +58,35 @@ impl<P: Payload> Display for Message<P> {
     }
 }
 
+impl Display for Notice {
+fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+match *self {
+Self::NotLeading(None) => f.write_str("does not lead"),
+Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),
+Self::Leading { round, established } => {
+let peer_state = PeerState::Leading { established };
+Notification { round, peer_state }.fmt(f)
+}
+}
+}
+}
+
+/// Formats each reason with a leading comma, and nothing for [`Penalty::NONE`].
+impl Display for Penalty {
+fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+let slow_disk = if self.slow_disk { ", slow disk" } else { "" };
+let yields = if self.yields { ", yields" } else { "" };
+write!(f, "{slow_disk}{yields}")
+}
+}
+
 impl Display for Notification {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let round = self.round;
         match self.peer_state {
             PeerState::Looking(vote) => write!(
                 f,
-                "round {round}, votes for {} with {}/{}",
-                vote.leader, vote.current_epoch, vote.last_zxid
+                "round {round}, votes for {} with {}/{}{}", vote.leader, vote.current_epoch, vote.last_zxid, vote.penalty
             ),
             PeerState::Asking => f.write_str("who leads?"),
             PeerState::Following(leader) => write!(f, "round {round}, follows {leader}"),

@@ -17,6 +17,7 @@
 //! Spec: `spec/1-election.md`.
 
 use crate::actor::{Elections, Timer, Zab};
+use crate::extensions::disk_health::DiskHealth;
 use crate::history::Payload;
 use crate::message::Message;
 use crate::mutant;
@@ -24,7 +25,7 @@ use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
 use crate::storage::StateSummary;
-use crate::vote::{Election, Notification, PeerState, Vote};
+use crate::vote::{Election, Notification, PeerState, Penalty, Vote};
 use std::cmp::Ordering;
 use types::{Round, ServerId};
 
@@ -60,7 +61,8 @@ impl<P: Payload> Step<'_, '_, P> {
             }
         }
         self.out.cancel_timer(Timer::Establish);
-        mutant!(self.hooks, stepping_down(self));
+self.out.cancel_timer(Timer::Abandon);
+mutant!(self.hooks, stepping_down(self));
         self.look_for_leader(self.state.role.round());
         StepOutcome::StartedElection(reason)
     }
@@ -81,6 +83,7 @@ impl<P: Payload> Step<'_, '_, P> {
             (Role::Looking(_), _) => self.on_notification_while_looking(peer, notification),
             // This server has a leader, and the peer is looking for one.
             (_, PeerState::Looking(_) | PeerState::Asking) => {
+self.check_role_against_vote(peer, &notification);
                 self.send(peer, self.notification());
                 StepOutcome::Handled
             }
@@ -193,7 +196,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns whether a vote may influence this server. Normally both its sender and its candidate
     /// must be voters (ZOOKEEPER-3769).
-    fn is_valid_vote(&self, peer: ServerId, vote: &Vote) -> bool {
+    pub(crate) fn is_valid_vote(&self, peer: ServerId, vote: &Vote) -> bool {
         let both_are_voters = self.is_voter(peer) && self.is_voter(vote.leader);
         // A more recent history may contain a reconfiguration that this server has missed.
         let may_be_reconfigured =
@@ -249,7 +252,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
         }
-        let missing = self.reachable_voters().difference(&supporters);
+        let missing = self.zab.reachable_voters(self.state).difference(&supporters);
         // If the candidate has a different membership, this server may not know all voters.
         let knows_all_voters = vote.change == self.state.storage.history.last_change();
         if missing.is_empty() && knows_all_voters {
@@ -339,13 +342,18 @@ impl<P: Payload> Step<'_, '_, P> {
             StateSummary::default()
         };
         let history = &self.state.storage.history;
-        Vote::for_self(
-            self.me,
-            summary,
-            history.last_change(),
-            history.has_membership(),
-        )
-    }
+        let vote = Vote::for_self(self.me, summary, history.last_change(), history.has_membership());
+let penalty = self.penalty();
+Vote { penalty, ..vote }
+}
+
+/// Returns the reasons for which other candidates should beat this server.
+pub(crate) fn penalty(&self) -> Penalty {
+Penalty {
+slow_disk: self.state.disk_health != DiskHealth::Healthy,
+yields: self.state.yields,
+}
+}
 
     /// Returns false if this LOOKING server's vote is only a placeholder, because it names this
     /// server although this server is not eligible to lead.

@@ -178,6 +178,14 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn is_unreachable(&self, real: bool) -> bool;
     /// May handle a change of links in place of the server.
     fn links_changed(&self, step: &mut Step<'_, '_, P>) -> Option<StepOutcome>;
+/// Decides whether a server with a stalled disk leaves leadership to the others.
+fn stands_aside_for_disk(&self, real: bool) -> bool;
+/// Decides whether a prospective leader gives way to a voter that cannot join it.
+fn gives_way(&self, real: bool) -> bool;
+/// Decides whether a server declines leadership.
+fn declines_leadership(&self, real: bool, state: &State<P>) -> bool;
+/// Decides which accepted epoch a prospective leader assumes before any learner has reported.
+fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch;
 }
 
 /// Marks a place where the model checker may inject a deliberate bug. A reader of the protocol can

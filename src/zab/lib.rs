@@ -70,8 +70,8 @@
 //!   server repeats its status on every heartbeat.
 //! * **Saving takes time.** The actor requests a save and later receives [`Msg::Saved`]. It sends a
 //!   promise or an acknowledgement only after the data that it describes is durable.
-//! * **There are [`extensions`]** for diverged histories, lost disks, membership changes and
-//!   partial network partitions. They can be skipped on a first reading.
+//! * **There are [`extensions`]** for diverged histories, lost and slow disks, membership
+//!   changes and partial network partitions. They can be skipped on a first reading.
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
 //!
@@ -172,15 +172,16 @@ mod vote;
 mod testing;
 
 pub use actor::{Config, Elections, Out, Timer, Zab};
+pub use extensions::disk_health::DiskHealth;
 pub use extensions::lineage::{self, Divergence, EnsembleId, EpochRecord, Lineage};
 pub use extensions::membership::{Change, VoterConfig};
 pub use history::{Difference, Entry, History, Payload, Snapshot, retained};
 pub use message::{
-    Ack, AckEpoch, Commit, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Proposal,
+    Ack, AckEpoch, Commit, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice, Proposal,
     Rejection, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{Broadcast, Diverged, Follower, Leader, Report, Role, Stage, State};
 pub use step::Step;
 pub use storage::{DiskState, DurableMark, StateSummary, Storage};
-pub use vote::{Election, Notification, PeerState, Vote};
+pub use vote::{Election, Notification, PeerState, Penalty, Vote};

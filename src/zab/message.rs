@@ -7,13 +7,14 @@
 //! Spec: the "Messages" sections of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
+use crate::extensions::disk_health::DiskHealth;
 use crate::extensions::lineage::{Divergence, Lineage};
 use crate::history::{Difference, Entry, Payload, Snapshot};
 use crate::storage::{DiskState, StateSummary};
 use crate::vote::Notification;
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
-use types::{Epoch, EpochId, ServerId, Zxid};
+use types::{Epoch, EpochId, Round, ServerId, Zxid};
 
 /// An input of the actor.
 ///
@@ -38,6 +39,12 @@ pub enum Msg<P: Payload> {
     Elected(ServerId),
     /// Lists the peers to which the runtime currently has a working link in both directions.
     Links(ServerSet),
+/// Reports how quickly the disk completes saves.
+Disk(DiskHealth),
+/// Lists the peers with which a large message is making progress, in either direction.
+Transferring(ServerSet),
+/// Starts (`true`) or ends a leadership transfer in which another server should be elected.
+Yield(bool),
 }
 
 /// A message from one server to another. The declaration order defines the wire format.
@@ -69,6 +76,24 @@ pub enum Message<P: Payload> {
     Commit(Commit),
     /// Broadcast, leader to observer: delivers a committed transaction.
     Inform(Inform<P>),
+/// Between any two servers: shows the receiver that its role may be futile.
+Notice(Notice),
+}
+
+/// A server's statement about its own role. At most, it makes a timer of the receiver fire early;
+/// see [`notices`](crate::extensions::notices).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Notice {
+/// The sender does not lead the receiver. The value is the epoch in which the receiver follows
+/// it, or `None` if the receiver is still waiting for an epoch.
+NotLeading(Option<Epoch>),
+/// The sender is LEADING, and the receiver has not joined it.
+Leading {
+/// The election round that the sender won.
+round: Round,
+/// Whether a quorum has synchronized with the sender.
+established: bool,
+},
 }
 
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
@@ -232,7 +257,8 @@ impl<P: Payload> Message<P> {
     /// before an epoch is proposed.
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
-            Self::Notification(_) | Self::FollowerInfo(_) => None,
+            Self::Notice(Notice::NotLeading(epoch)) => *epoch,
+Self::Notification(_) | Self::FollowerInfo(_) | Self::Notice(Notice::Leading { .. }) => None,
             Self::NewEpoch(NewEpoch { epoch, .. })
             | Self::AckEpoch(AckEpoch { epoch, .. })
             | Self::Reject(Rejection { epoch, .. })

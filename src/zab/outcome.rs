@@ -82,6 +82,16 @@ pub enum ElectionReason {
     Isolated,
     /// A reconfiguration has removed the server from the voters.
     Removed,
+/// This server's leader has stepped down or restarted, or it follows another server.
+LeaderSteppedDown(ServerId),
+/// The prospective leader has found a voter that is in a later round or leads too.
+GaveWay,
+/// The leader's disk is stalled, and the other voters can continue without it.
+DiskStalled,
+/// The leader has committed nothing in time. These voters have not saved its oldest proposal.
+CannotCommit(ServerSet),
+/// An operator has asked for a different leader.
+LeadershipTransfer,
 }
 
 impl Display for StepOutcome {
@@ -121,8 +131,7 @@ impl Display for ElectionReason {
         match self {
             Self::NotEstablished => f.write_str("the epoch was not established within initLimit"),
             Self::EmptyDisks(servers) => {
-                let servers: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
-                let servers = servers.join(", ");
+                let servers = list(servers);
                 write!(
                     f,
                     "the disks of servers {servers} were empty, and the others are not a quorum"
@@ -139,6 +148,19 @@ impl Display for ElectionReason {
             Self::DeclinedLeadership => f.write_str("the service declines leadership"),
             Self::Isolated => f.write_str("no links to a quorum"),
             Self::Removed => f.write_str("this server is no longer a voter"),
-        }
-    }
+Self::LeaderSteppedDown(leader) => write!(f, "server {leader} is no longer the leader"),
+Self::GaveWay => f.write_str("another voter cannot join this attempt to lead"),
+Self::DiskStalled => f.write_str("the disk of this server is stalled"),
+Self::CannotCommit(servers) => {
+let servers = list(servers);
+write!(f, "cannot commit: servers {servers} have not saved a proposal in time")
+}
+Self::LeadershipTransfer => f.write_str("leadership is being transferred"),
+}
+}
+}
+
+fn list(servers: &ServerSet) -> String {
+let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
+ids.join(", ")
 }

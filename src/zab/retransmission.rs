@@ -24,7 +24,10 @@ impl<P: Payload> Step<'_, '_, P> {
         match self.state.role {
             Role::Looking(_) => self.notify_voters(),
             Role::Following(_) => self.send_status(),
-            Role::Leading(_) => self.repeat_to_learners(),
+            Role::Leading(_) => {
+self.repeat_to_learners();
+self.notify_rivals();
+}
         }
         StepOutcome::Handled
     }

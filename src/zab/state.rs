@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use crate::extensions::disk_health::DiskHealth;
 use crate::extensions::lineage::{Divergence, HistoryId, Lineage};
 use crate::history::{Difference, Payload};
 use crate::message::AckEpoch;
@@ -42,6 +43,12 @@ pub struct State<P: Payload> {
     pub service_declines: bool,
     /// The peers with a working link in both directions, or `None` before the first report.
     pub links: Option<ServerSet>,
+/// The latest measurement of this server's disk.
+pub disk_health: DiskHealth,
+/// The peers with which a large message is making progress.
+pub transferring: ServerSet,
+/// Whether this server should lose the next election, because of a leadership transfer.
+pub yields: bool,
 }
 
 /// The role of a server.
@@ -188,6 +195,9 @@ impl<P: Payload> State<P> {
             diverged: BTreeMap::new(),
             service_declines: false,
             links: None,
+disk_health: DiskHealth::Healthy,
+transferring: ServerSet::EMPTY,
+yields: false,
             storage,
         }
     }

@@ -11,6 +11,7 @@ use crate::state::{Broadcast, Follower, Leader, Role, State};
 use crate::storage::{DurableMark, Storage};
 use crate::vote::Election;
 use std::borrow::Cow;
+use std::time::Duration;
 use types::ServerId;
 
 /// One server while it handles one input. All protocol handlers are methods of this type.
@@ -66,9 +67,12 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
         let config = &self.zab.config;
         let duration = match timer {
             Timer::Heartbeat => config.heartbeat,
-            Timer::Finalize => config.finalize_wait,
+            Timer::Finalize => self.finalize_wait(),
             Timer::Establish => config.establish_timeout,
             Timer::Peer(_) => config.peer_timeout,
+Timer::Abandon => Duration::ZERO,
+Timer::Disk => config.disk_timeout,
+Timer::Commit => config.commit_timeout,
         };
         // The runtime picks a duration from the range. An empty range leaves it no choice.
         self.out.set_timer(timer, duration..duration);

@@ -208,7 +208,9 @@ impl<P: Payload> Step<'_, '_, P> {
             is_complete = history_is_complete(self.state, last_zxid)
         );
         if !is_complete {
-            return StepOutcome::Ignored(Ignored::Gap);
+// The leader may need longer than initLimit to prepare a large snapshot.
+self.set_timer(Timer::Establish);
+return StepOutcome::Ignored(Ignored::Gap);
         }
         if let Err(divergence) = self.check_truncation(&lineage) {
             return self.reject_leader(peer, epoch, divergence);

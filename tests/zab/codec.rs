@@ -104,6 +104,7 @@ impl Forger<'_> {
                 last_zxid: self.zxid(),
                 change: self.zxid(),
                 has_membership: self.random.chance(50),
+                penalty: zab::Penalty::NONE,
             }),
             1 => PeerState::Asking,
             2 => PeerState::Following(self.sid()),

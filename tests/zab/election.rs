@@ -73,6 +73,7 @@ fn votes_are_ordered_by_current_epoch_then_zxid_then_server_id() {
         last_zxid: zxid,
         change: Zxid::ZERO,
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     };
     let ascending = [
         vote(1, z(1, 1), 1),
@@ -219,6 +220,7 @@ fn vote_for_a_non_member_without_a_newer_history_is_ignored() {
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
             has_membership: false,
+            penalty: zab::Penalty::NONE,
         };
         let effects = cluster.deliver(&Envelope {
             src: s(2),
@@ -307,6 +309,7 @@ fn vote_for(leader: u8) -> PeerState {
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     })
 }
 
@@ -364,6 +367,7 @@ fn server_waits_if_the_candidate_has_a_different_membership() {
             last_zxid: Zxid::ZERO,
             change,
             has_membership: false,
+            penalty: zab::Penalty::NONE,
         });
         notify(&mut cluster, 3, 1, 1, vote);
         notify(&mut cluster, 2, 1, 1, vote);
@@ -441,6 +445,7 @@ fn observer_supports_a_candidate_that_considers_it_a_voter() {
         last_zxid: z(1, 1),
         change: Zxid::ZERO,
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     });
     let effects = notify(&mut cluster, 3, 4, 2, vote);
     assert!(effects.changed);
@@ -565,6 +570,7 @@ fn restarted_supporter_does_not_violate_highest_vote_wins() {
         last_zxid: z(1, 1),
         change: Zxid::ZERO,
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     });
     for (src, dst) in [(2, 3), (3, 2)] {
         let round = Round::first(Epoch(1));

@@ -13,6 +13,7 @@ mod broadcast;
 mod cluster;
 mod codec;
 mod election;
+mod health;
 mod history;
 mod invariants;
 mod lineage;

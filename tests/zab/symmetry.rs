@@ -49,7 +49,7 @@ fn effects(out: Out<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Vec<Stri
 fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
     match timer {
         Timer::Peer(peer) => Timer::Peer(names(peer)),
-        Timer::Heartbeat | Timer::Finalize | Timer::Establish => timer,
+        Timer::Heartbeat | Timer::Finalize | Timer::Establish | Timer::Abandon | Timer::Disk | Timer::Commit => timer,
     }
 }
 
@@ -58,7 +58,8 @@ fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Ms
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
         Msg::Links(links) => Msg::Links(links.renamed(names)),
-        Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => msg.clone(),
+        Msg::Transferring(peers) => Msg::Transferring(peers.renamed(names)),
+Msg::Disk(_) | Msg::Yield(_) | Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => msg.clone(),
     }
 }
 
@@ -142,6 +143,7 @@ fn server_ids_inside_a_message_are_renamed() {
         last_zxid: crate::cluster::z(1, 1),
         change: crate::cluster::z(0, 0),
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     };
     let names = |id: ServerId| ServerId(id.0 + 1);
     let (a, b) = (ServerId(1), ServerId(2));

@@ -306,7 +306,7 @@ fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// The mutants that a walk cannot detect. A walk has no disk faults and no spoofed messages. It
 /// does not check liveness, and it does not record the messages that a leader omits.
-const UNDETECTABLE: [Mutant; 25] = [
+const UNDETECTABLE: [Mutant; 29] = [
     Mutant::Unmodified,
     Mutant::DiskErrorIgnored,
     Mutant::DirectoryNotFlushed,
@@ -322,6 +322,10 @@ const UNDETECTABLE: [Mutant; 25] = [
     Mutant::IsolatedCandidate,
     Mutant::VotesForUnreachable,
     Mutant::LinkChangeStepsDown,
+Mutant::StalledDiskLeads,
+Mutant::LateVoterIgnored,
+Mutant::TransferWaitsForSuccessor,
+Mutant::EpochBelowRound,
     Mutant::RemovedGivesNoSupport,
     Mutant::LaterPromiseIgnored,
     Mutant::LateJoinerNotCaughtUp,

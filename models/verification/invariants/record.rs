@@ -139,14 +139,14 @@ pub(super) fn better_supporter<'a, P: Payload>(
     let is_better = |sid: &ServerId| {
         others(*sid).is_some_and(|other| match other.role() {
             // A server is not a candidate if its own history excludes it or if it declines
-            // leadership. A server that knows its links may decline because of them, so it is not
-            // compared either.
+            // leadership. A server that knows its links may decline because of them, and a penalty
+// outweighs the history, so such servers are not compared either.
             Role::Looking(theirs)
                 if theirs.round == election.round && theirs.vote == election.vote =>
             {
                 let is_candidate = !is_excluded(&other.storage().history, *sid)
                     && !other.service_declines
-                    && other.links.is_none();
+                    && other.links.is_none() && other.disk_health == zab::DiskHealth::Healthy && !other.yields;
                 is_candidate && rank(*sid, other) >= rank(winner, state)
             }
             Role::Looking(_) | Role::Following(_) | Role::Leading(_) => false,

@@ -465,7 +465,26 @@ impl<P: Payload> Hooks<P> for Mutant {
         real && *self != Self::IsolatedCandidate
     }
 
-    fn is_unreachable(&self, real: bool) -> bool {
+    fn stands_aside_for_disk(&self, real: bool) -> bool {
+real && *self != Self::StalledDiskLeads
+}
+
+fn gives_way(&self, real: bool) -> bool {
+real && *self != Self::LateVoterIgnored
+}
+
+fn declines_leadership(&self, real: bool, state: &State<P>) -> bool {
+real || (*self == Self::TransferWaitsForSuccessor && state.yields)
+}
+
+fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch {
+match self {
+Self::EpochBelowRound => state.storage.accepted_epoch,
+_ => real,
+}
+}
+
+fn is_unreachable(&self, real: bool) -> bool {
         real && *self != Self::VotesForUnreachable
     }
 

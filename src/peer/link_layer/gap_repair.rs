@@ -144,7 +144,7 @@ impl GapRepair {
             Message::Notification(_)
             | Message::FollowerInfo(_)
             | Message::NewEpoch(_)
-            | Message::Reject(_)
+            | Message::Reject(_) | Message::Notice(_)
             | Message::AckEpoch(_)
             | Message::NewLeader(_)
             | Message::Ack(_) => return Some(message),

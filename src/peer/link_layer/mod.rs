@@ -5,39 +5,32 @@
 //! never blocks, and it does a bounded amount of work per event loop iteration.
 //!
 //! Mostly it acts like the model checker's network: it loses, delays, duplicates and reorders
-//! messages. It also does three things beyond that, based on protocol state:
+//! messages. It also rebuilds proposals from the leader's history when a learner requests them
+//! (`send_filter.rs`).
 //!
-//! * It creates one protocol message. A follower responds to a `FollowerInfo` with a notification
-//!   that names its own leader (`leader_loss.rs`).
-//! * It fires the `Peer` and `Establish` timers early when it detects a lost leader or quorum
-//!   (`leader_loss.rs`), and it postpones `Establish` while a transfer makes progress
-//!   (`timeout_extension.rs`).
-//! * It rebuilds proposals from the leader's history when a learner requests them
-//!   (`send_filter.rs`).
-//!
-//! The exhaustive models let timers fire at any time, but they do not run these rules or the ones
-//! that suppress messages. Only tests and the whole-server simulation do.
+//! The exhaustive models do not run this rule or the ones that suppress messages. Only tests and
+//! the whole-server simulation do.
 //!
 //! Spec: `spec/6-server.md`.
 
 mod gap_repair;
-mod leader_loss;
+
 mod send_filter;
 #[cfg(test)]
 mod tests;
-mod timeout_extension;
+
 
 use crate::encoding::{self, Encoded, Encoder, Encoding};
 use crate::transport::Transport;
 use crate::transport::links::Links;
 use gap_repair::{GapRepair, LearnerPosition};
-use leader_loss::VotersAhead;
+
 use send_filter::SendFilter;
 use service::{PeerMsg, ZooKeeper};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::time::Instant;
-use timeout_extension::TimeoutExtension;
+use std::time::{Duration, Instant};
+
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Message, State, Zab};
@@ -45,15 +38,15 @@ use zab::{Message, State, Zab};
 /// The maximum number of buffered out-of-order messages that one loop iteration delivers.
 const MAX_BUFFERED_PER_ITERATION: usize = 512;
 
+/// A transfer counts as in progress for this time after new data has arrived.
+const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
+
 /// An input for the actor from the link layer.
 #[derive(Debug)]
 pub enum Arrival {
     /// A message from another server.
     Message(ServerId, PeerMsg),
-    /// This server's leader no longer leads it. The `Peer` timer for that leader should fire now.
-    LeaderLost(ServerId),
-    /// This prospective leader can no longer get a quorum. The `Establish` timer should fire now.
-    QuorumLost,
+    
     /// The peers to which this server has a working link in both directions.
     Links(ServerSet),
 }
@@ -66,14 +59,12 @@ pub struct LinkLayer {
     gap: GapRepair,
     /// Received messages that are not yet processed, each with its sender and its encoded length.
     arrived: VecDeque<(ServerId, PeerMsg, usize)>,
-    /// The message that revealed a lost leader or quorum. It is delivered right after that event.
-    withheld: Option<(ServerId, PeerMsg)>,
+    
     /// The number of buffered messages that may still be delivered in this loop iteration.
     credit: usize,
     /// The number of messages that could not be decoded.
     undecodable: u64,
-    ahead: VotersAhead,
-    timeout_extension: TimeoutExtension,
+    
     /// The peers for which a message is being encoded in the background.
     waiting: ServerSet,
     /// The encoding jobs that no thread has taken yet.
@@ -91,11 +82,10 @@ impl LinkLayer {
             send_filter: SendFilter::default(),
             gap: GapRepair::new(),
             arrived: VecDeque::new(),
-            withheld: None,
+            
             credit: MAX_BUFFERED_PER_ITERATION,
             undecodable: 0,
-            ahead: VotersAhead::default(),
-            timeout_extension: TimeoutExtension::default(),
+            
             waiting: ServerSet::EMPTY,
             to_encode: Vec::new(),
             encoder: Encoder::default(),
@@ -199,40 +189,18 @@ impl LinkLayer {
         zab: &Zab<ZooKeeper>,
         state: &State<ZooKeeper>,
     ) -> Option<Arrival> {
-        if let Some((peer, message)) = self.withheld.take() {
-            return Some(Arrival::Message(peer, message));
-        }
+        
         if let Some(links) = self.changed_links(zab, state) {
             return Some(Arrival::Links(links));
         }
-        while let Some((peer, epoch)) = self.transport.take_epoch_ended() {
-            if leader_loss::follows_in_epoch(state, peer, epoch) {
-                return Some(Arrival::LeaderLost(peer));
-            }
-        }
+        
         let position = LearnerPosition::of(state);
         while let Some((peer, message, length)) = self.arrived.pop_front() {
             let message = self.gap.on_message(now, position, peer, message, length);
             let Some(message) = message else { continue };
-            self.timeout_extension
-                .on_message(now, state, peer, &message);
+            
             self.send_filter.on_message(state, peer, &message);
-            if let Some(epoch) = leader_loss::ended_epoch(state, peer, &message) {
-                self.transport.send_epoch_ended(peer, epoch);
-            }
-            if let Some(notification) = leader_loss::redirect(state, &message) {
-                self.send_encoded(now, peer, encoding::encode(&notification));
-            }
-            let me = self.transport.own();
-            let lost = if leader_loss::signals_leader_loss(state, peer, &message) {
-                Arrival::LeaderLost(peer)
-            } else if self.ahead.loses_quorum(zab, state, me, peer, &message) {
-                Arrival::QuorumLost
-            } else {
-                return Some(Arrival::Message(peer, message));
-            };
-            self.withheld = Some((peer, message));
-            return Some(lost);
+            return Some(Arrival::Message(peer, message));
         }
         self.credit = self.credit.checked_sub(1)?;
         let (peer, message) = self.gap.next(position)?;
@@ -260,17 +228,14 @@ impl LinkLayer {
         (state.links() != Some(up)).then_some(up)
     }
 
-    /// Returns the time until which the `Establish` timer is postponed because synchronization
-    /// makes progress, or `None` if it should fire.
-    pub fn establish_deadline(
-        &self,
-        now: Instant,
-        zab: &Zab<ZooKeeper>,
-        state: &State<ZooKeeper>,
-    ) -> Option<Instant> {
-        self.timeout_extension
-            .extended_until(now, zab, state, &self.transport, self.waiting)
-    }
+    /// Returns the peers with which a large message is making progress: it is being encoded, or a
+/// part of it has recently been sent or received.
+pub fn transferring(&self, now: Instant) -> ServerSet {
+let is_recent = |at: Instant| now.saturating_duration_since(at) < TRANSFER_WINDOW;
+let links = self.transport.links.up();
+let peers = links.iter().filter(|peer| self.transport.progress(*peer).is_some_and(is_recent));
+self.waiting.union(&peers.collect())
+}
 
     /// Emits all datagrams that are due. Call it after each loop iteration and at
     /// [`Self::deadline`].

@@ -72,7 +72,7 @@ impl SendFilter {
             Message::Notification(_)
             | Message::FollowerInfo(_)
             | Message::NewEpoch(_)
-            | Message::Reject(_)
+            | Message::Reject(_) | Message::Notice(_)
             | Message::AckEpoch(zab::AckEpoch { newer: None, .. })
             | Message::NewLeader(_)
             | Message::Ack(_) => true,

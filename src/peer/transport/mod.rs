@@ -41,7 +41,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId};
+use types::ServerId;
 use wire::{Datagram, FRAGMENT_HEADER_BYTES, MESSAGE_OVERHEAD_BYTES};
 pub use wire::{PROTOCOL, Request};
 
@@ -77,8 +77,7 @@ pub struct Transport {
     counters: Counters,
     /// The latest unprocessed retransmission request from each peer.
     requests: BTreeMap<ServerId, Request>,
-    /// The latest unprocessed epoch-ended notice from each peer.
-    ended_epochs: BTreeMap<ServerId, Epoch>,
+    
     /// The failure detector.
     pub links: Links,
     /// The time at which the next heartbeat is due.
@@ -98,8 +97,7 @@ struct Peer {
     ready_bytes: usize,
     /// The retransmission request to send to this peer.
     request: Option<Request>,
-    /// The epoch-ended notice to send to this peer.
-    ended_epoch: Option<Epoch>,
+    
     /// The datagram that is being filled with small messages.
     open: Vec<u8>,
     outgoing: Outgoing,
@@ -120,7 +118,7 @@ impl Transport {
             admits_non_members,
             counters: Counters::default(),
             requests: BTreeMap::new(),
-            ended_epochs: BTreeMap::new(),
+            
             links: Links::default(),
             next_heartbeat: None,
             channels: None,
@@ -187,7 +185,7 @@ impl Transport {
                     ready: Vec::new(),
                     ready_bytes: 0,
                     request: None,
-                    ended_epoch: None,
+                    
                     open: Vec::new(),
                     outgoing: Outgoing::new(limit - FRAGMENT_HEADER_BYTES, next_id),
                     incoming: Incoming::default(),
@@ -315,17 +313,7 @@ impl Transport {
         std::mem::take(&mut self.requests)
     }
 
-    /// Queues a notice that this server no longer leads `epoch`.
-    pub fn send_epoch_ended(&mut self, peer: ServerId, epoch: Epoch) {
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.ended_epoch = Some(epoch);
-        }
-    }
-
-    /// Removes and returns one notice that a peer no longer leads an epoch.
-    pub fn take_epoch_ended(&mut self) -> Option<(ServerId, Epoch)> {
-        self.ended_epochs.pop_first()
-    }
+    
 
     /// Processes a datagram, and calls `deliver` for each message that it completes.
     pub fn on_datagram(
@@ -393,9 +381,7 @@ impl Transport {
             Datagram::Request(request) => {
                 self.requests.insert(sender, request);
             }
-            Datagram::EpochEnded(epoch) => {
-                self.ended_epochs.insert(sender, epoch);
-            }
+            
             Datagram::LinkHeartbeat(heartbeat) => {
                 self.links.on_heartbeat(self.own, sender, heartbeat)
             }
@@ -431,10 +417,7 @@ impl Transport {
                 wire::write_request(&mut datagram, own, &request);
                 send_to(&datagram);
             }
-            if let Some(epoch) = peer.ended_epoch.take() {
-                wire::write_epoch_ended(&mut datagram, own, epoch);
-                send_to(&datagram);
-            }
+            
             peer.seal();
             peer.ready_bytes = 0;
             for ready in peer.ready.drain(..) {
@@ -569,7 +552,7 @@ impl Peer {
         self.open.is_empty()
             && self.ready.is_empty()
             && self.request.is_none()
-            && self.ended_epoch.is_none()
+            
             && !self.incoming.owes_acks()
             && self.outgoing.is_idle()
     }

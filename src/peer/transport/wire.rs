@@ -12,7 +12,6 @@
 //!   (`u32`), and a bitmap of the fragments from that index on.
 //! * 3, retransmission request: the epoch (`u32`), the zxid before the gap (`u64`), the last zxid
 //!   of the gap (`u64`), and the window in bytes (`u32`).
-//! * 4, epoch-ended notice: the epoch that the sender no longer leads (`u32`).
 //! * 5, link heartbeat: its sequence number (`u32`), a byte that is 1 if the sender is shutting
 //!   down and otherwise 0, and a 32-byte bitmap of the servers that the sender receives from.
 //! * 6, fragment of a message of 4 GiB or more: like kind 1, with the message length as a `u64`.
@@ -44,7 +43,6 @@ const MESSAGES: u8 = 0;
 const FRAGMENT: u8 = 1;
 const ACK: u8 = 2;
 const REQUEST: u8 = 3;
-const EPOCH_ENDED: u8 = 4;
 const HEARTBEAT: u8 = 5;
 const HUGE_FRAGMENT: u8 = 6;
 
@@ -121,7 +119,6 @@ pub(super) enum Datagram<'a> {
     Fragment(Fragment<'a>),
     Ack(Ack),
     Request(Request),
-    EpochEnded(Epoch),
     LinkHeartbeat(LinkHeartbeat),
 }
 
@@ -173,12 +170,7 @@ pub(super) fn write_request(datagram: &mut Vec<u8>, sender: ServerId, request: &
     seal(datagram);
 }
 
-/// Encodes an epoch-ended notice into `datagram`.
-pub(super) fn write_epoch_ended(datagram: &mut Vec<u8>, sender: ServerId, epoch: Epoch) {
-    begin(datagram, EPOCH_ENDED, sender);
-    datagram.extend(epoch.0.to_be_bytes());
-    seal(datagram);
-}
+
 
 /// Encodes a link heartbeat into `datagram`.
 pub(super) fn write_heartbeat(datagram: &mut Vec<u8>, sender: ServerId, heartbeat: LinkHeartbeat) {
@@ -257,10 +249,7 @@ pub(super) fn read(datagram: &[u8]) -> Option<(ServerId, Datagram<'_>)> {
             };
             rest.is_empty().then_some(Datagram::Request(request))?
         }
-        EPOCH_ENDED => {
-            let epoch = Epoch(take_u32(&mut rest)?);
-            rest.is_empty().then_some(Datagram::EpochEnded(epoch))?
-        }
+        
         HEARTBEAT => Datagram::LinkHeartbeat(read_heartbeat(rest)?),
         _ => return None,
     };

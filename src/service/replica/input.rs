@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::Storage;
-use zab::Timer::{Establish, Finalize, Heartbeat, Peer};
+use zab::{DiskHealth, Storage};
+use zab::Timer::{Abandon, Commit, Disk, Establish, Finalize, Heartbeat, Peer};
 
 /// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +32,10 @@ pub enum Input {
     Clock(Time),
     /// The set of servers to which this server has a working link in both directions.
     Links(ServerSet),
+/// A new measurement of the disk.
+Disk(DiskHealth),
+/// The set of servers with which a large message is making progress.
+Transferring(ServerSet),
 }
 
 impl Input {
@@ -53,6 +57,8 @@ impl Input {
             Self::Saved(count) => (id, Msg::Saved(count)),
             Self::Clock(time) => (id, Msg::Clock(time)),
             Self::Links(links) => (id, Msg::Links(links)),
+Self::Disk(health) => (id, Msg::Disk(health)),
+Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
         replica.handle(id, state, src, msg, out);
@@ -84,13 +90,18 @@ impl Input {
                 let ids: Vec<_> = links.iter().map(|sid| sid.to_string()).collect();
                 format!("server {server} has working links to: {}", ids.join(", "))
             }
-            Self::Timeout(timer) => match timer {
+            Self::Disk(health) => format!("server {server} measures its disk: {health:?}"),
+Self::Transferring(peers) => format!("server {server} transfers large messages with {peers:?}"),
+Self::Timeout(timer) => match timer {
                 Timer::Session => format!("server {server}: session tick"),
                 Timer::Retransmit => format!("server {server} retransmits forwarded writes"),
                 Timer::Zab(Heartbeat) => format!("server {server} repeats its status"),
                 Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),
                 Timer::Zab(Establish) => format!("server {server} is not established in time"),
-                Timer::Zab(Peer(peer)) => {
+                Timer::Zab(Abandon) => format!("server {server} abandons its role"),
+Timer::Zab(Disk) => format!("server {server} has waited for its disk"),
+Timer::Zab(Commit) => format!("server {server} has waited for a commit"),
+Timer::Zab(Peer(peer)) => {
                     format!("server {server} times out waiting for server {peer}")
                 }
             },

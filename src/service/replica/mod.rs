@@ -188,7 +188,13 @@ impl Replica {
             Msg::Links(links) => {
                 step.replication.on_msg(id, zab::Msg::Links(links));
             }
-            Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
+            Msg::Disk(health) => {
+step.replication.on_msg(id, zab::Msg::Disk(health));
+}
+Msg::Transferring(peers) => {
+step.replication.on_msg(id, zab::Msg::Transferring(peers));
+}
+Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
             Msg::Clock(_) => unreachable!("handled above"),
             Msg::ToClient(_) | Msg::Warning(_) | Msg::Outcome(_) => {} // These are outputs.
         }
@@ -372,6 +378,9 @@ impl<'a> ActorStep<'a> {
         }
         replication::settle(service, env, replication, since_snapshot);
         replication.decline_leadership(service.must_not_lead());
+if replication.state.yields != service.yields_leadership() {
+replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()));
+}
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
         let (out, period) = (&mut *replication.out, env.config.retransmit);

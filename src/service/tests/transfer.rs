@@ -26,60 +26,57 @@ fn to(id: u8) -> Request {
 
 const ANY: Request = Request::MoveLeader { to: None };
 
-fn declining_servers(harness: &Harness) -> Vec<u8> {
+fn yielding_servers(harness: &Harness) -> Vec<u8> {
     let ids = harness.servers.keys().copied();
-    ids.filter(|id| harness.service(*id).must_not_lead())
+    ids.filter(|id| harness.service(*id).yields_leadership())
         .collect()
 }
 
 #[test]
-fn leader_steps_down_at_commit_and_other_voters_decline_earlier() {
+fn leader_steps_down_at_commit_and_other_voters_yield_earlier() {
     let (mut harness, client) = harness();
     assert_eq!(harness.call(&client, 1, ANY), Ok(Response::Empty));
-    assert_eq!(declining_servers(&harness), [1]);
+    assert_eq!(yielding_servers(&harness), [1]);
 
     let (mut harness, client) = self::harness();
     harness.commits = false;
     harness.send(client.id, 1, to(2));
     harness.settle();
     assert_eq!(
-        declining_servers(&harness),
+        yielding_servers(&harness),
         [3],
         "the transfer is not committed yet"
     );
     harness.commits = true;
     harness.settle();
-    assert_eq!(declining_servers(&harness), [1, 3]);
+    assert_eq!(yielding_servers(&harness), [1, 3]);
     assert_eq!(harness.receive(client.id).len(), 1);
 }
 
 #[test]
-fn declining_ends_with_a_new_epoch_or_a_timeout() {
+fn yielding_ends_with_a_new_epoch() {
     let (mut harness, client) = harness();
     assert!(harness.call(&client, 1, to(2)).is_ok());
     harness.at(3, |service, env| {
         service.begin_following(env, ServerId(1), Epoch(1));
     });
-    assert_eq!(declining_servers(&harness), [1, 3], "it is the same epoch");
+    assert_eq!(yielding_servers(&harness), [1, 3], "it is the same epoch");
     harness.at(3, |service, env| {
         service.begin_following(env, ServerId(2), Epoch(2));
     });
-    assert_eq!(declining_servers(&harness), [1]);
-    harness.session_ticks(9);
-    assert_eq!(declining_servers(&harness), [1]);
-    harness.session_ticks(1);
-    assert!(declining_servers(&harness).is_empty());
+    assert_eq!(yielding_servers(&harness), [1]);
+    
 }
 
 #[test]
-fn server_that_is_elected_stops_declining() {
+fn server_that_is_elected_stops_yielding() {
     let (mut harness, client) = harness();
     assert!(harness.call(&client, 1, to(2)).is_ok());
-    assert_eq!(declining_servers(&harness), [1, 3]);
+    assert_eq!(yielding_servers(&harness), [1, 3]);
     harness.at(3, |service, env| {
         service.begin_leading(env, Epoch(2), std::iter::empty());
     });
-    assert_eq!(declining_servers(&harness), [1]);
+    assert_eq!(yielding_servers(&harness), [1]);
 }
 
 #[test]
@@ -87,7 +84,7 @@ fn decline_request_from_a_non_leader_is_ignored() {
     let (mut harness, _) = harness();
     let epoch = Epoch(1);
     harness.deliver(3, 2, PeerMsg::DeclineLeadership { epoch });
-    assert!(declining_servers(&harness).is_empty());
+    assert!(yielding_servers(&harness).is_empty());
 }
 
 #[test]
@@ -111,7 +108,7 @@ fn transfer_fails_without_a_successor_or_permission() {
     assert_eq!(harness.call(&client, 4, to(2)), missing);
     harness.ensemble.synchronized = ServerSet::of(ServerId(1));
     assert_eq!(harness.call(&client, 5, ANY), missing);
-    assert!(declining_servers(&harness).is_empty());
+    assert!(yielding_servers(&harness).is_empty());
     for (config, _) in harness.servers.values_mut() {
         config.members = None;
     }

@@ -16,15 +16,14 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
-use crate::vote::{Notification, PeerState};
+use crate::vote::{Notification, PeerState, Penalty};
 use std::borrow::Cow;
 use types::ServerId;
 use types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
-    /// Sets whether the service forbids this server to lead, for example during a leadership
-    /// transfer. A server that declines leadership still votes, and the next leader can still adopt
-    /// its history.
+    /// Sets whether the service forbids this server to lead, because its data is wrong. A
+/// server that declines leadership still votes, and the next leader can still adopt its history.
     pub fn decline_leadership(
         &self,
         me: ServerId,
@@ -35,15 +34,28 @@ impl<P: Payload> Zab<P> {
         if state.service_declines == declines {
             return StepOutcome::Handled;
         }
-        let declined_before = self.declines_leadership(me, state);
-        state.to_mut().service_declines = declines;
         let mut step = Step::new(self, me, state, out);
-        step.reconsider_candidacy(declined_before, ElectionReason::DeclinedLeadership)
+let before = step.candidacy();
+step.state.to_mut().service_declines = declines;
+step.reconsider_candidacy(before, ElectionReason::DeclinedLeadership)
     }
 
-    /// Returns whether a server declines leadership, because its service forbids it or because it
-    /// has no links to a quorum.
-    pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
+    /// Returns whether a server declines to be a candidate.
+pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
+let declines = self.must_not_lead(me, state) || self.stands_aside_for_disk(me, state);
+mutant!(self.hooks, declines = declines_leadership(state));
+declines
+}
+
+/// Returns the voters whose votes can still arrive.
+pub(crate) fn reachable_voters(&self, state: &State<P>) -> ServerSet {
+let voters = self.voter_config(state).voters();
+state.links.map_or(voters, |links| voters.intersection(&links))
+}
+
+/// Returns whether a server must not lead, because its service forbids it or because it has no
+/// links to a quorum.
+fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
         let is_isolated = state.links.is_some_and(|links| {
             !self.is_quorum(self.voter_config(state), &links.union(&ServerSet::of(me)))
         });
@@ -58,7 +70,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if self.state.links == Some(links) {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        let declined_before = self.zab.declines_leadership(self.me, self.state);
+        let before = self.candidacy();
         self.state.to_mut().links = Some(links);
         mutant!(self.hooks, return links_changed(self));
         let peers = match &self.state.role {
@@ -71,28 +83,30 @@ impl<P: Payload> Step<'_, '_, P> {
                 return outcome;
             }
         }
-        self.reconsider_candidacy(declined_before, ElectionReason::Isolated)
+        self.reconsider_candidacy(before, ElectionReason::Isolated)
     }
 
-    /// Reacts to a change of this server's links or of its eligibility to lead.
-    fn reconsider_candidacy(
-        &mut self,
-        declined_before: bool,
-        reason: ElectionReason,
-    ) -> StepOutcome {
-        let declines = self.zab.declines_leadership(self.me, self.state);
-        match &self.state.role {
-            Role::Leading(_) if declines => return self.step_down(reason),
-            // The votes of this round are outdated: this server's eligibility has changed, or it
+    /// Returns the penalty with which this server is a candidate, or `None` if it declines
+/// leadership.
+pub(crate) fn candidacy(&self) -> Option<Penalty> {
+(!self.zab.declines_leadership(self.me, self.state)).then(|| self.penalty())
+}
+
+/// Reacts to a change of this server's links or of its [candidacy](Self::candidacy).
+pub(crate) fn reconsider_candidacy(&mut self, before: Option<Penalty>, reason: ElectionReason) -> StepOutcome {
+match &self.state.role {
+Role::Leading(_) if self.zab.must_not_lead(self.me, self.state) => return self.step_down(reason),
+Role::Leading(_) => return self.check_own_disk(),
+            // The votes of this round are outdated: this server's candidacy has changed, or it
             // can no longer reach its candidate.
             Role::Looking(election)
-                if declines != declined_before || self.is_unreachable(election.vote.leader) =>
+                if self.candidacy() != before || self.is_unreachable(election.vote.leader) =>
             {
                 self.look_for_leader(election.round);
             }
             // The last voter that this server was waiting for may have become unreachable.
             Role::Looking(_) => self.check_support(),
-            Role::Leading(_) | Role::Following(_) => {}
+            Role::Following(_) => {}
         }
         StepOutcome::Handled
     }
@@ -112,19 +126,11 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Returns whether the runtime has reported that there is no link to `server`.
-    fn is_unreachable(&self, server: ServerId) -> bool {
+    pub(crate) fn is_unreachable(&self, server: ServerId) -> bool {
         let links = self.state.links;
         let is_unreachable =
             server != self.me && links.is_some_and(|links| !links.contains(server));
         mutant!(self.hooks, is_unreachable = is_unreachable());
         is_unreachable
-    }
-
-    /// Returns the voters whose votes can still arrive.
-    pub(crate) fn reachable_voters(&self) -> ServerSet {
-        let voters = self.voter_config().voters();
-        self.state
-            .links
-            .map_or(voters, |links| voters.intersection(&links))
-    }
+}
 }

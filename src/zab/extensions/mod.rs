@@ -10,10 +10,18 @@
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
 //! | Servers are added or removed. | [`membership`], [`reconfiguration`] |
 //! | The best candidate cannot reach a quorum, or must not lead. | [`links`] |
+//! | A disk is slow or hangs. | [`disk_health`] |
+//! | An operator wants a different leader. | [`leadership_transfer`] |
+//! | A leader has stepped down, or cannot get a quorum. | [`notices`] |
+//! | Synchronization takes longer than initLimit. | [`state_transfer`] |
 
+pub mod disk_health;
 pub mod divergence;
+pub mod leadership_transfer;
 pub mod lineage;
 pub mod links;
 pub mod membership;
+pub mod notices;
 pub mod reconfiguration;
 pub mod recovering;
+pub mod state_transfer;

@@ -40,7 +40,6 @@ pub const DATAGRAMS: Target = Target {
                 window_bytes: 1 << 20,
             };
             peer.request_retransmission(OWN, request);
-            peer.send_epoch_ended(OWN, Epoch(1));
             let now = Instant::now();
             own.send(now, PEER, None, LARGE.to_vec());
             peer.send(now, OWN, None, vec![7; length]);

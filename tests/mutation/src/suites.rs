@@ -81,9 +81,7 @@ pub const SUBJECTS: &[Subject] = &[
         files: &[
             "src/peer/transport/**",
             "src/peer/link_layer/mod.rs",
-            "src/peer/link_layer/leader_loss.rs",
             "src/peer/link_layer/send_filter.rs",
-            "src/peer/link_layer/timeout_extension.rs",
             "src/peer/link_layer/gap_repair.rs",
             "src/peer/resend.rs",
         ],

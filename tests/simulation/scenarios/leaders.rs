@@ -88,7 +88,7 @@ pub fn rolling_restart(world: &mut World) {
             world.machines[&sid].serves()
         });
     }
-    check_outage(world, since);
+    check_outage(world, since, OUTAGE);
 }
 
 /// All messages from a follower are lost. It cannot forward writes, so it must stop serving.
@@ -154,7 +154,7 @@ pub fn forged_datagram(world: &mut World) {
     }
 }
 
-fn restart(world: &mut World, sid: u8) {
+pub fn restart(world: &mut World, sid: u8) {
     world.stop(sid);
     world.advance(RESTART);
     world.start(sid);
@@ -170,13 +170,13 @@ fn lose_leader(world: &mut World, act: impl FnOnce(&mut World, u8)) {
     world.direct_clients(Workload::Writes, Some(follower));
     let since = world.now;
     act(world, leader);
-    check_outage(world, since);
+check_outage(world, since, OUTAGE);
 }
 
 /// Checks that writes resume, and that no gap between acknowledgements after `since` exceeds
-/// [`OUTAGE`].
-fn check_outage(world: &mut World, since: Instant) {
-    world.advance(2 * OUTAGE);
+/// `limit`.
+pub fn check_outage(world: &mut World, since: Instant, limit: Duration) {
+world.advance(2 * limit);
     world.await_responses("writes are acknowledged again");
     let latencies = world.clients.iter().flat_map(|client| &client.took);
     let mut moments: Vec<Instant> = latencies
@@ -186,7 +186,7 @@ fn check_outage(world: &mut World, since: Instant) {
     let longest = moments.windows(2).map(|pair| pair[1] - pair[0]).max();
     let longest = longest.unwrap_or_default();
     world.note(|| format!("longest interval without a response: {longest:.2?}"));
-    if longest > OUTAGE {
+    if longest > limit {
         world.fail(format!("no write is acknowledged for {longest:.1?}"));
     }
 }

@@ -10,6 +10,7 @@ mod catching_up;
 mod clients;
 mod clocks;
 mod directories;
+mod health;
 mod histories;
 mod leaders;
 #[cfg(test)]
@@ -111,6 +112,15 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("leader-demoted", RECONFIGURABLE, leaders::demoted),
     scenario("leader-unknown", RECONFIGURABLE, leaders::unknown),
     scenario("forged-datagram", ENCRYPTED, leaders::forged_datagram),
+    scenario("hung-disk-loses-the-election", USUAL_TICKS, health::hung_disk_loses_the_election),
+    scenario("hung-leader-is-replaced", USUAL_TICKS, health::hung_leader_is_replaced),
+    scenario("first-save-hangs", USUAL_TICKS, health::first_save_hangs),
+    scenario("two-of-five-disks-hang", health::FIVE, health::two_of_five_disks_hang),
+    scenario("slow-disk-loses-the-election", USUAL_TICKS, health::slow_disk_loses_the_election),
+    scenario("all-disks-slow", USUAL_TICKS, health::all_disks_slow),
+    scenario("leader-cannot-commit", USUAL_TICKS, health::leader_cannot_commit),
+    scenario("successor-hangs", RECONFIGURABLE, health::successor_hangs),
+    scenario("third-server-is-let-in", USUAL_TICKS, health::third_server_is_let_in),
 ];
 
 impl Scenario {

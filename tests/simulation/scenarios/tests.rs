@@ -9,6 +9,7 @@ use crate::{Options, Settings, World, simulate};
 use jute::Request;
 use std::ops::Range;
 use std::time::Duration;
+use verification::Mutant;
 
 /// The servers that crash while the clients work.
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +122,20 @@ fn run(seeds: Range<u64>, servers: u8, network: fn() -> Network, crashes: Crashe
             panic!("seed {seed}: {}\n{}", failure.what, failure.log.join("\n"));
         }
     }
+}
+
+#[test]
+fn health_scenarios_detect_their_mutants() {
+for (name, mutant) in [
+("first-save-hangs", Mutant::StalledDiskLeads),
+("hung-leader-is-replaced", Mutant::StalledDiskLeads),
+("successor-hangs", Mutant::TransferWaitsForSuccessor),
+("third-server-is-let-in", Mutant::LateVoterIgnored),
+] {
+let scenario = super::SCENARIOS.iter().find(|scenario| scenario.name == name);
+let result = scenario.expect("the scenario exists").run(1, mutant);
+assert!(result.is_err(), "{name}");
+}
 }
 
 #[test]

@@ -48,6 +48,7 @@ fn vote(count: u32, leader: u8, last_zxid: Zxid) -> Message<Numbers> {
         last_zxid,
         change: Zxid::ZERO,
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     };
     notification_of(count, PeerState::Looking(vote))
 }
@@ -64,6 +65,7 @@ fn nothing(leader: u8) -> Vote {
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
         has_membership: false,
+        penalty: zab::Penalty::NONE,
     }
 }
 
@@ -73,6 +75,7 @@ fn vote_by_members(count: u32, leader: u8) -> Message<Numbers> {
         current_epoch: Epoch(1),
         last_zxid: z(1, 9),
         has_membership: true,
+        penalty: zab::Penalty::NONE,
         ..nothing(leader)
     };
     notification_of(count, PeerState::Looking(vote))

@@ -12,7 +12,7 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::{
     Broadcast, Difference, DiskState, DurableMark, Entry, Follower, Leader, Lineage, Message,
-    Notification, PeerState, Role, Stage, State, StateSummary, Storage, Zab,
+    Role, Stage, State, StateSummary, Storage, Zab,
 };
 use znode::{SessionId, Txn, TxnBody};
 
@@ -96,13 +96,6 @@ impl Fixture {
         }))
     }
 
-    pub fn follower(&mut self) -> &mut Follower {
-        let Role::Following(follower) = &mut self.role else {
-            panic!("the server is not a follower")
-        };
-        follower
-    }
-
     pub fn leader(&mut self) -> &mut Leader<ZooKeeper> {
         let Role::Leading(leader) = &mut self.role else {
             panic!("the server is not a leader")
@@ -177,13 +170,7 @@ impl Fixture {
         self.link_layer.deadline(self.now, &self.state()) == Some(self.now)
     }
 
-    pub fn extends_timeout(&self) -> bool {
-        let until = self
-            .link_layer
-            .establish_deadline(self.now, &self.zab, &self.state());
-        assert!(until.is_none_or(|until| until > self.now));
-        until.is_some()
-    }
+    
 
     /// Queues a large message for `PEER`.
     pub fn occupy(&mut self, bytes: usize) {
@@ -235,14 +222,7 @@ pub fn sync(bytes: usize) -> PeerMsg {
     }))
 }
 
-pub fn new_leader(epoch: Epoch, last_zxid: Zxid) -> PeerMsg {
-    PeerMsg::Zab(Message::NewLeader(zab::NewLeader {
-        epoch,
-        last_zxid,
-        lineage: Lineage::default(),
-        counts: true,
-    }))
-}
+
 
 pub fn follower_info() -> PeerMsg {
     let accepted_epoch = Epoch(1);
@@ -267,8 +247,4 @@ pub fn ack(epoch: Epoch) -> PeerMsg {
     PeerMsg::Zab(Message::Ack(zab::Ack { epoch, zxid }))
 }
 
-/// Returns a notification for a round in the same epoch as `ROUND`.
-pub fn notification(count: u32, peer_state: PeerState) -> PeerMsg {
-    let round = Round { count, ..ROUND };
-    PeerMsg::Zab(Message::Notification(Notification { round, peer_state }))
-}
+

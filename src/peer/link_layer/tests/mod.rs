@@ -10,7 +10,7 @@ use fixture::*;
 use service::requests::forward::{Forward, StreamId};
 use types::quorum::Membership;
 use types::{Epoch, Zxid};
-use zab::{History, PeerState, Snapshot, Vote};
+use zab::{History, Snapshot};
 
 /// The size that fills a peer's queue, and a size that must be encoded in the background.
 const FULL: usize = 16 << 20;
@@ -172,7 +172,7 @@ fn one_long_message_at_a_time_is_encoded_in_the_background_and_sent_if_relevant(
             fixture.send(&message);
         }
         assert_eq!(fixture.sent(), [sync(0), proposal(2, 0)]);
-        assert!(fixture.extends_timeout());
+        assert!(fixture.link_layer.transferring(fixture.now).contains(PEER));
         if !is_of_use {
             fixture.leader().active = ServerSet::EMPTY;
         }
@@ -181,7 +181,7 @@ fn one_long_message_at_a_time_is_encoded_in_the_background_and_sent_if_relevant(
             .link_layer
             .on_encoded(fixture.now, &fixture.state(), encoded);
         assert_eq!(fixture.link_layer.transport.queued(PEER) > 0, is_of_use);
-        assert!(!fixture.extends_timeout());
+        assert!(!fixture.link_layer.transferring(fixture.now).contains(PEER));
     }
 }
 
@@ -235,7 +235,6 @@ fn links_are_reported_once_all_voters_are_up_or_the_timeout_has_passed() {
 #[test]
 fn lost_link_is_reported_immediately_if_the_actor_knows_its_links() {
     let mut fixture = Fixture::following();
-    fixture.peer.send_epoch_ended(ME, EPOCH);
     fixture.receive();
     fixture.link_layer.transport.links.on_port_closed(PEER);
     assert!(!fixture.is_ready());
@@ -243,141 +242,20 @@ fn lost_link_is_reported_immediately_if_the_actor_knows_its_links() {
     assert!(fixture.is_ready());
     assert!(matches!(fixture.arrival(), Some(Arrival::Links(up)) if up.is_empty()));
     fixture.links = Some(ServerSet::EMPTY);
-    assert!(matches!(fixture.arrival(), Some(Arrival::LeaderLost(PEER))));
+    
     assert!(!fixture.is_ready());
 }
 
 #[test]
-fn only_a_leader_notification_from_after_its_election_signals_its_loss() {
-    let looking = PeerState::Looking(Vote {
-        leader: PEER,
-        current_epoch: EPOCH,
-        last_zxid: Zxid::ZERO,
-        change: Zxid::ZERO,
-        has_membership: false,
-    });
-    // Try the round before the leader's election, that round, and the next one.
-    let has_left = |fixture: &Fixture, peer, peer_state| {
-        [4, 5, 6].map(|count| {
-            leader_loss::signals_leader_loss(
-                &fixture.state(),
-                peer,
-                &notification(count, peer_state),
-            )
-        })
-    };
+fn peer_is_transferring_while_its_message_is_encoded_or_arrives() {
     let mut fixture = Fixture::following();
-    assert_eq!(has_left(&fixture, OTHER, looking), [false; 3]);
-    assert_eq!(has_left(&fixture, PEER, looking), [false, false, true]);
-    assert_eq!(
-        has_left(&fixture, PEER, PeerState::Asking),
-        [false, false, true]
-    );
-    assert_eq!(
-        has_left(&fixture, PEER, PeerState::Following(OTHER)),
-        [false, true, true]
-    );
-    fixture.follower().epoch = Some(ROUND.epoch);
-    assert_eq!(has_left(&fixture, PEER, looking), [true; 3]);
-    assert!(matches!(
-        fixture.deliver(&notification(6, looking)),
-        Some(Arrival::LeaderLost(PEER))
-    ));
-    fixture.links = Some(ServerSet::EMPTY); // Even a link change is not delivered in between.
-    assert!(matches!(fixture.arrival(), Some(Arrival::Message(PEER, _))));
-}
-
-#[test]
-fn follower_redirects_a_server_that_tries_to_follow_it() {
-    let mut fixture = Fixture::following();
-    fixture.follower().leader = OTHER;
-    fixture.deliver(&follower_info());
-    assert_eq!(
-        fixture.sent(),
-        [notification(ROUND.count, PeerState::Following(OTHER))]
-    );
-}
-
-#[test]
-fn inactive_learner_is_notified_if_its_epoch_has_ended() {
-    for (active, epoch, is_expired) in [
-        (PEER, Epoch(1), false),
-        (OTHER, EPOCH, false),
-        (OTHER, Epoch(1), true),
-    ] {
-        let mut fixture = Fixture::leading();
-        fixture.leader().active = ServerSet::of(active);
-        fixture.deliver(&ack(epoch));
-        fixture.sent();
-        assert_eq!(
-            fixture.peer.take_epoch_ended(),
-            is_expired.then_some((ME, epoch))
-        );
-    }
-    let state = Fixture::following().state();
-    assert!(!leader_loss::follows_in_epoch(&state, PEER, Epoch(1)));
-    assert!(!leader_loss::follows_in_epoch(&state, OTHER, EPOCH));
-}
-
-#[test]
-fn prospective_leader_loses_its_quorum_when_too_many_voters_are_in_a_later_round() {
-    let other_sends = |fixture: &mut Fixture, count, peer_state| {
-        let (state, notification) = (fixture.state(), notification(count, peer_state));
-        let ahead = &mut fixture.link_layer.ahead;
-        ahead.loses_quorum(&fixture.zab, &state, ME, OTHER, &notification)
-    };
-    let mut fixture = Fixture::leading();
-    let asking = notification(6, PeerState::Asking);
-    assert!(matches!(
-        fixture.deliver(&asking),
-        Some(Arrival::Message(..))
-    ));
-    assert!(!other_sends(&mut fixture, 5, PeerState::Asking));
-    assert!(!other_sends(&mut fixture, 6, PeerState::Following(PEER)));
-    assert!(other_sends(&mut fixture, 6, PeerState::Asking));
-    assert!(matches!(
-        fixture.deliver(&asking),
-        Some(Arrival::QuorumLost)
-    ));
-    fixture.leader().round.count = 6;
-    assert!(
-        !other_sends(&mut fixture, 7, PeerState::Asking),
-        "the first peer can join in the new round"
-    );
-    fixture.links = Some(ServerSet::of(OTHER));
-    assert!(
-        other_sends(&mut fixture, 7, PeerState::Asking),
-        "the first peer cannot join without a link"
-    );
-    fixture.leader().serving = true;
-    assert!(!other_sends(&mut fixture, 7, PeerState::Asking));
-}
-
-#[test]
-fn follower_waits_for_an_announced_transfer_until_it_arrives() {
-    let mut fixture = Fixture::following();
-    for (message, waits) in [
-        (new_leader(EPOCH, Zxid::ZERO), false),
-        (new_leader(EPOCH, zxid(1)), true),
-        (sync(0), false),
-        (sync(LARGE), true),
-        (new_leader(EPOCH, zxid(1)), false),
-        (new_leader(Epoch(3), zxid(1)), true),
-    ] {
-        fixture.now += fixture.zab.config.peer_timeout;
-        fixture.deliver(&message);
-        assert_eq!(fixture.extends_timeout(), waits, "{message}");
-    }
-}
-
-#[test]
-fn leader_waits_for_followers_only_with_a_quorum_and_for_its_disk_only_as_sole_voter() {
-    for (voters, pending_saves, waits) in [(1, 0, false), (1, 1, true), (3, 0, true), (5, 1, false)]
-    {
-        let mut fixture = Fixture::leading();
-        fixture.zab.config.membership = Membership::majority((1..=voters).map(ServerId).collect());
-        fixture.pending_saves = pending_saves;
-        fixture.link_layer.waiting.insert(PEER);
-        assert_eq!(fixture.extends_timeout(), waits, "{voters}");
-    }
+    let transferring = |fixture: &Fixture| fixture.link_layer.transferring(fixture.now);
+    fixture.deliver(&sync(0));
+    assert_eq!(transferring(&fixture), ServerSet::EMPTY);
+    fixture.deliver(&sync(LARGE));
+    assert_eq!(transferring(&fixture), ServerSet::of(PEER));
+    fixture.now += TRANSFER_WINDOW;
+    assert_eq!(transferring(&fixture), ServerSet::EMPTY);
+    fixture.link_layer.waiting.insert(OTHER);
+    assert_eq!(transferring(&fixture), ServerSet::of(OTHER));
 }

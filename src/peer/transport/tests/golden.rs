@@ -149,6 +149,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         last_zxid: ZXID,
         change: AFTER,
         has_membership: true,
+        penalty: zab::Penalty::NONE,
     };
     let peer_states = [
         PeerState::Looking(vote),
@@ -206,7 +207,9 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         })
     });
     let others = [
-        Message::FollowerInfo(zab::FollowerInfo {
+        Message::Notice(zab::Notice::NotLeading(Some(EPOCH))),
+Message::Notice(zab::Notice::Leading { round, established: true }),
+Message::FollowerInfo(zab::FollowerInfo {
             accepted_epoch: EPOCH,
         }),
         Message::NewEpoch(zab::NewEpoch {
@@ -339,7 +342,7 @@ fn datagrams() -> Vec<Vec<u8>> {
         }),
         write(&|datagram| wire::write_ack(datagram, own, &ack)),
         write(&|datagram| wire::write_request(datagram, own, &request)),
-        write(&|datagram| wire::write_epoch_ended(datagram, own, EPOCH)),
+        
         write(&|datagram| wire::write_heartbeat(datagram, own, heartbeat)),
     ]
 }
@@ -358,7 +361,7 @@ fn wire_format_matches_the_golden_file() {
             Datagram::Fragment(_) => "fragment",
             Datagram::Ack(_) => "acknowledgement",
             Datagram::Request(_) => "request",
-            Datagram::EpochEnded(_) => "epoch ended",
+            
             Datagram::LinkHeartbeat(_) => "heartbeat",
         };
         line(&format!("datagram {name}"), &datagram)

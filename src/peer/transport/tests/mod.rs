@@ -359,16 +359,7 @@ fn a_request_reaches_the_peer_and_only_the_latest_counts() {
     assert!(net.servers[1].take_requests().is_empty());
 }
 
-#[test]
-fn only_the_latest_epoch_ended_notice_counts() {
-    let mut net = Net::loopback(0, 1);
-    for epoch in [3, 4] {
-        net.servers[0].send_epoch_ended(ServerId(2), Epoch(epoch));
-        net.run(|_| false);
-    }
-    let notices = [(); 2].map(|()| net.servers[1].take_epoch_ended());
-    assert_eq!(notices, [Some((ServerId(1), Epoch(4))), None]);
-}
+
 
 #[test]
 fn authenticated_member_cannot_impersonate_another() {

@@ -3,7 +3,10 @@
 
 use super::{Ensemble, LOOPBACK, NETWORK};
 use crate::Settings;
+use peer::encoding::encode;
+use service::PeerMsg;
 use types::{Epoch, ServerId};
+use zab::{Message, Notice};
 
 /// Three voters and one observer.
 const WITH_OBSERVER: Settings = Settings {
@@ -77,8 +80,9 @@ fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
     let epoch = ensemble.state(follower).zab().epoch().unwrap();
     for (ended, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
         ensemble.world.iterate(leader, |server| {
-            let transport = &mut server.link_layer.transport;
-            transport.send_epoch_ended(ServerId(follower), ended);
+            let notice = PeerMsg::Zab(Message::Notice(Notice::NotLeading(Some(ended))));
+let (now, bytes) = (server.io.now, encode(&notice).expect("the message is small"));
+server.link_layer.transport.send(now, ServerId(follower), None, bytes);
         });
         ensemble.run_ms(1);
         assert_eq!(ensemble.state(follower).serving(), still_serves, "{ended}");
@@ -120,24 +124,18 @@ fn prospective_leader_that_loses_its_last_follower_joins_the_next_election() {
 
 #[test]
 fn sole_voter_waits_for_its_disk_beyond_init_limit() {
-    let extends_timeout = |ensemble: &Ensemble, sid| {
-        let (server, now) = (ensemble.server(sid), ensemble.world.now);
-        let (zab, state) = (server.replica().zab(), server.state().zab());
-        server
-            .link_layer
-            .establish_deadline(now, zab, state)
-            .is_some()
-    };
+    
     let alone = Settings {
         servers: 1,
         ..LOOPBACK
     };
     let mut ensemble = Ensemble::start(alone, 1);
-    assert!(ensemble.state(1).zab().is_leading() && ensemble.leaders().is_empty());
-    assert!(extends_timeout(&ensemble, 1), "nothing is durable yet");
-    ensemble.run_ms(100);
-    assert!(ensemble.leaders() == [1] && !extends_timeout(&ensemble, 1));
-    // If other servers could lead, initLimit applies.
-    let ensemble = Ensemble::start(LOOPBACK, 1);
-    assert!(ensemble.sids().all(|sid| !extends_timeout(&ensemble, sid)));
+    ensemble.world.kill(1);
+ensemble.world.machine(1).flush = std::time::Duration::from_secs(25);
+ensemble.world.start(1);
+let epoch = ensemble.state(1).zab().epoch();
+// The server saves its promise, and then the epoch.
+ensemble.run_ms(60_000);
+assert_eq!(ensemble.leaders(), [1]);
+assert_eq!(ensemble.state(1).zab().epoch(), epoch);
 }

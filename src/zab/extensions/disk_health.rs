@@ -1,0 +1,137 @@
+//! Disk health: keeping leadership away from a slow disk.
+//!
+//! A server whose disk hangs still sends heartbeats and votes, so no timeout detects it. The
+//! runtime therefore reports the [`DiskHealth`], and the actor applies four rules:
+//!
+//! 1. A candidate with a healthy disk beats any candidate with a slow disk.
+//! 2. A server with a stalled disk is not a candidate, and it steps down if it is a prospective
+//!    leader that still has to save its epoch.
+//! 3. An established leader with a stalled disk steps down if its followers commit without it.
+//! 4. An established leader steps down if it commits nothing for
+//!    [`Config::commit_timeout`](crate::Config::commit_timeout).
+//!
+//! The difficult case is an ensemble in which *all* disks are slow, for example on a shared
+//! machine. It must keep one leader and work slowly. A slow disk is therefore only a disadvantage
+//! in an election. A disk is stalled only while a save takes much longer than the previous one, so
+//! each server abandons at most one attempt to lead before it has measured its disk. Rule 3 needs
+//! evidence that other disks are faster. A server that every quorum needs never steps aside.
+//!
+//! The reports may be late or wrong. They affect only who leads, so safety does not depend on them.
+//!
+//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D140 in `spec/deviations.toml`.
+
+use crate::actor::{Timer, Zab};
+use crate::history::Payload;
+use crate::mutant;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::State;
+use crate::step::Step;
+use serde::{Deserialize, Serialize};
+use types::ServerId;
+use types::quorum::ServerSet;
+
+/// How quickly a server's disk completes saves, as its runtime has measured it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DiskHealth {
+    /// No recent save took longer than [`Config::disk_timeout`](crate::Config::disk_timeout).
+    #[default]
+    Healthy,
+    /// The latest save took longer than that limit, but it completed.
+    Slow,
+    /// A save is pending for longer than that limit, and for much longer than the previous save
+    /// took. It may never complete.
+    Stalled,
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns whether a server should leave leadership to others because its disk is stalled. That
+    /// is pointless if the other reachable voters are not a quorum: any leader would have to wait
+    /// for the same disk.
+    pub(crate) fn stands_aside_for_disk(&self, me: ServerId, state: &State<P>) -> bool {
+        let stands_aside = state.disk_health == DiskHealth::Stalled && {
+            let others = self.reachable_voters(state).difference(&ServerSet::of(me));
+            self.is_quorum(self.voter_config(state), &others)
+        };
+        mutant!(self.hooks, stands_aside = stands_aside_for_disk());
+        stands_aside
+    }
+}
+
+impl<P: Payload> Step<'_, '_, P> {
+    /// Handles a new measurement of this server's disk.
+    pub(crate) fn on_disk(&mut self, health: DiskHealth) -> StepOutcome {
+        if self.state.disk_health == health {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        let before = self.candidacy();
+        self.state.to_mut().disk_health = health;
+        self.reconsider_candidacy(before, ElectionReason::DiskStalled)
+    }
+
+    /// Leader: steps down if discovery waits for its stalled disk. After discovery, the followers
+    /// can commit without that disk, so the leader first waits for [`Timer::Disk`].
+    pub(crate) fn check_own_disk(&mut self) -> StepOutcome {
+        if self.state.disk_health != DiskHealth::Stalled {
+            return StepOutcome::Handled;
+        }
+        if self.state.broadcast().is_none() && self.zab.stands_aside_for_disk(self.me, self.state) {
+            return self.step_down(ElectionReason::DiskStalled);
+        }
+        self.set_timer(Timer::Disk);
+        StepOutcome::Handled
+    }
+
+    /// Leader: steps down if its disk is still stalled, and a quorum has saved what it has not.
+    ///
+    /// Disks that share a device stall and recover at almost the same time. A new leader would not
+    /// help in that case, and the election would disconnect all clients.
+    pub(crate) fn on_disk_timeout(&mut self) -> StepOutcome {
+        let Some(leader) = self.state.leading() else {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        };
+        let (durable, storage) = (self.state.durable, &self.state.storage);
+        let is_overtaken = leader.established()
+            && (durable.last_zxid < self.state.committed
+                || durable.current_epoch < storage.current_epoch);
+        if is_overtaken && self.zab.stands_aside_for_disk(self.me, self.state) {
+            return self.step_down(ElectionReason::DiskStalled);
+        }
+        self.check_own_disk()
+    }
+
+    /// Leader: restarts [`Timer::Commit`] if a proposal is waiting for its commit. A sole voter has
+    /// no such timer, because no other server could do better.
+    pub(crate) fn expect_commit(&mut self) {
+        if self.awaits_commit() && !self.is_quorum_with_me(&ServerSet::EMPTY) {
+            self.set_timer(Timer::Commit);
+        }
+    }
+
+    /// Leader: steps down because no quorum has saved its oldest proposal in time. It keeps waiting
+    /// while a voter that has fallen behind receives the data that it lacks.
+    pub(crate) fn on_commit_timeout(&mut self) -> StepOutcome {
+        if !self.awaits_commit() || self.is_quorum_with_me(&ServerSet::EMPTY) {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        let (broadcast, committed) = (self.broadcast(), self.state.committed);
+        let acked = |id: ServerId| match id == self.me {
+            true => Some(self.state.durable.last_zxid),
+            false => broadcast.acked.get(&id).copied(),
+        };
+        let mut receivers = self.transfer_peers().iter();
+        if receivers.any(|peer| acked(peer) < Some(committed)) {
+            self.set_timer(Timer::Commit);
+            return StepOutcome::Handled;
+        }
+        let voters = self.voter_config().voters();
+        let late = voters.iter().filter(|id| acked(*id) <= Some(committed));
+        self.step_down(ElectionReason::CannotCommit(late.collect()))
+    }
+
+    /// Returns whether this server is an established leader with an uncommitted proposal.
+    fn awaits_commit(&self) -> bool {
+        let broadcast = self.state.broadcast();
+        broadcast.is_some_and(|broadcast| broadcast.established)
+            && self.state.committed < self.state.storage.history.last_zxid()
+    }
+}

@@ -1,0 +1,154 @@
+//! Leaving a role that cannot succeed, without waiting for syncLimit or initLimit.
+//!
+//! A leader that has stepped down, or that restarted quickly, is still reachable, and its learners
+//! would follow it until their timers expire. In ZooKeeper, a closed TCP connection prevents this.
+//! Here a learner leaves when it receives one of these messages from its leader:
+//!
+//! * a vote that the leader cast after it was elected;
+//! * [`Notice::NotLeading`], the response to a status message that the sender no longer expects.
+//!
+//! Conversely, a prospective leader takes no part in elections, and its learners may be unable to
+//! give it a quorum: their disks may hang or be empty. It gives way to a voter that will not join
+//! it, because that voter is in a later round or is a leader itself. The next election then
+//! includes both servers.
+//!
+//! A server never leaves its role in the step that handles such a message. It starts
+//! [`Timer::Abandon`], which fires at once and has the same effect as any other timeout. Safety
+//! therefore does not depend on these rules, and a model's budget for timeouts also limits the
+//! elections that a duplicated message can cause.
+//!
+//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
+
+use crate::actor::{Elections, Timer};
+use crate::history::Payload;
+use crate::message::{Ack, AckEpoch, Message, Notice};
+use crate::mutant;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::Role;
+use crate::step::Step;
+use crate::vote::{Notification, PeerState};
+use types::quorum::ServerSet;
+use types::{Round, ServerId};
+
+impl<P: Payload> Step<'_, '_, P> {
+    /// Sends [`Notice::NotLeading`] if `message` shows that `peer` follows this server in vain.
+    pub(crate) fn notify_stray_learner(&mut self, peer: ServerId, message: &Message<P>) {
+        let epoch = match message {
+            // A LOOKING server may still win the election that its learner has already concluded.
+            Message::FollowerInfo(_) if self.state.following().is_some() => None,
+            Message::Ack(Ack { epoch, .. }) | Message::AckEpoch(AckEpoch { epoch, .. }) => {
+                // A leader may move to the next epoch and keep its active learners.
+                let still_leads = self.state.leading().is_some_and(|leader| {
+                    leader.epoch() == Some(*epoch) || leader.active.contains(peer)
+                });
+                if still_leads {
+                    return;
+                }
+                Some(*epoch)
+            }
+            _ => return,
+        };
+        self.send(peer, Message::Notice(Notice::NotLeading(epoch)));
+    }
+
+    /// Prospective leader: sends [`Notice::Leading`] to the voters that have not joined it. One of
+    /// them may have won an election too.
+    pub(crate) fn notify_rivals(&mut self) {
+        let leader = self.leader();
+        if leader.established() || self.zab.config.elections == Elections::External {
+            return;
+        }
+        let (round, established) = (leader.round, false);
+        let joined = leader.active.union(&ServerSet::of(self.me));
+        for peer in self.voter_config().voters().difference(&joined).iter() {
+            let notice = Notice::Leading { round, established };
+            self.send(peer, Message::Notice(notice));
+        }
+    }
+
+    /// Handles a peer's notice about its role.
+    pub(crate) fn on_notice(&mut self, peer: ServerId, notice: Notice) -> StepOutcome {
+        match (&self.state.role, notice) {
+            (Role::Following(follower), Notice::NotLeading(epoch))
+                if follower.leader == peer && follower.epoch == epoch =>
+            {
+                self.set_timer(Timer::Abandon);
+            }
+            (Role::Leading(leader), Notice::Leading { established, .. })
+                if leader.established() && !established =>
+            {
+                let (round, established) = (leader.round, true);
+                let response = Notice::Leading { round, established };
+                self.send(peer, Message::Notice(response));
+            }
+            (Role::Leading(leader), Notice::Leading { round, .. })
+                if round > leader.round || !self.is_quorum_with_me(&leader.active) =>
+            {
+                self.give_way_to(peer);
+            }
+            _ => return StepOutcome::Ignored(Ignored::Obsolete),
+        }
+        StepOutcome::Handled
+    }
+
+    /// Abandons this server's role if the vote of a LOOKING `peer` shows that it cannot succeed.
+    pub(crate) fn check_role_against_vote(&mut self, peer: ServerId, notification: &Notification) {
+        let round = notification.round;
+        match &self.state.role {
+            Role::Following(follower) if follower.leader == peer => {
+                // Votes from before the leader's election may arrive late. The leader has accepted
+                // its own epoch, and has entered no round below the first one of that epoch since.
+                let has_left = match follower.epoch {
+                    Some(epoch) => round >= Round::first(epoch),
+                    None => round > follower.round,
+                };
+                if has_left {
+                    self.set_timer(Timer::Abandon);
+                }
+            }
+            Role::Leading(leader) if round > leader.round => {
+                // A vote that this server would ignore cannot bring both into the same election.
+                let is_usable = match &notification.peer_state {
+                    PeerState::Looking(vote) => {
+                        self.is_valid_vote(peer, vote) && self.may_cooperate_with(vote.leader)
+                    }
+                    _ => true,
+                };
+                if is_usable {
+                    self.give_way_to(peer);
+                }
+            }
+            Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
+        }
+    }
+
+    /// Leader: abandons its attempt to become established, so that the voter `peer` can take part
+    /// in the next one. It does not interrupt a state transfer.
+    fn give_way_to(&mut self, peer: ServerId) {
+        let gives_way = self.is_establishing()
+            && !self.needs_more_time()
+            && self.is_voter(peer)
+            && self.may_cooperate_with(peer);
+        mutant!(self.hooks, gives_way = gives_way());
+        if gives_way {
+            self.set_timer(Timer::Abandon);
+        }
+    }
+
+    fn may_cooperate_with(&self, server: ServerId) -> bool {
+        !self.is_unreachable(server) && !self.state.diverged.contains_key(&server)
+    }
+
+    /// Leaves a role that a message has shown to be futile.
+    pub(crate) fn on_abandon_timeout(&mut self) -> StepOutcome {
+        match &self.state.role {
+            Role::Following(follower) => {
+                self.step_down(ElectionReason::LeaderSteppedDown(follower.leader))
+            }
+            Role::Leading(leader) if !leader.established() => {
+                self.step_down(ElectionReason::GaveWay)
+            }
+            Role::Looking(_) | Role::Leading(_) => StepOutcome::Ignored(Ignored::Obsolete),
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Tests of disk health, notices, leadership transfer and long state transfers.
+//! Spec: `spec/1-election.md`.
+
+use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s};
+use crate::sim::Sim;
+use types::quorum::ServerSet;
+use types::{Epoch, Round};
+use zab::{
+    DiskHealth, ElectionReason, Ignored, Message, Msg, Notice, Notification, PeerState, Role,
+    StepOutcome, Timer,
+};
+
+const STALLED: Msg<Numbers> = Msg::Disk(DiskHealth::Stalled);
+
+fn set(ids: &[u8]) -> ServerSet {
+    ids.iter().copied().map(s).collect()
+}
+
+/// Returns three servers that serve in epoch 1 under server 3.
+fn established() -> Cluster {
+    Sim::established(config(3, 0), 1).cluster
+}
+
+/// Returns three servers that have elected server 3. It has proposed epoch 1, but has not saved it.
+fn elected() -> Cluster {
+    let mut cluster = Cluster::new(config(3, 0));
+    let started = [1, 2, 3].map(|id| cluster.start(s(id)).sent);
+    let mut queue: Vec<Envelope> = started.into_iter().flatten().collect();
+    while !queue.is_empty() {
+        let envelope = queue.remove(0);
+        queue.extend(cluster.deliver(&envelope).sent);
+    }
+    assert_eq!(cluster.state(s(3)).epoch(), Some(Epoch(1)));
+    cluster
+}
+
+fn send(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Effects {
+    let (src, dst) = (s(from), s(to));
+    cluster.deliver(&Envelope { src, dst, message })
+}
+
+fn asking(round: Round) -> Message<Numbers> {
+    let peer_state = PeerState::Asking;
+    Message::Notification(Notification { round, peer_state })
+}
+
+fn starts(effects: &Effects, timer: Timer) -> bool {
+    let mut timers = effects.timers.iter();
+    timers.any(|(set, duration)| *set == timer && duration.is_some())
+}
+
+fn election(reason: ElectionReason) -> StepOutcome {
+    StepOutcome::StartedElection(reason)
+}
+
+#[test]
+fn slow_or_yielding_server_wins_only_if_the_others_are_no_better() {
+    for report in [Msg::Disk(DiskHealth::Slow), Msg::Yield(true)] {
+        for (affected, winner) in [(&[3][..], 2), (&[2, 3], 1), (&[1, 2, 3], 3)] {
+            let mut sim = Sim::started(config(3, 0), 1);
+            for id in affected {
+                sim.input(s(*id), report.clone());
+                let again = sim.cluster.input(s(*id), report.clone()).outcome;
+                assert_eq!(again, StepOutcome::Ignored(Ignored::Duplicate));
+            }
+            sim.until("all servers serve", Sim::all_serve);
+            assert_eq!(sim.leader(), Some(s(winner)), "{report:?} at {affected:?}");
+        }
+    }
+}
+
+#[test]
+fn prospective_leader_with_a_stalled_disk_steps_down_unless_it_is_needed() {
+    let mut cluster = elected();
+    let outcome = cluster.input(s(3), STALLED).outcome;
+    assert_eq!(outcome, election(ElectionReason::DiskStalled));
+    assert!(!cluster.zab.may_lead(s(3), cluster.state(s(3))));
+
+    let mut cluster = elected();
+    cluster.input(s(3), Msg::Links(set(&[1])));
+    assert_eq!(cluster.input(s(3), STALLED).outcome, StepOutcome::Handled);
+    let outcome = cluster.input(s(3), Msg::Links(set(&[1, 2]))).outcome;
+    assert_eq!(outcome, election(ElectionReason::DiskStalled));
+}
+
+#[test]
+fn established_leader_with_a_stalled_disk_steps_down_once_the_others_commit_without_it() {
+    let mut cluster = established();
+    let proposals = cluster.input(s(3), Msg::Propose(1)).sent;
+    assert!(starts(&cluster.input(s(3), STALLED), Timer::Disk));
+    assert!(starts(&cluster.fire(s(3), Timer::Disk), Timer::Disk));
+    for proposal in &proposals {
+        cluster.deliver(proposal);
+        for ack in cluster.flush(proposal.dst, 1).sent {
+            cluster.deliver(&ack);
+        }
+    }
+    let outcome = cluster.fire(s(3), Timer::Disk).outcome;
+    assert_eq!(outcome, election(ElectionReason::DiskStalled));
+    assert!(!cluster.fire(s(3), Timer::Disk).changed);
+}
+
+#[test]
+fn leader_that_cannot_commit_steps_down_and_names_the_late_voters() {
+    let mut cluster = established();
+    assert!(!cluster.fire(s(3), Timer::Commit).changed, "it is idle");
+    assert!(starts(&cluster.input(s(3), Msg::Propose(1)), Timer::Commit));
+    assert!(!starts(&cluster.input(s(3), Msg::Propose(2)), Timer::Commit));
+    cluster.flush(s(3), 2);
+    let outcome = cluster.fire(s(3), Timer::Commit).outcome;
+    assert_eq!(outcome, election(ElectionReason::CannotCommit(set(&[1, 2]))));
+}
+
+#[test]
+fn leader_waits_for_its_commit_while_a_lagging_voter_receives_data() {
+    let mut sim = Sim::established(config(3, 0), 1);
+    sim.isolate(s(1));
+    assert!(sim.write(1));
+    sim.run_ms(100);
+    let mut cluster = sim.cluster;
+    cluster.input(s(3), Msg::Propose(2));
+    cluster.input(s(3), Msg::Transferring(set(&[1])));
+    assert!(starts(&cluster.fire(s(3), Timer::Commit), Timer::Commit));
+    cluster.input(s(3), Msg::Transferring(set(&[2])));
+    assert!(cluster.fire(s(3), Timer::Commit).changed);
+}
+
+#[test]
+fn follower_leaves_only_for_a_vote_from_after_the_election() {
+    for (mut cluster, later) in [
+        (established(), Round::first(Epoch(1))),
+        (elected(), Round::first(Epoch(0)).next(Epoch(0))),
+    ] {
+        let mut leaves = |from, round| starts(&send(&mut cluster, from, 1, asking(round)), Timer::Abandon);
+        assert!(!leaves(3, Round::first(Epoch(0))) && !leaves(2, later));
+        assert!(leaves(3, later));
+        let outcome = cluster.fire(s(1), Timer::Abandon).outcome;
+        assert_eq!(outcome, election(ElectionReason::LeaderSteppedDown(s(3))));
+        assert!(!cluster.fire(s(1), Timer::Abandon).changed);
+    }
+}
+
+#[test]
+fn server_that_no_longer_leads_notifies_its_learners() {
+    let mut cluster = established();
+    let ack = cluster.fire(s(1), Timer::Heartbeat).sent.remove(0);
+    assert!(cluster.deliver(&ack).sent.is_empty());
+    cluster.input(s(3), Msg::Yield(true));
+    let notice = cluster.deliver(&ack).sent.remove(0);
+    assert!(starts(&cluster.deliver(&notice), Timer::Abandon));
+
+    let mut cluster = elected();
+    let info = cluster.fire(s(1), Timer::Heartbeat).sent.remove(0).message;
+    let notice = send(&mut cluster, 1, 2, info).sent.remove(0).message;
+    assert_eq!(notice, Message::Notice(Notice::NotLeading(None)));
+    assert!(!starts(&send(&mut cluster, 2, 1, notice.clone()), Timer::Abandon));
+    assert!(!starts(&send(&mut established(), 3, 1, notice.clone()), Timer::Abandon));
+    assert!(starts(&send(&mut cluster, 3, 1, notice), Timer::Abandon));
+}
+
+#[test]
+fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
+    let (first, later) = (Round::first(Epoch(0)), Round::first(Epoch(5)));
+    let gives_way = |cluster: &mut Cluster, round| starts(&send(cluster, 1, 3, asking(round)), Timer::Abandon);
+    assert!(!gives_way(&mut established(), later));
+    let mut cluster = elected();
+    assert!(!gives_way(&mut cluster, first));
+    cluster.input(s(3), Msg::Transferring(set(&[2])));
+    assert!(!gives_way(&mut cluster, later));
+    cluster.input(s(3), Msg::Transferring(set(&[])));
+    assert!(gives_way(&mut cluster, later));
+    let outcome = cluster.fire(s(3), Timer::Abandon).outcome;
+    assert_eq!(outcome, election(ElectionReason::GaveWay));
+}
+
+#[test]
+fn init_limit_is_extended_during_and_after_a_transfer_that_matters() {
+    for (id, peer, unrelated) in [(1, 3, 2), (3, 1, 9)] {
+        let mut cluster = elected();
+        cluster.input(s(id), Msg::Transferring(set(&[peer])));
+        assert!(starts(&cluster.fire(s(id), Timer::Establish), Timer::Establish));
+        let ended = Msg::Transferring(set(&[unrelated]));
+        assert!(starts(&cluster.input(s(id), ended.clone()), Timer::Establish));
+        assert!(!cluster.input(s(id), ended).changed);
+        cluster.fire(s(id), Timer::Establish);
+        assert!(matches!(cluster.state(s(id)).role(), Role::Looking(_)));
+    }
+}
