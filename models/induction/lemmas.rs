@@ -549,6 +549,6 @@ fn commit_is_valid(facts: &Facts, envelope: &Envelope) -> bool {
 fn is_never_sent(message: &Message<Writes>) -> bool {
     matches!(
         message,
-        Message::Reject(_) | Message::Inform(_) | Message::Notification(_)
+        Message::Reject(_) | Message::Inform(_) | Message::Fetch(_) | Message::Notification(_)
     )
 }

@@ -119,6 +119,7 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Leader<Wr
                     epoch,
                     initial: start.initial,
                     acked: acked.clone(),
+progress: BTreeMap::new(),
                     recovering: BTreeMap::new(),
                     incarnations: BTreeMap::new(),
                     established,

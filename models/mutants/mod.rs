@@ -13,7 +13,7 @@ use crate::bugs;
 use crate::bugs::case::{Case, case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Weights};
-use crate::zab::features::{DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, WEIGHTS, WIPE};
+use crate::zab::features::{DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE};
 use explore::exploration::MutantCase;
 use verification::Mutant;
 
@@ -102,6 +102,9 @@ pub const ALL: &[Case] = &[
     case("promise_before_saved", Mutant::PromiseBeforeSaved)
         .within("zab", Bounds::new(3, 0, 0, 0).with(PENDING))
         .violates("durable_before_sent"),
+    case("log_kept_for_stalled_learner", Mutant::LogKeptForStalledLearner)
+        .within("progress", Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS))
+        .violates("retained_log_bounded"),
     case("no_trunc", Mutant::NoTrunc)
         .within("zab", Bounds::new(3, 2, 2, 0))
         .violates("prefix_consistency"),

@@ -191,6 +191,10 @@ Message::Reject(_) => (
             format!("Commit {zxid}"),
             "A quorum has saved all transactions up to this zxid, so they are committed.",
         ),
+        Message::Fetch(zab::Fetch { after, .. }) => (
+            format!("Fetch after {after}"),
+            "A learner asks the leader for transactions that it lacks.",
+        ),
         Message::Inform(zab::Inform { entry, .. }) => (
             format!("Inform {}", Writes::describe(&entry.txn)),
             "The leader sends a committed transaction to a non-voting server.",

@@ -34,7 +34,8 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
             | Message::Propose(_)
             | Message::Ack(_)
             | Message::Commit(_)
-            | Message::Inform(_) => {}
+            | Message::Fetch(_)
+| Message::Inform(_) => {}
         }
     }
     // A leader that is waiting for more promises may still adopt a history that a follower has

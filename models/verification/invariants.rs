@@ -22,6 +22,7 @@ macro_rules! ensure {
 mod diagnosis;
 mod election;
 mod lineage;
+mod progress;
 mod reconfiguration;
 mod record;
 mod synchronization;
@@ -33,6 +34,7 @@ pub use synchronization::leaves_behind;
 use diagnosis::{entry, history, list, servers};
 use election::*;
 use lineage::*;
+use progress::*;
 use reconfiguration::*;
 use synchronization::*;
 use types::persistent::Vector;
@@ -553,6 +555,7 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
         | Message::Sync(_)
         | Message::NewLeader(_)
         | Message::Propose(_)
+        | Message::Fetch(_)
         | Message::Commit(_)
         | Message::Inform(_) => true,
     }
@@ -604,6 +607,7 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         commit_held of Pair / follower_delivered of Pair,
         up_to_date of Record / serving_adopted_history of Server,
         late_joiner_caught_up of Record / late_joiner_behind of Pair,
+        retained_log_bounded of Pair / log_kept_for_learner of Pair,
         reconfigured_by_both of Ensemble / reconfiguration_delivered of Record,
         standalone_writes_kept of Server / peer_rejected of Pair,
         activated_after_commit of Server / membership_activated of Server,

@@ -129,6 +129,8 @@ EpochBelowRound,
         ReportCountsAsAck,
         /// The leader counts acknowledgements from earlier epochs.
         StaleAckCounts,
+/// The leader keeps every transaction that an active learner has not acknowledged, without a limit.
+LogKeptForStalledLearner,
 
         // The following mutants reproduce historical bugs; see `spec/bugs.md`.
 

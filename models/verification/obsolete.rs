@@ -208,6 +208,8 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 }
                 Leadership::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
             },
+            // Only models that keep all messages use flow control.
+            Message::Fetch(_) => false,
             // A notice only starts a timer, and the checker may fire any timer at any time.
 Message::Notice(_) => true,
 // A rejection is sent only once, and only after a fault.
@@ -347,7 +349,7 @@ fn is_irrelevant_to_follower<P: Payload>(
             PeerState::Following(_) | PeerState::Leading { .. } => true,
         },
         // Only leaders handle these.
-        Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) => true,
+        Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) | Message::Fetch(_) => true,
         Message::Notice(_) => true,
 Message::Reject(_) => false,
         // A follower accepts these only from its leader.

@@ -112,6 +112,10 @@ Message::FollowerInfo(m) => self.promised(&mut m.accepted_epoch),
                 self.position(&mut m.epoch, &mut m.after);
                 m.entry = self.entry(&m.entry)?;
             }
+            Message::Fetch(m) => {
+            self.position(&mut m.epoch, &mut m.after);
+            self.zxid(&mut m.through);
+            }
             Message::Ack(m) => self.position(&mut m.epoch, &mut m.zxid),
             Message::Commit(m) => self.position(&mut m.epoch, &mut m.zxid),
         }

@@ -71,6 +71,7 @@ impl<P: Payload> Rename for State<P> {
         }
         self.links.iter_mut().for_each(|links| links.rename(names));
 self.transferring.rename(names);
+        self.congested.rename(names);
     }
 }
 
@@ -93,6 +94,7 @@ impl<P: Payload> Rename for Leader<P> {
                 }
             }
             Stage::Broadcast(broadcast) => {
+                rename_keys(&mut broadcast.progress, names);
                 rename_keys(&mut broadcast.acked, names);
                 rename_keys(&mut broadcast.recovering, names);
                 rename_keys(&mut broadcast.incarnations, names);
@@ -120,6 +122,7 @@ impl<P: Payload> Rename for Message<P> {
             Self::FollowerInfo(_) | Self::Notice(_)
             | Self::Propose(_)
             | Self::Ack(_)
+            | Self::Fetch(_)
             | Self::Commit(_)
             | Self::Inform(_) => {}
         }

@@ -49,6 +49,8 @@ impl<P: Payload> WithHistory for State<P> {
 disk_health: self.disk_health,
 transferring: self.transferring,
 yields: self.yields,
+            congested: self.congested,
+            inflow: Default::default(), // No invariant reads it.
             role: match &self.role {
                 Role::Looking(election) => Role::Looking(election.clone()),
                 Role::Following(follower) => Role::Following(follower.clone()),

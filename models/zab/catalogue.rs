@@ -43,6 +43,7 @@ const ENSEMBLE: Setting = Setting {
     disks: Disks::Intact,
     links: false,
 health: false,
+    flow_control: false,
 };
 
 const REPLACED: Setting = Setting {
@@ -70,6 +71,16 @@ const HEALTH: Setting = Setting {
 name: "health",
 health: true,
 ..ENSEMBLE
+};
+
+const PROGRESS: Setting = Setting {
+name: "progress",
+flow_control: true,
+// With flow control, heartbeats detect stalls, and old messages can trigger new responses.
+heartbeats: true,
+keeps_obsolete: true,
+symmetry: false,
+..ZAB
 };
 
 const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
@@ -120,6 +131,18 @@ const REPLACED_DISK_INVARIANTS: &[&str] = &["leadership1", "leadership2", "histo
 /// Additional invariants that hold after one server has run standalone.
 const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
 
+/// The invariants of flow control, and those that it could break.
+const PROGRESS_INVARIANTS: &[&str] = &[
+"retained_log_bounded",
+"late_joiner_caught_up",
+"prefix_consistency",
+"integrity",
+"local_primary_order",
+"durable_before_sent",
+"history_consistency",
+"acknowledged_is_held",
+"commit_held",
+];
 /// Invariants that need three epochs.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
 
@@ -302,6 +325,12 @@ setting: HEALTH,
 about: "all four phases, with right or wrong reports about disks and transfers",
 bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
 invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
+},
+Spec {
+setting: PROGRESS,
+about: "the model zab with flow control: stalled learners, gap repair and a bounded log",
+bounds: &[Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS)],
+invariants: &[PROGRESS_INVARIANTS],
 },
 ];
 

@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use types::ServerId;
 use verification::Mutant;
 use verification::invariants::{Invariant, Record};
-use zab::{Config, Elections, Storage, Zab};
+use zab::{Config, Elections, FlowControl, Storage, Zab};
 
 pub use super::action::Action;
 
@@ -54,6 +54,8 @@ pub struct Setting {
 /// Whether servers receive reports about their disks and about transfers. If so, the link
 /// failure budget limits the number of these reports.
 pub health: bool,
+    /// Whether the servers use flow control, with every limit set to one transaction.
+    pub flow_control: bool,
 }
 
 impl Setting {
@@ -159,7 +161,7 @@ impl Environment {
         } else {
             setting
         };
-        let config = Config {
+        let mut config = Config {
             max_counter: bounds.max_counter,
             retain: 0,
             elections: setting.elections,
@@ -171,6 +173,20 @@ commit_timeout: timers::PEER,
             establish_timeout: timers::ESTABLISH,
             ..Config::new(bounds.membership())
         };
+        if setting.flow_control {
+        (config.learner_log_bytes, config.retain_bytes) = (1, 1);
+        (config.retain, config.repeat_window) = (2, 1);
+        config.flow_control = Some(FlowControl {
+        stall_timeout: std::time::Duration::ZERO,
+        probe_delay: timers::HEARTBEAT,
+        fetch_tick: timers::HEARTBEAT,
+        max_fetch_ticks: 1,
+        min_window_bytes: 1,
+        max_window_bytes: 1,
+        early_bytes: 1,
+        unsaved_bytes: 1,
+        });
+        }
         let invariants = Writes::invariants(ids);
         assert_eq!(invariants.len(), ids.len(), "unknown invariant in {ids:?}");
         let (properties, witnesses) = properties(&invariants, witnesses);

@@ -42,9 +42,11 @@ impl Timers {
 Timer::Abandon => 3,
 Timer::Disk => 4,
 Timer::Commit => 5,
+Timer::Probe => 6,
+Timer::Fetch => 7,
             Timer::Peer(ServerId(id)) => {
-                assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
-                6 + u32::from(id)
+            assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
+            7 + u32::from(id)
             }
         }
     }
@@ -91,7 +93,7 @@ Timer::Commit => 5,
 /// Returns the duration of a timer.
 pub fn duration(timer: Timer) -> Duration {
     match timer {
-        Timer::Heartbeat => HEARTBEAT,
+        Timer::Heartbeat | Timer::Probe | Timer::Fetch => HEARTBEAT,
         Timer::Finalize => FINALIZE,
         Timer::Establish => ESTABLISH,
         Timer::Peer(_) | Timer::Commit => PEER,

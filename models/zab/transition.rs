@@ -244,6 +244,10 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Links { links, .. }, _) => Input::Local(Msg::Links(links.servers())),
         (Action::Report { report, .. }, _) => Input::Local(report.input()),
 (Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
+        // The timers of flow control fire at least as often as the heartbeat.
+        (Action::Heartbeat(_), _) if state.inflow.has_gap() => {
+        return [Timer::Heartbeat, Timer::Fetch].map(Input::Timeout).into_iter().collect();
+        }
         (Action::Heartbeat(_), _) => Input::Timeout(Timer::Heartbeat),
         (Action::PeerTimeout { peer, .. }, _) => Input::Timeout(Timer::Peer(peer)),
         // These timers fire when a server receives no messages for a long time.

@@ -4,7 +4,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | [`link_layer`] | flow control, gap repair and link reports for the replica actor |
+//! | [`link_layer`] | encodes messages, and reports links, transfers and congestion to the actor |
 //! | [`transport`] | packs messages into datagrams, fragments large ones, sends link heartbeats |
 //! | [`channel`] | authenticates peers and encrypts datagrams |
 //! | [`peers`] | UDP sockets and name resolution |
@@ -20,7 +20,6 @@ mod keepalive;
 pub mod link_layer;
 mod offload;
 pub mod peers;
-pub mod resend;
 pub mod silence;
 mod sockets;
 pub mod transport;

@@ -15,7 +15,6 @@ use crate::timers::Timers;
 use members::PeerAddress;
 use peer::encoding::Encoded;
 use peer::link_layer::{Arrival, LinkLayer};
-use peer::resend::{Resend, Unaccepted};
 use peer::silence::{self, SilenceMonitor};
 use peer::transport::links::LinkHeartbeat;
 use peer::transport::{HeartbeatDatagram, Transport};
@@ -25,9 +24,8 @@ use service::clock::Time;
 use service::replica::{State, Timer};
 use service::{ClientOutput, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Id, Out};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 use storage::{Save, Saves};
 use tracing::Level;
@@ -68,21 +66,6 @@ pub trait Io {
     fn on_iteration_end(&mut self, _: &Replica, _: &State) {}
 }
 
-/// The timer on which the actor repeats its latest messages.
-const HEARTBEAT: Timer = Timer::Zab(zab::Timer::Heartbeat);
-
-/// How soon the heartbeat follows the last broadcast message of a burst.
-const EARLY_HEARTBEAT_DELAY: Duration = Duration::from_millis(10);
-
-/// Returns whether a message belongs to the broadcast phase.
-fn is_broadcast(message: &PeerMsg) -> bool {
-    use zab::Message::{Ack, Commit, Inform, Propose};
-    matches!(
-        message,
-        PeerMsg::Zab(Propose { .. } | Inform { .. } | Commit { .. } | Ack { .. })
-    )
-}
-
 /// The event loop of one server.
 pub struct EventLoop<S> {
     /// The machine that the server runs on.
@@ -100,11 +83,8 @@ pub struct EventLoop<S> {
     saves: Saves,
 disk: DiskMonitor,
 timers: Timers<Timer>,
-    resend: Resend,
-    /// The latest time at which the actor wants its heartbeat timer to fire.
-    heartbeat: Instant,
-    /// Whether the actor has sent a new broadcast message in this iteration.
-    sent_broadcast: bool,
+    /// The timers that were set without a delay. They fire at the end of this iteration.
+    deferred: BTreeSet<Timer>,
     /// The clock readings that the actor received last.
     time: Time,
     /// The transport's next heartbeat time when last checked, to detect that a heartbeat was sent.
@@ -130,8 +110,6 @@ impl<S: Io> EventLoop<S> {
         let me = replica.config().sid;
         let mut server = Self {
 disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
-            heartbeat: io.now(),
-            sent_broadcast: false,
             io,
             link_layer: LinkLayer::new(transport),
             me,
@@ -141,7 +119,7 @@ disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
             pending_saves: Vec::new(),
             saves: Saves::default(),
             timers: Timers::new(seed),
-            resend: Resend::default(),
+            deferred: BTreeSet::new(),
             time: Time::default(),
             next_link_heartbeat: None,
             state_logger: StateLogger::new(me),
@@ -182,19 +160,12 @@ disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
         let (journal, io) = (self.journal.as_mut(), &self.io);
         let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
         let mut out = Out::new();
-        let is_repeat = matches!(
-            input,
-            Input::Timeout(Timer::Zab(zab::Timer::Heartbeat) | Timer::Retransmit)
-        );
         let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
         input.run(&self.replica, &mut self.state, &mut out);
         if let (Some(journal), Some(record)) = (&mut self.journal, record) {
             journal.end(record, &out);
         }
-        self.execute(out, is_repeat, &description.unwrap_or_default());
-        if let Some(state) = self.state.as_ref().filter(|_| is_repeat) {
-            self.link_layer.on_repeated(state.zab());
-        }
+        self.execute(out, &description.unwrap_or_default());
     }
 
     /// Passes the clock readings to the actor if they have changed.
@@ -217,14 +188,14 @@ self.update_clock();
 
     /// Carries out the actor's commands. No command waits for a save, because the actor itself
     /// holds back the messages that depend on one.
-    fn execute(&mut self, out: Out<Replica>, is_repeat: bool, input: &str) {
+    fn execute(&mut self, out: Out<Replica>, input: &str) {
         // Read the clock lazily. A client's read request does not need it.
         let mut cached_now = None;
         let mut now = |io: &S| *cached_now.get_or_insert_with(|| io.now());
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => {
-                    self.send_to_peer(now(&self.io), to, &message, is_repeat);
+                    self.send_to_peer(now(&self.io), to, &message);
                 }
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
@@ -241,116 +212,68 @@ self.update_clock();
                 // These are inputs. The actor never sends them.
                 Command::Send(
                     _,
-                    Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Disk(_) | Msg::Transferring(_) | Msg::Client(_),
+                    Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Disk(_) | Msg::Transferring(_) | Msg::Congested(_) | Msg::Client(_),
                 ) => {}
-                Command::SetTimer(timer, range) => self.set_timer(now(&self.io), timer, range),
-                Command::CancelTimer(timer) => self.timers.cancel(&timer),
+                Command::SetTimer(timer, range) if range.end.is_zero() => {
+self.deferred.insert(timer);
+}
+                Command::SetTimer(timer, range) => self.timers.set(now(&self.io), timer, range),
+                Command::CancelTimer(timer) => {
+self.deferred.remove(&timer);
+self.timers.cancel(&timer);
+}
                 Command::Save(storage) => self.pending_saves.push(self.saves.next(storage)),
                 Command::ChooseRandom(..) => {} // The actor makes no random choices.
             }
         }
     }
 
-    fn set_timer(&mut self, now: Instant, timer: Timer, range: Range<Duration>) {
-        let range = match timer {
-            Timer::Retransmit => {
-                let wait = self.resend.on_set(now, self.unaccepted());
-                wait..wait
-            }
-            HEARTBEAT => {
-                self.heartbeat = now + range.end;
-                range
-            }
-            _ => range,
-        };
-        self.timers.set(now, timer, range);
+    fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg) {
+    if let Some(peer) = ServerId::from_actor(to) {
+    self.io.on_peer_message_sent(peer, message);
+    self.link_layer.send(now, peer, message);
     }
-
-    /// Makes the heartbeat timer fire early after a burst of broadcast messages.
-    ///
-    /// A receiver detects a lost datagram when the next one arrives. If the last datagram of a
-    /// burst is lost, only the heartbeat reveals the loss.
-    fn advance_heartbeat(&mut self) {
-        if std::mem::take(&mut self.sent_broadcast) {
-            let now = self.io.now();
-            let remaining = self.heartbeat.saturating_duration_since(now);
-            let wait = remaining.min(EARLY_HEARTBEAT_DELAY);
-            self.timers.set(now, HEARTBEAT, wait..wait);
-        }
-    }
-
-    fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg, is_repeat: bool) {
-        if let (Some(peer), Some(state)) = (ServerId::from_actor(to), &self.state) {
-            self.sent_broadcast |= !is_repeat && is_broadcast(message);
-            self.io.on_peer_message_sent(peer, message);
-            self.link_layer
-                .send(now, state.zab(), peer, message, is_repeat);
-        }
     }
 
     /// Sends a large message that another thread has finished encoding.
     pub fn on_encoded(&mut self, encoded: Encoded) {
-        if let Some(state) = &self.state {
-            let now = self.io.now();
-            self.link_layer.on_encoded(now, state.zab(), encoded);
-        }
+    self.link_layer.on_encoded(self.io.now(), encoded);
     }
 
     /// Passes the received peer messages to the actor. Call this after giving datagrams to the peer
     /// link layer.
     pub fn process_peer_messages(&mut self) {
-        let now = self.io.now();
         let mut clock_updated = false;
         while let Some(state) = &self.state
             && let Some(arrival) =
                 self.link_layer
-                    .next_arrival(now, self.replica.zab(), state.zab())
+                    .next_arrival(self.replica.zab(), state.zab())
         {
             if !std::mem::replace(&mut clock_updated, true) {
                 self.update_clock();
             }
             match arrival {
-                Arrival::Message(peer, message) => {
-                    let is_accepted = matches!(message, PeerMsg::Accepted { .. });
-                    self.step(Input::Peer(peer, message));
-                    if is_accepted && self.resend.on_ack(now, self.unaccepted()) {
-                        self.timers.cancel(&Timer::Retransmit);
-                        self.step(Input::Timeout(Timer::Retransmit));
-                    }
-                }
+                Arrival::Message(peer, message) => self.step(Input::Peer(peer, message)),
                 
                 Arrival::Links(links) => self.step(Input::Links(links)),
             }
         }
     }
 
-    /// Returns the range of forwarded client requests that the leader has not acknowledged yet.
-    fn unaccepted(&self) -> Option<Unaccepted> {
-        let in_flight = self.state().service().forwarded_in_flight();
-        in_flight.map(|(stream, first, end)| Unaccepted { stream, first, end })
-    }
-
-    
 
     /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
     pub fn on_timers(&mut self) {
         let now = self.io.now();
         while let Some(timer) = self.timers.take_due(now) {
-            if timer == Timer::Session {
+            if matches!(timer, Timer::Session | Timer::Retransmit) {
                 self.update_clock();
-            }
-            
-            if timer == Timer::Retransmit && !self.resend.on_due(self.unaccepted()) {
-                let period = self.replica.config().retransmit;
-                self.set_timer(now, timer, period..period);
-                continue;
             }
             self.step(Input::Timeout(timer));
         }
         self.process_peer_messages();
     }
 
-    /// Reports the health of the disk and the transfers in progress, if they have changed.
+    /// Reports the health of the disk, the transfers and the congested links, if they have changed.
 fn report_progress(&mut self) {
 let (now, is_busy) = (self.io.now(), self.state().zab().pending_saves() > 0);
 let health = self.disk.update(now, is_busy);
@@ -361,21 +284,29 @@ let peers = self.link_layer.transferring(now);
 if peers != self.state().zab().transferring {
 self.step(Input::Transferring(peers));
 }
+// Messages that arrive with the last acknowledgement of a transfer predate its effect. The
+// actor has already handled them here, so they do not make it send the same data again.
+let congested = self.link_layer.congested();
+if congested != self.state().zab().congested {
+self.step(Input::Congested(congested));
+}
 }
 
     /// Ends an iteration: writes the journal, sends the datagrams, and queues the saves.
     pub fn end_iteration(&mut self) {
 self.report_progress();
-        self.advance_heartbeat();
+while let Some(timer) = self.deferred.pop_first() {
+self.step(Input::Timeout(timer));
+}
         if let Some(journal) = &mut self.journal {
             journal.flush();
         }
         self.update_peers();
         if let Some(state) = &self.state {
-            let (io, zab) = (&mut self.io, self.replica.zab());
+            let io = &mut self.io;
             let now = io.now();
             let send = |to, datagram: &[u8]| io.send(to, datagram);
-            self.link_layer.transmit(now, zab, state.zab(), send);
+            self.link_layer.transmit(now, state.zab().partners(), send);
         }
         self.io.flush();
         // Queue the saves after sending. The log writer may preempt this thread, and the peers need

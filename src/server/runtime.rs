@@ -375,6 +375,7 @@ pub fn actor_configs(
 disk_timeout: config.disk_stall_threshold,
 // With short ticks, syncLimit would turn every brief stall of all disks into an election.
 commit_timeout: (config.tick_time * config.sync_limit).max(10 * config.disk_stall_threshold),
+        flow_control: Some(zab::FlowControl::default()),
         ..zab::Config::new(config.membership())
     };
     let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);

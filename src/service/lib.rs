@@ -88,9 +88,6 @@ pub struct Config {
     pub boot_id: u64,
     /// The interval at which session timeouts are checked.
     pub session_tick: Duration,
-    /// The delay before a forwarded write is retransmitted. The server's event loop overrides it
-    /// with a delay based on measured response times.
-    pub retransmit: Duration,
     /// The shortest session timeout that a client can get (`minSessionTimeout`).
     pub min_session_timeout_ms: i32,
     /// The longest session timeout that a client can get (`maxSessionTimeout`).
@@ -164,7 +161,6 @@ impl Config {
             incarnation,
             boot_id: 0,
             session_tick: tick_time / 2,
-            retransmit: Duration::from_millis(100),
             min_session_timeout_ms: ticks(2),
             max_session_timeout_ms: ticks(20),
             entropy: [0; secret::SECRET_BYTES],
@@ -201,7 +197,8 @@ pub enum Effect {
     ToPeer(ServerId, PeerMsg),
     /// Log a warning.
     Warn(Warning),
-    /// Call [`Service::on_retransmit_timeout`] after [`Config::retransmit`].
+    /// Call [`Service::on_retransmit_timeout`] if the leader does not acknowledge the forwarded
+    /// writes in time.
     SetRetransmitTimer,
 }
 

@@ -32,6 +32,8 @@ pub enum Msg {
 Disk(zab::DiskHealth),
 /// From the runtime: the servers with which a large message is making progress.
 Transferring(ServerSet),
+    /// From the runtime: the servers to which it is still sending a large amount of earlier data.
+    Congested(ServerSet),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// To the runtime: a warning to log.

@@ -10,6 +10,8 @@ use znode::{SessionId, Tree, Txn, TxnBody};
 /// The cxid of transactions that no connection waits for.
 pub const NO_CXID: i32 = i32::MIN;
 
+/// The approximate size in bytes of a transaction without its paths and data.
+const TXN_OVERHEAD_BYTES: usize = 128;
 /// Returns a transaction that no client has requested.
 pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
     new_txn(SessionId::default(), NO_CXID, time, body)
@@ -30,8 +32,12 @@ impl Payload for ZooKeeper {
     }
 
     fn weight(txn: &Arc<Txn>) -> usize {
-        txn.body.weight()
-    }
+        txn.body.weight() + TXN_OVERHEAD_BYTES
+        }
+
+        fn snapshot_weight(tree: &Tree) -> usize {
+        usize::try_from(tree.approximate_data_size()).unwrap_or(usize::MAX)
+        }
 
     fn change(txn: &Arc<Txn>) -> Option<Change> {
         reconfig::change(&txn.body)

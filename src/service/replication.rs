@@ -14,9 +14,6 @@ use znode::{Tree, Txn, TxnBody};
 
 /// The size of the transactions that may accumulate between snapshots even if the tree is smaller.
 const MIN_SNAPSHOT_INTERVAL_BYTES: u64 = 32 << 20;
-/// While a learner synchronizes, the leader postpones a snapshot until the progress reaches this
-/// multiple of `snap_count`. The limit is needed because the learner may never finish.
-const MAX_POSTPONE_FACTOR: u64 = 4;
 
 /// One server's copy of a replicated log of transactions.
 pub trait Replication {
@@ -39,11 +36,6 @@ pub trait Replication {
     /// Returns which servers are synchronized with this leader, and whether a reconfiguration is in
     /// progress.
     fn ensemble(&self) -> EnsembleStatus;
-    /// Returns whether a learner is still synchronizing with this leader. That learner will next
-    /// need the transactions after the last snapshot.
-    fn synchronizes(&self) -> bool {
-        false
-    }
 
     /// Proposes a transaction with the zxid from [`Self::next_zxid`].
     fn propose(&mut self, txn: Txn);
@@ -130,12 +122,7 @@ fn catch_up(
             *since_snapshot = since_snapshot.saturating_add(share);
         }
     }
-    let due = env.config.snap_count;
-    // A learner that is receiving the last snapshot would also need the new one. While clients keep
-    // writing, it might never catch up.
-    let is_postponed =
-        || replication.synchronizes() && *since_snapshot < due.saturating_mul(MAX_POSTPONE_FACTOR);
-    if *since_snapshot >= due && !is_postponed() {
+    if *since_snapshot >= env.config.snap_count {
         *since_snapshot = 0;
         replication.compact(Snapshot {
             zxid: service.applied(),
@@ -234,7 +221,6 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::time::Duration;
     use znode::{SessionId, TxnBody};
 
@@ -283,20 +269,5 @@ mod tests {
             ..config
         };
         assert_eq!(share(&limited, 8 << 30, 1 << 20), 100_001);
-    }
-
-    #[test]
-    fn compaction_limits_the_size_of_retained_transactions() {
-        let mut history = History::<ZooKeeper>::default();
-        for counter in 1..=100 {
-            history.append(Zxid::new(Epoch(1), counter), Arc::new(txn(1 << 20)));
-        }
-        let (last, state) = (history.last_zxid(), Tree::default());
-        history.compact(Snapshot { zxid: last, state }, 500, last);
-        assert_eq!(
-            history.entries().len(),
-            31,
-            "each has 1 MiB of data and a path"
-        );
     }
 }

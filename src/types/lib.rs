@@ -8,6 +8,7 @@
 pub mod nesting;
 pub mod persistent;
 pub mod quorum;
+pub mod rtt;
 pub mod shard;
 pub mod spelling;
 

@@ -55,17 +55,29 @@ pub commit_timeout: Duration,
     /// without an election.
     pub max_counter: u32,
     /// The maximum number of transactions before a snapshot that a server keeps, so that a learner
-    /// that is slightly behind does not need the whole snapshot. A leader also keeps those that an
-    /// active learner has not acknowledged.
+    /// that is slightly behind does not need the whole snapshot.
     pub retain: usize,
     /// The number of earlier epochs that a [lineage](crate::lineage) remembers in addition to the
     /// current one. It must be at least 1. Older epochs are compared only by their zxids.
     pub remembered_epochs: usize,
+    /// The maximum total size of those transactions, in bytes.
+    pub retain_bytes: usize,
+    /// The maximum size in bytes of the transactions before a snapshot that a leader keeps because
+    /// its learners need them. [`Zab::learner_log_limit`] adds the size of the snapshot.
+    pub learner_log_bytes: usize,
+    /// The maximum number of transactions that a leader resends to one learner per heartbeat.
+    pub repeat_window: usize,
+    /// The limits of flow control, which a server always enables. Without it, a leader treats every
+    /// active learner as healthy, and only heartbeats repair a loss. The large models use that
+    /// simpler protocol, because flow control only withholds, delays and repeats its messages.
+    pub flow_control: Option<FlowControl>,
     /// Whether the servers elect their leader themselves.
     pub elections: Elections,
 }
 
 impl Config {
+    /// The default of [`Self::retain_bytes`].
+    pub const RETAIN_BYTES: usize = 32 << 20;
     /// Creates a configuration with ZooKeeper's defaults: a tick of 2 s, an initLimit of 10 ticks
     /// and a syncLimit of 5 ticks.
     pub fn new(membership: Membership) -> Self {
@@ -80,11 +92,55 @@ commit_timeout: Duration::from_secs(10),
             max_counter: u32::MAX,
             retain: 500,
             remembered_epochs: 64,
+            retain_bytes: Self::RETAIN_BYTES,
+            learner_log_bytes: 64 << 20,
+            repeat_window: 64,
+            flow_control: None,
             elections: Elections::Held,
         }
     }
 }
 
+/// The timeouts and limits with which a leader adapts to the [`progress`](crate::progress) of each
+/// learner, and with which a learner [catches up](crate::catch_up). Sizes are sums of
+/// [`Payload::weight`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct FlowControl {
+/// The time for which a learner may lack transactions without acknowledging any. After this time it
+/// counts as stalled.
+pub stall_timeout: Duration,
+/// The time after its last broadcast message at which a server repeats its status. The loss of a
+/// message is normally revealed by the next one, but the last one of a burst has none.
+pub probe_delay: Duration,
+/// The interval at which a learner checks a gap. A gap that closes sooner is not requested.
+pub fetch_tick: Duration,
+/// The longest time for which a learner waits for a response before it requests again, in ticks.
+pub max_fetch_ticks: u32,
+/// The smallest window of a request, in bytes. It also limits the transactions that a heartbeat
+/// repeats.
+pub min_window_bytes: usize,
+/// The largest window of a request, in bytes.
+pub max_window_bytes: usize,
+/// The maximum size of the transactions that a learner keeps after a gap, in bytes.
+pub early_bytes: usize,
+/// The size in bytes of the data that waits for the disk at which a learner accepts no more.
+pub unsaved_bytes: usize,
+}
+
+impl Default for FlowControl {
+fn default() -> Self {
+Self {
+stall_timeout: Duration::from_secs(1),
+probe_delay: Duration::from_millis(10),
+fetch_tick: Duration::from_millis(5),
+max_fetch_ticks: 200,
+min_window_bytes: 128 << 10, // This fits in a socket buffer.
+max_window_bytes: 1 << 20,
+early_bytes: 32 << 20,
+unsaved_bytes: 64 << 20,
+}
+}
+}
 /// The way in which leaders are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Elections {
@@ -114,4 +170,8 @@ Abandon,
 Disk,
 /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
 Commit,
+    /// Fires [`FlowControl::probe_delay`] after the last broadcast message of a burst.
+    Probe,
+    /// Fires every [`FlowControl::fetch_tick`] while a learner has a gap.
+    Fetch,
 }

@@ -18,10 +18,11 @@
 //! Spec: `spec/4-broadcast.md`.
 
 use crate::actor::Timer;
-use crate::history::{Entry, Payload, Snapshot};
+use crate::history::{Entry, Payload};
 use crate::message::{Ack, Commit, Inform, Message, Proposal};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
+use crate::retransmission::Window;
 use crate::state::Broadcast;
 use crate::step::Step;
 use types::{Epoch, ServerId, Zxid};
@@ -42,7 +43,7 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Appends a transaction to the history and proposes it to all synchronized followers. Does
+    /// Appends a transaction to the history and proposes it to all streaming followers. Does
     /// nothing unless this server is an established leader with a zxid left in its epoch.
     ///
     /// Departs from ZooKeeper: D14 in `spec/deviations.toml`.
@@ -61,7 +62,7 @@ self.expect_commit();
         // If this transaction turns an observer into a follower, that server lacks the earlier
         // uncommitted proposals. The next heartbeat resends them.
         let observers = self.voter_config().observers();
-        let followers = self.broadcast().synchronized().difference(&observers);
+        let followers = self.state.streaming().difference(&observers);
         for peer in followers.iter() {
             let entry = Entry {
                 zxid,
@@ -74,6 +75,9 @@ self.expect_commit();
             };
             self.send(peer, Message::Propose(proposal));
         }
+if !followers.is_empty() {
+self.schedule_probe();
+}
 
         if zxid.counter() >= self.zab.config.max_counter {
             // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
@@ -105,39 +109,40 @@ self.expect_commit();
         let previous = broadcast.acked.get(&peer).copied();
         self.set_timer(Timer::Peer(peer));
 
-        if previous >= Some(zxid) && self.leader().active.contains(peer) {
-            // The Ack reports no progress. It is a heartbeat or a delayed message, or the learner's
-            // disk was replaced. The learner may be stuck at a gap, so resend the next transaction.
-            self.send_entries(peer, epoch, zxid, 1);
-            return StepOutcome::Handled;
+        let is_new = previous < Some(zxid);
+        if !is_new && self.leader().active.contains(peer) {
+        self.on_duplicate_ack(peer, zxid);
+        return StepOutcome::Handled;
         }
+        let was_streaming = self.state.streaming().contains(peer);
         self.leader_mut().active.insert(peer);
-        let acked = previous.map_or(zxid, |previous| previous.max(zxid));
-        self.broadcast_mut().acked.insert(peer, acked);
-        if previous.is_none() {
-            self.bring_up_to_date(peer, zxid);
+        if is_new {
+        self.broadcast_mut().acked.insert(peer, zxid);
+        self.record_advance(peer, zxid);
+        }
+        if !was_streaming {
+        self.bring_up_to_date(peer);
         }
         if zxid >= self.state.committed {
-            self.on_caught_up(peer);
+        self.on_caught_up(peer);
         }
         self.advance_commit()
-    }
-
-    /// Step l.3.4: sends a newly synchronized learner the proposals and the commit that it missed.
-    /// From now on it receives every new proposal, so its history has no gap.
-    fn bring_up_to_date(&mut self, peer: ServerId, acked: Zxid) {
-        self.send_missed_proposals(peer, acked);
-        if self.broadcast().established {
-            let committed = self.state.committed;
-            mutant!(self.hooks, committed = first_commit(self.broadcast()));
-            self.send_commit(peer, committed);
         }
-    }
 
-    fn send_missed_proposals(&mut self, peer: ServerId, acked: Zxid) {
-        mutant!(self.hooks, return skip_missed_proposals());
-        self.send_entries(peer, self.broadcast().epoch, acked, usize::MAX);
-    }
+        /// Step l.3.4: if a learner has just become a streaming one, sends it the proposals and the
+        /// commit that it missed. From now on it receives every new proposal.
+        pub(crate) fn bring_up_to_date(&mut self, peer: ServerId) {
+        if !self.state.streaming().contains(peer) {
+        return;
+        }
+        self.send_missed_proposals(peer);
+        if self.broadcast().established {
+        let committed = self.state.committed;
+        mutant!(self.hooks, committed = first_commit(self.broadcast()));
+        self.send_commit(peer, committed);
+        }
+        self.schedule_probe();
+        }
 
     /// Commits everything that is durable on a quorum, and notifies the learners. The first commit
     /// covers the initial history and *establishes* the leader.
@@ -168,12 +173,16 @@ self.expect_commit();
 self.readmit_recovered();
 
         let observers = self.voter_config().observers();
-        for peer in self.broadcast().synchronized().iter() {
-            if was_established && observers.contains(peer) {
-                self.send_entries(peer, self.broadcast().epoch, previous, usize::MAX);
-            } else {
-                self.send_commit(peer, self.state.committed);
-            }
+        let learners = self.state.streaming();
+        for peer in learners.iter() {
+        if was_established && observers.contains(peer) {
+        self.send_entries(peer, previous, Window::ALL);
+        } else {
+        self.send_commit(peer, self.state.committed);
+        }
+        }
+        if !learners.is_empty() {
+        self.schedule_probe();
         }
         let outcome = self.advance_reconfiguration();
         self.propose_noop_if_needed();
@@ -256,12 +265,11 @@ impl<P: Payload> Step<'_, '_, P> {
         // After a gap, a cumulative Ack would cover transactions that this follower lacks.
         let is_next = after == last;
         mutant!(self.hooks, is_next = proposal_is_next());
-        if !is_next {
-            return StepOutcome::Ignored(Ignored::Gap);
+        if !is_next || self.is_disk_behind() {
+        return self.postpone(after, Entry { zxid, txn }, Zxid::ZERO);
         }
         mutant!(self.hooks, zxid = logged_zxid(last));
-        self.storage_mut().history.append(zxid, txn);
-        self.save();
+        self.log(Entry { zxid, txn });
         mutant!(self.hooks, proposal_logged(self));
         StepOutcome::Handled
     }
@@ -289,8 +297,12 @@ impl<P: Payload> Step<'_, '_, P> {
         if commit.counts {
             self.on_commit_while_recovering(commit.epoch);
         }
-        // A Commit may overtake the proposals that it covers. A later Commit covers them again.
-        let committed = commit.zxid.min(self.state.storage.history.last_zxid());
+        // A Commit may overtake the proposals that it covers, or they may have been lost.
+        let last = self.state.storage.history.last_zxid();
+        if commit.zxid > last {
+        self.on_commit_beyond_history(commit.zxid);
+        }
+        let committed = commit.zxid.min(last);
         mutant!(
             self.hooks,
             committed = delivered_zxid(self.state, commit.zxid)
@@ -325,48 +337,21 @@ impl<P: Payload> Step<'_, '_, P> {
         if entry.zxid <= last {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        if after != last {
-            return StepOutcome::Ignored(Ignored::Gap);
+        let committed = entry.zxid;
+        if after != last || self.is_disk_behind() {
+        return self.postpone(after, entry, committed);
         }
-        self.state.to_mut().committed = entry.zxid;
-        self.storage_mut().history.append(entry.zxid, entry.txn);
+        self.state.to_mut().committed = committed;
         self.begin_serving();
-        self.save();
+        self.log(entry);
         StepOutcome::Handled
     }
 
-    fn begin_serving(&mut self) {
+    pub(crate) fn begin_serving(&mut self) {
         if !self.follower().serving {
             self.follower_mut().serving = true;
             self.out.cancel_timer(Timer::Establish);
         }
-    }
-}
-
-/// Log compaction, in any role.
-impl<P: Payload> Step<'_, '_, P> {
-    /// Stores the service's snapshot and drops older transactions, except for the last
-    /// `Config::retain`. A leader also keeps those that an active learner has not acknowledged.
-    pub(crate) fn on_snapshot(&mut self, snapshot: Snapshot<P::Snapshot>) -> StepOutcome {
-        let (config, state) = (&self.zab.config, self.state.to_mut());
-        let slowest = state.broadcast().and_then(|broadcast| {
-            let learners = state.learners();
-            learners.iter().map(|peer| broadcast.acked[&peer]).min()
-        });
-        let keep_after = slowest.unwrap_or(snapshot.zxid);
-        let history = &mut state.storage.history;
-        // A snapshot records one membership, so it cannot be taken during a reconfiguration.
-        let voters = history.voter_config_at(&config.membership, snapshot.zxid);
-        let is_usable = snapshot.zxid > history.snapshot().zxid
-            && snapshot.zxid <= state.committed
-            && voters.next.is_none()
-            && history.contains(snapshot.zxid);
-        if !is_usable {
-            return StepOutcome::Ignored(Ignored::Obsolete);
-        }
-        history.compact(snapshot, config.retain, keep_after);
-        self.save();
-        StepOutcome::Handled
     }
 }
 

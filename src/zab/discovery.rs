@@ -117,8 +117,12 @@ impl<P: Payload> Step<'_, '_, P> {
         let (follower, storage) = (self.follower(), &self.state.storage);
         let summary = self.reported_summary();
         // In the paper, every learner sends its whole history. Here, only a learner that is ahead
+        let is_ahead = summary > follower.leader_summary;
+        if is_ahead && self.state.congested.contains(follower.leader) {
+        return; // The previous copy of the history is still in transit.
+        }
         // of the leader sends data, and usually only the transactions that the leader lacks.
-        let newer = (summary > follower.leader_summary).then(|| {
+        let newer = is_ahead.then(|| {
             let history = &storage.history;
             match history.difference(follower.leader_summary.last_zxid, summary.last_zxid) {
                 // The leader has transactions that this history lacks, so it needs all of it.
@@ -204,14 +208,12 @@ mutant!(self.hooks, highest = highest_known_epoch(self.state));
             return StepOutcome::Handled;
         }
         // The learner is late: an epoch has already been proposed.
-        if !self.leader().active.contains(peer) {
-            self.leader_mut().active.insert(peer);
-        }
         if is_ahead {
-            self.propose_epoch(info.accepted_epoch);
+        self.propose_epoch(info.accepted_epoch);
         } else {
-            self.announce_epoch(ServerSet::of(peer));
+        self.announce_epoch(ServerSet::of(peer));
         }
+        self.activate(peer);
         StepOutcome::Handled
     }
 
@@ -311,6 +313,7 @@ mutant!(self.hooks, highest = highest_known_epoch(self.state));
             }
             Stage::Broadcast(_) => {
                 self.check_for_lost_disk(peer, &report);
+                self.activate(peer);
                 mutant!(
                     self.hooks,
                     late_report_received(self, peer, report.last_zxid)

@@ -73,6 +73,7 @@ impl<P: Payload> Zab<P> {
 Msg::Disk(health) => step.on_disk(health),
 Msg::Transferring(peers) => step.on_transferring(peers),
 Msg::Yield(yields) => step.on_yield(yields),
+            Msg::Congested(peers) => step.on_congested(peers),
         }
     }
 
@@ -96,6 +97,8 @@ Msg::Yield(yields) => step.on_yield(yields),
 Timer::Abandon => step.on_abandon_timeout(),
 Timer::Disk => step.on_disk_timeout(),
 Timer::Commit => step.on_commit_timeout(),
+            Timer::Probe => step.on_probe_timeout(),
+            Timer::Fetch => step.on_fetch_timeout(),
         }
     }
 }
@@ -118,6 +121,7 @@ match message {
             Message::Ack(ack) => self.on_ack(peer, ack),
             Message::Commit(commit) => self.on_commit(peer, commit),
             Message::Inform(inform) => self.on_inform(peer, inform),
+            Message::Fetch(fetch) => self.on_fetch(peer, fetch),
             // Extension: diverged histories.
             Message::Reject(rejection) => self.on_rejection(peer, rejection),
 // Extension: futile roles.
@@ -134,10 +138,12 @@ Message::Notice(notice) => self.on_notice(peer, notice),
         };
         mutant!(self.hooks, mark = durable_mark(self.state));
         self.state.to_mut().durable = mark;
+        self.release_unsaved();
         match self.state.role {
             Role::Looking(_) => StepOutcome::Handled,
             Role::Following(_) => {
                 self.send_status();
+                self.schedule_probe();
                 StepOutcome::Handled
             }
             Role::Leading(_) => self.on_leader_saved(),

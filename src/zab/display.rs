@@ -54,6 +54,7 @@ Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch
                 let entry = entries::<P>([&m.entry]);
                 write!(f, "Inform(epoch {}, {entry} after {})", m.epoch, m.after)
             }
+        Self::Fetch(m) => write!(f, "Fetch(epoch {}, after {} up to {})", m.epoch, m.after, m.through),
         }
     }
 }

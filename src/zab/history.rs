@@ -15,9 +15,6 @@ use types::Zxid;
 use types::persistent::Vector;
 use types::quorum::Membership;
 
-/// The maximum total size of the transactions that are kept from before a snapshot.
-const MAX_RETAINED_BYTES: usize = 32 << 20;
-
 /// The data that the protocol replicates. Zab treats it as opaque, except for membership changes.
 pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
     /// A transaction.
@@ -31,9 +28,15 @@ pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
         format!("{txn:?}")
     }
 
-    /// Returns the approximate size of a transaction in bytes.
+    /// Returns the approximate size of a transaction in bytes, including its overhead in memory. It
+    /// must not be zero, because all limits on transactions are limits on this size.
     fn weight(_: &Self::Txn) -> usize {
-        0
+    1
+    }
+
+    /// Returns the approximate size of a snapshot in bytes.
+    fn snapshot_weight(_: &Self::Snapshot) -> usize {
+    0
     }
 
     /// Returns the membership change that a transaction makes, if any.
@@ -100,18 +103,19 @@ pub struct History<P: Payload> {
     pub(crate) membership_log: Option<Box<MembershipLog>>,
 }
 
-/// Returns the number of transactions to retain from before a snapshot: at most `limit`, and at
-/// most 32 MiB in total. `latest` yields those transactions, newest first.
+/// Returns the number of transactions to retain from before a snapshot: at most `limit`, with at
+/// most `max_bytes` in total. `latest` yields those transactions, newest first.
 pub fn retained<'a, P: Payload>(
-    latest: impl Iterator<Item = &'a Entry<P::Txn>>,
-    limit: usize,
+latest: impl Iterator<Item = &'a Entry<P::Txn>>,
+limit: usize,
+max_bytes: usize,
 ) -> usize {
     let sizes = latest.take(limit).map(|entry| P::weight(&entry.txn));
     let sums = sizes.scan(0, |sum: &mut usize, size| {
         *sum = sum.saturating_add(size);
         Some(*sum)
     });
-    sums.take_while(|sum| *sum <= MAX_RETAINED_BYTES).count()
+    sums.take_while(|sum| *sum <= max_bytes).count()
 }
 
 impl<P: Payload> Default for History<P> {
@@ -209,6 +213,11 @@ impl<P: Payload> History<P> {
         later.into_iter().flatten()
     }
 
+    /// Returns the transactions up to `zxid`, newest first.
+    pub fn newest_first(&self, zxid: Zxid) -> impl Iterator<Item = &Entry<P::Txn>> {
+    let count = self.index_after(zxid);
+    (0..count).rev().map(|index| &self.entries[index])
+    }
     /// Appends a transaction.
     ///
     /// # Panics
@@ -245,7 +254,7 @@ impl<P: Payload> History<P> {
     }
 
     /// Installs a newer snapshot of this history and drops the entries that it covers. Keeps the
-    /// last `retain` of them (see [`retained`]) and all entries after `keep_after`.
+    /// last `retain` of them and all entries after `keep_after`.
     ///
     /// # Panics
     /// Panics if the snapshot's zxid is not in this history.
@@ -255,9 +264,7 @@ impl<P: Payload> History<P> {
             "the snapshot at {} does not belong to this history",
             snapshot.zxid
         );
-        let before = self.index_after(snapshot.zxid);
-        let latest = self.entries.focus().narrow(..before).into_iter().rev();
-        let unneeded = before - retained::<P>(latest, retain);
+        let unneeded = self.index_after(snapshot.zxid).saturating_sub(retain);
         let drop = unneeded.min(self.index_after(keep_after));
         if drop > 0 {
             self.start = self.entries[drop - 1].zxid;

@@ -148,6 +148,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn delivered_zxid(&self, real: Zxid, state: &State<P>, committed: Zxid) -> Zxid;
     /// Runs after a Commit has changed a learner's state.
     fn commit_received(&self, step: &mut Step<'_, '_, P>, was_serving: bool);
+/// Decides how many bytes of transactions before a snapshot a leader keeps for its learners.
+fn learner_log_limit(&self, real: usize) -> usize;
 
     // Extensions
 

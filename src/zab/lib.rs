@@ -67,7 +67,8 @@
 //!
 //! * **The network is unreliable.** The paper assumes ordered, reliable channels. Here messages may
 //!   be lost, duplicated and reordered. Acknowledgements and commits are cumulative, and each
-//!   server repeats its status on every heartbeat.
+//!   server repeats its status on every heartbeat. With [`FlowControl`], the leader tracks the
+//!   [`progress`] of each learner, and a learner requests what it lacks to [`catch_up`].
 //! * **Saving takes time.** The actor requests a save and later receives [`Msg::Saved`]. It sends a
 //!   promise or an acknowledgement only after the data that it describes is durable.
 //! * **There are [`extensions`]** for diverged histories, lost and slow disks, membership
@@ -149,6 +150,9 @@ pub mod discovery;
 pub mod election;
 pub mod synchronization;
 
+// Flow control.
+pub mod catch_up;
+pub mod progress;
 pub mod extensions;
 
 // The actor and the code that all phases share.
@@ -171,13 +175,13 @@ mod vote;
 #[cfg(test)]
 mod testing;
 
-pub use actor::{Config, Elections, Out, Timer, Zab};
+pub use actor::{Config, Elections, FlowControl, Out, Timer, Zab};
 pub use extensions::disk_health::DiskHealth;
 pub use extensions::lineage::{self, Divergence, EnsembleId, EpochRecord, Lineage};
 pub use extensions::membership::{Change, VoterConfig};
 pub use history::{Difference, Entry, History, Payload, Snapshot, retained};
 pub use message::{
-    Ack, AckEpoch, Commit, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice, Proposal,
+    Ack, AckEpoch, Commit, Fetch, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice, Proposal,
     Rejection, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};

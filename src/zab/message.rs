@@ -45,6 +45,9 @@ Disk(DiskHealth),
 Transferring(ServerSet),
 /// Starts (`true`) or ends a leadership transfer in which another server should be elected.
 Yield(bool),
+    /// Lists the peers to which the runtime is still sending a large amount of earlier data. The
+    /// actor repeats no transactions and no histories to them.
+    Congested(ServerSet),
 }
 
 /// A message from one server to another. The declaration order defines the wire format.
@@ -76,6 +79,8 @@ pub enum Message<P: Payload> {
     Commit(Commit),
     /// Broadcast, leader to observer: delivers a committed transaction.
     Inform(Inform<P>),
+    /// Broadcast, learner to leader: requests missing transactions.
+    Fetch(Fetch),
 /// Between any two servers: shows the receiver that its role may be futile.
 Notice(Notice),
 }
@@ -252,6 +257,19 @@ pub struct Inform<P: Payload> {
     pub entry: Entry<P::Txn>,
 }
 
+/// A learner's request for transactions that it lacks. If the leader has compacted them, it
+/// responds with its snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Fetch {
+/// The epoch that the learner has adopted.
+pub epoch: Epoch,
+/// The last zxid of the learner's history, which may not be durable yet.
+pub after: Zxid,
+/// The last zxid that the learner knows to be missing.
+pub through: Zxid,
+/// The size in bytes at which the response ends. The last transaction may exceed it.
+pub window_bytes: usize,
+}
 impl<P: Payload> Message<P> {
     /// Returns the epoch that the message belongs to, or `None` for the messages that are sent
     /// before an epoch is proposed.
@@ -266,6 +284,7 @@ Self::Notification(_) | Self::FollowerInfo(_) | Self::Notice(Notice::Leading { .
             | Self::NewLeader(NewLeader { epoch, .. })
             | Self::Propose(Proposal { epoch, .. })
             | Self::Ack(Ack { epoch, .. })
+            | Self::Fetch(Fetch { epoch, .. })
             | Self::Commit(Commit { epoch, .. })
             | Self::Inform(Inform { epoch, .. }) => Some(*epoch),
         }

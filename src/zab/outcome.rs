@@ -51,6 +51,8 @@ pub enum Ignored {
     Duplicate,
     /// The message does not continue this server's history. The leader will resend what is missing.
     Gap,
+    /// Too much data waits for this learner's disk. It will fetch the transaction later.
+    DiskBehind,
     /// No correct server sends this message.
     Malformed,
     /// This server is not an established leader, or it is starting a new epoch.
@@ -119,6 +121,7 @@ impl Display for Ignored {
             Self::LaterEpochAccepted => "a later epoch is accepted",
             Self::Duplicate => "duplicate",
             Self::Gap => "an earlier message is missing",
+            Self::DiskBehind => "too much data waits for the disk",
             Self::Malformed => "malformed message",
             Self::CannotPropose => "this server cannot propose now",
             Self::MembershipChanging => "a reconfiguration is in flight",

@@ -6,9 +6,11 @@
 //! Spec: `spec/0-assumptions.md`.
 
 use crate::extensions::disk_health::DiskHealth;
+use crate::catch_up::Inflow;
 use crate::extensions::lineage::{Divergence, HistoryId, Lineage};
 use crate::history::{Difference, Payload};
 use crate::message::AckEpoch;
+use crate::progress::Progress;
 use crate::storage::{DiskState, DurableMark, StateSummary, Storage};
 use crate::vote::Election;
 use serde::{Deserialize, Serialize};
@@ -49,6 +51,10 @@ pub disk_health: DiskHealth,
 pub transferring: ServerSet,
 /// Whether this server should lose the next election, because of a leadership transfer.
 pub yields: bool,
+    /// The peers to which the runtime is still sending a large amount of earlier data.
+    pub congested: ServerSet,
+    /// The transactions in flight from the leader to this server's disk.
+    pub inflow: Inflow<P::Txn>,
 }
 
 /// The role of a server.
@@ -138,6 +144,8 @@ pub struct Broadcast {
     pub initial: Zxid,
     /// The highest zxid that each synchronized learner has acknowledged.
     pub acked: BTreeMap<ServerId, Zxid>,
+    /// The progress of each learner. It stays empty without [`FlowControl`](crate::FlowControl).
+    pub progress: BTreeMap<ServerId, Progress>,
     /// The recovering voters, each with the last zxid that was proposed before it caught up (the
     /// maximum zxid until then). A voter counts again when a later transaction is committed.
     pub recovering: BTreeMap<ServerId, Zxid>,
@@ -198,6 +206,8 @@ impl<P: Payload> State<P> {
 disk_health: DiskHealth::Healthy,
 transferring: ServerSet::EMPTY,
 yields: false,
+            congested: ServerSet::EMPTY,
+            inflow: Inflow::default(),
             storage,
         }
     }
@@ -262,17 +272,6 @@ yields: false,
             0
         };
         Some(Zxid::new(epoch, counter.checked_add(1)?))
-    }
-
-    /// Returns this leader's learners that are synchronized and active. The set is empty in any
-    /// other role.
-    pub fn learners(&self) -> ServerSet {
-        match (self.leading(), self.broadcast()) {
-            (Some(leader), Some(broadcast)) => {
-                broadcast.synchronized().intersection(&leader.active)
-            }
-            _ => ServerSet::EMPTY,
-        }
     }
 
     /// Returns the learner's state if this server is FOLLOWING.

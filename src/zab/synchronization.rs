@@ -56,6 +56,7 @@ impl<P: Payload> Step<'_, '_, P> {
             epoch,
             initial,
             acked: BTreeMap::new(),
+            progress: BTreeMap::new(),
             recovering: recovering.iter().map(|id| (id, NOT_CAUGHT_UP)).collect(),
             incarnations,
             established: false,
@@ -78,8 +79,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Step l.2.1: sends the next step toward the initial history, followed by NewLeader, to a
     /// learner whose history ends at `last`.
     ///
-    /// The leader keeps no record of the transfer. The learner reports again after each step, and
-    /// the leader computes the next step from that report.
+    /// The learner reports again after each step, and the leader computes the next step from that
+    /// report. It keeps the transactions that the learner will need after the step.
     ///
     /// Departs from ZooKeeper: D07, D08 in `spec/deviations.toml`.
     pub(crate) fn synchronize(&mut self, peer: ServerId, last: Zxid) {
@@ -98,6 +99,9 @@ impl<P: Payload> Step<'_, '_, P> {
 
         let step = history.difference(last, initial);
         mutant!(self.hooks, step = sync_step(self.state, last, initial));
+        // A learner repeats its report while a long step is in transit. Another copy would only
+        // delay it.
+        let is_congested = self.state.congested.contains(peer);
         if let Some(mut step) = step {
             match &mut step {
                 Difference::Diff { .. } => {}
@@ -110,8 +114,13 @@ impl<P: Payload> Step<'_, '_, P> {
                 step,
                 lineage: lineage.clone(),
             };
+            if !is_congested {
             self.send(peer, Message::Sync(sync));
-        }
+            }
+            }
+            if !is_congested {
+            self.record_sync(peer, last_zxid);
+            }
         let new_leader = NewLeader {
             epoch,
             last_zxid,
@@ -146,6 +155,9 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
         self.set_timer(Timer::Peer(peer));
+        if current_epoch == epoch && self.is_disk_behind() {
+        return StepOutcome::Ignored(Ignored::DiskBehind);
+        }
         if let Err(divergence) = self.check_truncation(&lineage) {
             return self.reject_leader(peer, epoch, divergence);
         }
@@ -174,6 +186,9 @@ impl<P: Payload> Step<'_, '_, P> {
         let summary = self.state.summary();
         let follower = self.follower_mut();
         follower.leader_summary = follower.leader_summary.max(summary);
+        if current_epoch == epoch {
+        self.on_snapshot_received();
+        }
         self.send_status();
         StepOutcome::Handled
     }

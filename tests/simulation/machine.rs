@@ -75,6 +75,8 @@ pub struct Settings {
     pub max_counter: u32,
     /// Overrides the number of transactions that a server retains before its snapshot.
     pub retain: Option<usize>,
+    /// Overrides the limits in bytes on the log for learners and on a learner's unsaved data.
+    pub memory_limit: Option<usize>,
     /// The bug to inject into the protocol, if any.
     pub variant: Mutant,
 }
@@ -93,6 +95,7 @@ impl Settings {
         compresses: false,
         max_counter: u32::MAX,
         retain: None,
+memory_limit: None,
         variant: Mutant::Unmodified,
     };
 
@@ -110,6 +113,7 @@ impl Settings {
             logs_apart: rng.below(3) == 0,
             compresses: false,
             retain: None,
+memory_limit: None,
             loopback: false,
             variant: options.variant,
         };
@@ -328,6 +332,9 @@ impl Machine {
         let (mut zab, service) = server::runtime::actor_configs(&config, entropy, rng.next_u64());
         zab.max_counter = self.settings.max_counter;
         zab.retain = self.settings.retain.unwrap_or(zab.retain);
+        if let (Some(limit), Some(flow)) = (self.settings.memory_limit, &mut zab.flow_control) {
+            (zab.learner_log_bytes, flow.unsaved_bytes) = (limit, limit);
+        }
         let replica = Replica::new(self.settings.variant.actor(zab), service);
         let storage = Storage {
             incarnation: rng.next_u64().max(1),

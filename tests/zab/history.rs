@@ -107,7 +107,7 @@ fn retained_transactions_are_limited_to_32_mib() {
             txn: *mb,
         });
         let latest: Vec<_> = entries.collect();
-        zab::retained::<Weights>(latest.iter(), most)
+        zab::retained::<Weights>(latest.iter(), most, zab::Config::RETAIN_BYTES)
     };
     assert_eq!(kept(&[16, 15, 1, 1, 0], 9), 3);
     assert_eq!(kept(&[16, 15, 1, 1, 0], 2), 2);

@@ -20,6 +20,7 @@ mod lineage;
 mod links;
 mod obsolete;
 mod peer_timers;
+mod progress;
 mod random;
 mod reactions;
 mod reconfiguration;

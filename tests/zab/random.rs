@@ -26,6 +26,21 @@ fn random_config(random: &mut Random) -> Config {
     }
 }
 
+/// Enables flow control, with limits that a few transactions exceed.
+fn enable_flow_control(config: &mut Config) {
+    (config.learner_log_bytes, config.retain_bytes) = (3, 3);
+    config.flow_control = Some(zab::FlowControl {
+        stall_timeout: Duration::from_millis(300),
+        probe_delay: Duration::from_millis(50),
+        fetch_tick: Duration::from_millis(50),
+        max_fetch_ticks: 10,
+        min_window_bytes: 1,
+        max_window_bytes: 4,
+        early_bytes: 3,
+        unsaved_bytes: 4,
+    });
+}
+
 fn random_faults(random: &mut Random) -> Faults {
     Faults {
         loss: [0, 1, 10, 30, 60][random.below(5)],
@@ -55,7 +70,10 @@ struct Run {
 impl Run {
     fn new(seed: u64) -> Self {
         let mut random = Random(seed);
-        let config = random_config(&mut random);
+        let mut config = random_config(&mut random);
+        if seed % 2 == 1 {
+            enable_flow_control(&mut config);
+        }
         let mut sim = Sim::new(config, random.next());
         for id in sim.cluster.ids() {
             let percent = [100, 100, 50, 300][sim.random.below(4)];

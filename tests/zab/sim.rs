@@ -135,6 +135,8 @@ pub struct Sim {
     pub clocks: BTreeMap<ServerId, u64>,
     /// The paused servers, with the events that are held back for them.
     paused: BTreeMap<ServerId, Vec<Event>>,
+    /// The servers whose disks hang, each with the number of saves that are held back.
+    hung: BTreeMap<ServerId, usize>,
 }
 
 impl Sim {
@@ -153,6 +155,7 @@ impl Sim {
             cut: BTreeSet::new(),
             clocks: BTreeMap::new(),
             paused: BTreeMap::new(),
+            hung: BTreeMap::new(),
         }
     }
 
@@ -217,6 +220,18 @@ impl Sim {
                 Event::Flush(id) => self.flushes.entry(id).or_default().push(key),
                 Event::Deliver(_) => {}
             }
+        }
+    }
+
+    /// Holds back all saves of a server until [`Self::resume_disk`].
+    pub fn hang_disk(&mut self, id: ServerId) {
+        self.hung.entry(id).or_default();
+    }
+
+    pub fn resume_disk(&mut self, id: ServerId) {
+        if let Some(count @ 1..) = self.hung.remove(&id) {
+            let effects = self.cluster.flush(id, count);
+            self.apply_effects(id, effects);
         }
     }
 
@@ -350,6 +365,10 @@ impl Sim {
                     .get_mut(&id)
                     .expect("the server has a pending save");
                 keys.retain(|other| *other != key);
+                if let Some(held) = self.hung.get_mut(&id) {
+                    *held += 1;
+                    return;
+                }
                 match self.paused.get_mut(&id) {
                     Some(held) => held.push(Event::Flush(id)),
                     None => {

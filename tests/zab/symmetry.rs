@@ -49,7 +49,7 @@ fn effects(out: Out<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Vec<Stri
 fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
     match timer {
         Timer::Peer(peer) => Timer::Peer(names(peer)),
-        Timer::Heartbeat | Timer::Finalize | Timer::Establish | Timer::Abandon | Timer::Disk | Timer::Commit => timer,
+        Timer::Heartbeat | Timer::Finalize | Timer::Establish | Timer::Abandon | Timer::Disk | Timer::Commit | Timer::Probe | Timer::Fetch => timer,
     }
 }
 
@@ -57,6 +57,7 @@ fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Ms
     match msg {
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
+        Msg::Congested(peers) => Msg::Congested(peers.renamed(names)),
         Msg::Links(links) => Msg::Links(links.renamed(names)),
         Msg::Transferring(peers) => Msg::Transferring(peers.renamed(names)),
 Msg::Disk(_) | Msg::Yield(_) | Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => msg.clone(),

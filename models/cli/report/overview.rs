@@ -21,6 +21,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("replaced", "voters whose disks are replaced"),
     ("alone", "a server that was run standalone"),
     ("links", "partial network partitions"),
+    ("progress", "stalled learners and gap repair"),
     ("unbounded", "executions of any length (abstracted)"),
     ("service", "sessions, znodes and watches"),
 ];

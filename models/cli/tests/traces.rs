@@ -500,6 +500,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "replaced",
         "alone",
         "links",
+        "progress",
         "unbounded",
         "service",
     ]

@@ -263,7 +263,8 @@ fn message_kind(message: &Message<Writes>) -> u8 {
         Message::Propose(_) => 5,
         Message::Ack(_) => 6,
         Message::Commit(_) => 7,
-        // This check has no diverged histories and no observers, so only votes use this class.
-        Message::Reject(_) | Message::Notice(_) | Message::Notification(_) | Message::Inform(_) => 8,
+        // This check has no diverged histories, observers or flow control, so only votes use this
+        // class.
+        Message::Reject(_) | Message::Notice(_) | Message::Notification(_) | Message::Inform(_) | Message::Fetch(_) => 8,
     }
 }

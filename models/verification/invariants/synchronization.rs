@@ -189,8 +189,9 @@ pub(super) fn serves_too_early<P: Recorded>(
             .any(|(epoch, zxid)| Some(*epoch) == after.epoch() && *zxid > after.committed())
 }
 
-/// Invariant: a leader sends each synchronized follower the commit point and every proposal after
-/// the follower's acknowledgement.
+/// Invariant: a leader sends each streaming follower the commit point and every proposal after the
+/// follower's acknowledgement. With flow control, a follower that starts streaming receives enough
+/// to notice what it lacks.
 pub fn late_joiner_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     unless_flagged(e.record.left_behind)
 }
@@ -239,16 +240,20 @@ pub(super) fn left_behind<P: Payload>(
     }
     let acked = new.acked.iter();
     let votes = |peer| zab.voter_config(before).votes(peer) && zab.voter_config(after).votes(peer);
-    let mut voters = acked.filter(|(peer, _)| votes(**peer));
+    let mut voters = acked.filter(|(peer, _)| votes(**peer) && after.streaming().contains(**peer));
     voters.find_map(|(peer, zxid)| {
-        let known = old.acked.contains_key(peer);
+    let known = before.streaming().contains(*peer);
         let from = if known {
             before.storage().history.last_zxid()
         } else {
             *zxid
         };
         let to_peer = || sent.iter().filter(|(to, _)| to == peer);
-        let unsent = after.storage().history.after(from).find(|t| {
+        let last = after.storage().history.last_zxid();
+        let may_fetch = !known && zab.config.flow_control.is_some();
+        let is_required = |zxid| !may_fetch || (zxid == last && zxid > after.committed());
+        let mut required = after.storage().history.after(from).filter(|t| is_required(t.zxid));
+        let unsent = required.find(|t| {
             !to_peer().any(|(_, message)| match message {
                 Message::Propose(proposal) => proposal.entry.zxid == t.zxid,
                 // The rest follows when the snapshot is acknowledged.

@@ -410,6 +410,13 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
+    fn learner_log_limit(&self, real: usize) -> usize {
+        match self {
+            Self::LogKeptForStalledLearner => usize::MAX,
+            _ => real,
+        }
+    }
+
     // Extensions
 
     fn lineage_check(&self, real: Result<(), Divergence>) -> Result<(), Divergence> {

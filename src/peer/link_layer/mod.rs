@@ -1,21 +1,14 @@
 //! The peer link layer, which connects the replica actor to the transport.
 //!
-//! It filters outgoing messages, repairs gaps in the transaction stream, and reports failures. It
-//! does no I/O: datagrams, messages and the time go in, and datagrams and messages come out. It
-//! never blocks, and it does a bounded amount of work per event loop iteration.
+//! It encodes and decodes messages, and reports failures and congestion. It does no I/O: datagrams,
+//! messages and the time go in, and datagrams and messages come out. It never blocks, and it does a
+//! bounded amount of work per event loop iteration.
 //!
-//! Mostly it acts like the model checker's network: it loses, delays, duplicates and reorders
-//! messages. It also rebuilds proposals from the leader's history when a learner requests them
-//! (`send_filter.rs`).
-//!
-//! The exhaustive models do not run this rule or the ones that suppress messages. Only tests and
-//! the whole-server simulation do.
+//! It acts like the model checker's network: it loses, delays, duplicates and reorders messages. The
+//! actor alone decides what to send and what to repeat.
 //!
 //! Spec: `spec/6-server.md`.
 
-mod gap_repair;
-
-mod send_filter;
 #[cfg(test)]
 mod tests;
 
@@ -23,11 +16,8 @@ mod tests;
 use crate::encoding::{self, Encoded, Encoder, Encoding};
 use crate::transport::Transport;
 use crate::transport::links::Links;
-use gap_repair::{GapRepair, LearnerPosition};
-
-use send_filter::SendFilter;
 use service::{PeerMsg, ZooKeeper};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -35,8 +25,9 @@ use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Message, State, Zab};
 
-/// The maximum number of buffered out-of-order messages that one loop iteration delivers.
-const MAX_BUFFERED_PER_ITERATION: usize = 512;
+/// A link counts as congested while more than this many bytes of large messages are queued for it.
+/// The messages of discovery stay below this size, so they never hold up synchronization.
+const CONGESTED_BYTES: usize = 16 << 10;
 
 /// A transfer counts as in progress for this time after new data has arrived.
 const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
@@ -55,13 +46,8 @@ pub enum Arrival {
 pub struct LinkLayer {
     /// The underlying message transport.
     pub transport: Transport,
-    send_filter: SendFilter,
-    gap: GapRepair,
-    /// Received messages that are not yet processed, each with its sender and its encoded length.
-    arrived: VecDeque<(ServerId, PeerMsg, usize)>,
-    
-    /// The number of buffered messages that may still be delivered in this loop iteration.
-    credit: usize,
+/// Received messages that are not yet processed, each with its sender.
+arrived: VecDeque<(ServerId, PeerMsg)>,
     /// The number of messages that could not be decoded.
     undecodable: u64,
     
@@ -70,8 +56,6 @@ pub struct LinkLayer {
     /// The encoding jobs that no thread has taken yet.
     to_encode: Vec<Encoding>,
     encoder: Encoder,
-    /// The latest `Accepted` message for each peer, which is sent at the end of the loop iteration.
-    accepted: BTreeMap<ServerId, PeerMsg>,
 }
 
 impl LinkLayer {
@@ -79,43 +63,18 @@ impl LinkLayer {
     pub fn new(transport: Transport) -> Self {
         Self {
             transport,
-            send_filter: SendFilter::default(),
-            gap: GapRepair::new(),
             arrived: VecDeque::new(),
-            
-            credit: MAX_BUFFERED_PER_ITERATION,
             undecodable: 0,
             
             waiting: ServerSet::EMPTY,
             to_encode: Vec::new(),
             encoder: Encoder::default(),
-            accepted: BTreeMap::new(),
         }
     }
 
-    /// Sends a message from the actor, unless the send filter drops it. `is_retransmission` is true
-    /// if a retransmission timer produced the message.
-    pub fn send(
-        &mut self,
-        now: Instant,
-        state: &State<ZooKeeper>,
-        to: ServerId,
-        message: &PeerMsg,
-        is_retransmission: bool,
-    ) {
-        if !self
-            .send_filter
-            .passes(state, &self.transport, to, message, is_retransmission)
-        {
-            return;
-        }
-        if let PeerMsg::Accepted { .. } = message
-            && self.accepted.insert(to, message.clone()).as_ref() != Some(message)
-        {
-            // Only the last `Accepted` of a loop iteration matters. A duplicate is sent
-            // immediately, because it signals that a write is missing.
-            return;
-        }
+    /// Sends a message from the actor. Drops it if the queue for the peer is full, or if it is a
+    /// transaction that is already queued.
+    pub fn send(&mut self, now: Instant, to: ServerId, message: &PeerMsg) {
         let may_be_long = matches!(
             message,
             PeerMsg::Zab(
@@ -123,14 +82,17 @@ impl LinkLayer {
             )
         );
         if !may_be_long {
-            let tag = send_filter::tag(message);
+            let tag = tag(message);
+            if tag.is_some_and(|tag| self.transport.is_in_flight(to, tag)) {
+            return;
+            }
             return match self.encoder.encode(message) {
                 Ok(bytes) => self.transport.send(now, to, tag, bytes),
                 Err(error) => cannot_encode(to, &error),
             };
         }
         if self.waiting.contains(to) {
-            return;
+            return; // The queue of the background thread holds one message per peer.
         }
         match encoding::encode_if_small(message).transpose() {
             Some(bytes) => self.send_encoded(now, to, bytes),
@@ -146,14 +108,10 @@ impl LinkLayer {
         std::mem::take(&mut self.to_encode)
     }
 
-    /// Sends a message that was encoded in the background, if its recipient is still this server's
-    /// leader or one of its learners.
-    pub fn on_encoded(&mut self, now: Instant, state: &State<ZooKeeper>, encoded: Encoded) {
-        let Encoded { to, bytes } = encoded;
-        self.waiting.remove(to);
-        if !self.send_filter.is_unrelated(state, to) {
-            self.send_encoded(now, to, bytes);
-        }
+    /// Sends a message that was encoded in the background.
+    pub fn on_encoded(&mut self, now: Instant, Encoded { to, bytes }: Encoded) {
+    self.waiting.remove(to);
+    self.send_encoded(now, to, bytes);
     }
 
     fn send_encoded(&mut self, now: Instant, to: ServerId, bytes: postcard::Result<Vec<u8>>) {
@@ -163,15 +121,15 @@ impl LinkLayer {
         }
     }
 
-    /// Records that the actor has finished the retransmissions of one timer.
-    pub fn on_repeated(&mut self, state: &State<ZooKeeper>) {
-        self.send_filter.on_repeated(state);
+    /// Returns the peers for which a large amount of data is being encoded or is not yet delivered.
+    pub fn congested(&self) -> ServerSet {
+    self.waiting.union(&self.transport.backlogged(CONGESTED_BYTES))
     }
 
     /// Processes a received datagram.
     pub fn on_datagram(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
         let deliver = |peer, bytes: &[u8]| match postcard::from_bytes::<PeerMsg>(bytes) {
-            Ok(message) => self.arrived.push_back((peer, message, bytes.len())),
+            Ok(message) => self.arrived.push_back((peer, message)),
             Err(_) => self.undecodable += 1,
         };
         self.transport.on_datagram(now, from, datagram, deliver);
@@ -185,7 +143,6 @@ impl LinkLayer {
     /// Returns the next input for the actor, or `None` if there is no more in this loop iteration.
     pub fn next_arrival(
         &mut self,
-        now: Instant,
         zab: &Zab<ZooKeeper>,
         state: &State<ZooKeeper>,
     ) -> Option<Arrival> {
@@ -193,21 +150,11 @@ impl LinkLayer {
         if let Some(links) = self.changed_links(zab, state) {
             return Some(Arrival::Links(links));
         }
-        
-        let position = LearnerPosition::of(state);
-        while let Some((peer, message, length)) = self.arrived.pop_front() {
-            let message = self.gap.on_message(now, position, peer, message, length);
-            let Some(message) = message else { continue };
-            
-            self.send_filter.on_message(state, peer, &message);
-            return Some(Arrival::Message(peer, message));
-        }
-        self.credit = self.credit.checked_sub(1)?;
-        let (peer, message) = self.gap.next(position)?;
-        Some(Arrival::Message(peer, message))
-    }
+let (peer, message) = self.arrived.pop_front()?;
+Some(Arrival::Message(peer, message))
+}
 
-    /// Returns the working links if they differ from the actor's view.
+/// Returns the working links if they differ from the actor's view.
     ///
     /// The first report waits until all voters are reachable or had time to send a heartbeat. A
     /// link that was down only briefly is reported as down once.
@@ -238,26 +185,14 @@ self.waiting.union(&peers.collect())
 }
 
     /// Emits all datagrams that are due. Call it after each loop iteration and at
-    /// [`Self::deadline`].
+    /// [`Self::deadline`]. The large messages for any server that is not in `partners` are dropped.
     pub fn transmit(
-        &mut self,
-        now: Instant,
-        zab: &Zab<ZooKeeper>,
-        state: &State<ZooKeeper>,
-        emit: impl FnMut(SocketAddr, &[u8]),
+    &mut self,
+    now: Instant,
+    partners: ServerSet,
+    emit: impl FnMut(SocketAddr, &[u8]),
     ) {
-        self.credit = MAX_BUFFERED_PER_ITERATION;
-        for (peer, message) in std::mem::take(&mut self.accepted) {
-            self.send_encoded(now, peer, encoding::encode(&message));
-        }
-        for (peer, request) in self.transport.take_requests() {
-            send_filter::retransmit(zab, state, &mut self.transport, now, peer, request);
-        }
-        if let Some((leader, request)) = self.gap.request(now, LearnerPosition::of(state)) {
-            self.transport.request_retransmission(leader, request);
-        }
-        self.transport
-            .discard(|peer| self.send_filter.is_unrelated(state, peer));
+    self.transport.discard(|peer| !partners.contains(peer));
         self.transport.transmit(now, emit);
     }
 
@@ -265,16 +200,25 @@ self.waiting.union(&peers.collect())
     /// without new events.
     pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
         let is_ready = !self.arrived.is_empty()
-            || are_known(&self.transport.links, state) && self.transport.links.has_lost()
-            || self.gap.has_next(LearnerPosition::of(state));
+            || are_known(&self.transport.links, state) && self.transport.links.has_lost();
         let deadlines = [
             is_ready.then_some(now),
             self.transport.deadline(),
             self.transport.next_heartbeat(),
-            self.gap.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
+}
+
+/// Returns the tag that identifies a message in the transport's queue: the zxid of its transaction.
+fn tag(message: &PeerMsg) -> Option<u64> {
+match message {
+PeerMsg::Zab(
+Message::Propose(zab::Proposal { entry, .. })
+| Message::Inform(zab::Inform { entry, .. }),
+) => Some(entry.zxid.0),
+_ => None,
+}
 }
 
 fn cannot_encode(to: ServerId, error: &postcard::Error) {

@@ -34,7 +34,6 @@ use crate::channel::{Channels, Identity, Opened, Sealer};
 use incoming::{Incoming, InvalidFragment};
 use links::{HEARTBEAT_INTERVAL, LinkHeartbeat, Links};
 use outgoing::Outgoing;
-pub use outgoing::RttEstimator;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,7 +42,7 @@ use std::time::Instant;
 use types::quorum::ServerSet;
 use types::ServerId;
 use wire::{Datagram, FRAGMENT_HEADER_BYTES, MESSAGE_OVERHEAD_BYTES};
-pub use wire::{PROTOCOL, Request};
+pub use wire::PROTOCOL;
 
 /// The maximum size of a datagram before encryption, on a network and on loopback.
 const MAX_DATAGRAM_BYTES: usize = 1400;
@@ -75,9 +74,6 @@ pub struct Transport {
     members: ServerSet,
     admits_non_members: bool,
     counters: Counters,
-    /// The latest unprocessed retransmission request from each peer.
-    requests: BTreeMap<ServerId, Request>,
-    
     /// The failure detector.
     pub links: Links,
     /// The time at which the next heartbeat is due.
@@ -95,9 +91,6 @@ struct Peer {
     ready: Vec<Vec<u8>>,
     /// Their total size in bytes.
     ready_bytes: usize,
-    /// The retransmission request to send to this peer.
-    request: Option<Request>,
-    
     /// The datagram that is being filled with small messages.
     open: Vec<u8>,
     outgoing: Outgoing,
@@ -117,8 +110,6 @@ impl Transport {
             members: ServerSet::EMPTY,
             admits_non_members,
             counters: Counters::default(),
-            requests: BTreeMap::new(),
-            
             links: Links::default(),
             next_heartbeat: None,
             channels: None,
@@ -184,8 +175,6 @@ impl Transport {
                     limit,
                     ready: Vec::new(),
                     ready_bytes: 0,
-                    request: None,
-                    
                     open: Vec::new(),
                     outgoing: Outgoing::new(limit - FRAGMENT_HEADER_BYTES, next_id),
                     incoming: Incoming::default(),
@@ -245,20 +234,11 @@ impl Transport {
         wire::push_message(&mut peer.open, &message);
     }
 
-    /// Returns whether a message of any length to this peer would be queued rather than dropped.
-    pub fn has_capacity(&self, to: ServerId) -> bool {
-        let peer = self.peers.get(&to);
-        peer.is_some_and(|peer| {
-            peer.ready_bytes < MAX_SMALL_BYTES && peer.outgoing.queued() < MAX_QUEUED_BYTES
-        })
-    }
-
-    /// Returns whether a message of this length is fragmented, and therefore paced by
-    /// acknowledgements.
-    pub fn is_paced(&self, to: ServerId, length: usize) -> bool {
-        self.peers
-            .get(&to)
-            .is_some_and(|peer| peer.is_large(length))
+    /// Returns the peers for which more than `bytes` of large messages are queued.
+    pub fn backlogged(&self, bytes: usize) -> ServerSet {
+    let peers = self.peers.iter();
+    let peers = peers.filter(|(_, peer)| peer.outgoing.queued() > bytes);
+    peers.map(|(id, _)| *id).collect()
     }
 
     /// Returns the last time at which a large message to or from this peer made progress.
@@ -301,19 +281,6 @@ impl Transport {
         }
     }
 
-    /// Queues a retransmission request for a peer.
-    pub fn request_retransmission(&mut self, peer: ServerId, request: Request) {
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.request = Some(request);
-        }
-    }
-
-    /// Takes the retransmission requests that peers have sent.
-    pub fn take_requests(&mut self) -> BTreeMap<ServerId, Request> {
-        std::mem::take(&mut self.requests)
-    }
-
-    
 
     /// Processes a datagram, and calls `deliver` for each message that it completes.
     pub fn on_datagram(
@@ -378,10 +345,6 @@ impl Transport {
                 Err(InvalidFragment) => self.counters.garbage += 1,
             },
             Datagram::Ack(ack) => peer.outgoing.on_ack(now, &ack),
-            Datagram::Request(request) => {
-                self.requests.insert(sender, request);
-            }
-            
             Datagram::LinkHeartbeat(heartbeat) => {
                 self.links.on_heartbeat(self.own, sender, heartbeat)
             }
@@ -413,11 +376,6 @@ impl Transport {
                 wire::write_ack(&mut datagram, own, &ack);
                 send_to(&datagram);
             }
-            if let Some(request) = peer.request.take() {
-                wire::write_request(&mut datagram, own, &request);
-                send_to(&datagram);
-            }
-            
             peer.seal();
             peer.ready_bytes = 0;
             for ready in peer.ready.drain(..) {
@@ -551,8 +509,6 @@ impl Peer {
     fn is_idle(&self) -> bool {
         self.open.is_empty()
             && self.ready.is_empty()
-            && self.request.is_none()
-            
             && !self.incoming.owes_acks()
             && self.outgoing.is_idle()
     }

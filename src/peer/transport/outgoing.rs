@@ -17,15 +17,12 @@ use super::progress::Progress;
 use super::wire::{Ack, Fragment, MessageId, MessageInfo, checksum};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
+use types::rtt::RttEstimator;
 
 /// A message is abandoned after this time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum congestion window per peer.
 const MAX_WINDOW_BYTES: u32 = 4 << 20;
-/// The bounds and the initial value of the retransmission timeout.
-const MIN_TIMEOUT: Duration = Duration::from_millis(20);
-const MAX_TIMEOUT: Duration = Duration::from_secs(1);
-const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
 /// A fragment may be overtaken by this many later ones before it counts as lost.
 const REORDERING: u64 = 3;
 /// After this many consecutive timeouts the path counts as down, and sending resumes with slow
@@ -361,7 +358,7 @@ impl Outgoing {
             self.take_latest();
             self.probed = Some(now);
             self.rtt.on_timeout();
-            if self.rtt.backoff == TIMEOUTS_UNTIL_SLOW_START {
+            if self.rtt.backoff() == TIMEOUTS_UNTIL_SLOW_START {
                 self.window.on_timeout();
             }
         }
@@ -462,61 +459,10 @@ impl Window {
     }
 }
 
-/// Estimates the round-trip time and derives a retransmission timeout, as in RFC 6298.
-#[derive(Default)]
-pub struct RttEstimator {
-    smooth: Option<Duration>,
-    variation: Duration,
-    backoff: u32,
-}
-
-impl RttEstimator {
-    /// Adds a measured round-trip time.
-    pub fn on_sample(&mut self, sample: Duration) {
-        match self.smooth {
-            None => {
-                self.smooth = Some(sample);
-                self.variation = sample / 2;
-            }
-            Some(smooth) => {
-                self.variation = (self.variation * 3 + smooth.abs_diff(sample)) / 4;
-                self.smooth = Some((smooth * 7 + sample) / 8);
-            }
-        }
-    }
-
-    /// Resets the exponential backoff.
-    pub fn on_progress(&mut self) {
-        self.backoff = 0;
-    }
-
-    /// Doubles the timeout, up to a limit.
-    pub fn on_timeout(&mut self) {
-        self.backoff = (self.backoff + 1).min(6);
-    }
-
-    /// Returns the time after which an overtaken fragment's acknowledgement is late.
-    fn late(&self) -> Duration {
-        self.smooth.unwrap_or_default() * 5 / 4
-    }
-
-    /// Returns the current retransmission timeout.
-    pub fn timeout(&self) -> Duration {
-        self.timeout_from(MIN_TIMEOUT)
-    }
-
-    /// Like [`Self::timeout`], with a different lower bound.
-    pub fn timeout_from(&self, least: Duration) -> Duration {
-        let base = self
-            .smooth
-            .map_or(FIRST_TIMEOUT, |smooth| smooth + 4 * self.variation);
-        (base.max(least) * (1 << self.backoff)).min(MAX_TIMEOUT)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use types::rtt::MIN_TIMEOUT;
 
     #[test]
     fn the_window_halves_at_a_loss_and_grows_slowly_from_there() {
@@ -537,26 +483,6 @@ mod tests {
         assert_eq!(sizes(&mut window, [0, 2, 3, 1]), [2, 4, 4, 5]);
         window.on_loss(now);
         assert_eq!(window.size(), 4);
-    }
-
-    #[test]
-    fn timeout_follows_the_round_trip_time_and_backs_off() {
-        let mut rtt = RttEstimator::default();
-        let mut waits = vec![rtt.timeout()];
-        for sample in [80, 160] {
-            rtt.on_sample(Duration::from_millis(sample));
-            waits.push(rtt.timeout());
-        }
-        for timeouts in [1, 1, 40] {
-            (0..timeouts).for_each(|_| rtt.on_timeout());
-            waits.push(rtt.timeout());
-        }
-        rtt.on_progress();
-        waits.push(rtt.timeout());
-        (0..99).for_each(|_| rtt.on_sample(Duration::ZERO));
-        waits.push(rtt.timeout());
-        let waits: Vec<_> = waits.iter().map(Duration::as_millis).collect();
-        assert_eq!(waits, [200, 240, 290, 580, 1000, 1000, 290, 20]);
     }
 
     /// Returns a sender with messages 7, 8, ... of these fragment counts, and a window of 12 in

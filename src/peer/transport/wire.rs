@@ -10,8 +10,6 @@
 //!   bytes.
 //! * 2, acknowledgement: the message id (`u64`), the index below which all fragments have arrived
 //!   (`u32`), and a bitmap of the fragments from that index on.
-//! * 3, retransmission request: the epoch (`u32`), the zxid before the gap (`u64`), the last zxid
-//!   of the gap (`u64`), and the window in bytes (`u32`).
 //! * 5, link heartbeat: its sequence number (`u32`), a byte that is 1 if the sender is shutting
 //!   down and otherwise 0, and a 32-byte bitmap of the servers that the sender receives from.
 //! * 6, fragment of a message of 4 GiB or more: like kind 1, with the message length as a `u64`.
@@ -20,10 +18,10 @@
 
 use super::links::LinkHeartbeat;
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId, Zxid};
+use types::ServerId;
 
 const MAGIC: u8 = b'K';
-const VERSION: u8 = 8;
+const VERSION: u8 = 9;
 /// The ALPN identifier on which two servers agree in their handshake: this format's name and
 /// version.
 pub const PROTOCOL: &[u8] = &[
@@ -42,7 +40,6 @@ pub const PROTOCOL: &[u8] = &[
 const MESSAGES: u8 = 0;
 const FRAGMENT: u8 = 1;
 const ACK: u8 = 2;
-const REQUEST: u8 = 3;
 const HEARTBEAT: u8 = 5;
 const HUGE_FRAGMENT: u8 = 6;
 
@@ -99,26 +96,12 @@ pub(super) struct Ack {
     pub(super) bits: Vec<u8>,
 }
 
-/// A learner's request that its leader retransmit missing transactions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Request {
-    /// The epoch in which the learner follows.
-    pub epoch: Epoch,
-    /// The learner has all transactions up to this zxid.
-    pub after: Zxid,
-    /// The last zxid that the learner knows to be missing.
-    pub through: Zxid,
-    /// The number of bytes of messages that the learner is ready to receive.
-    pub window_bytes: u32,
-}
-
 /// A parsed datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Datagram<'a> {
     Messages(Vec<&'a [u8]>),
     Fragment(Fragment<'a>),
     Ack(Ack),
-    Request(Request),
     LinkHeartbeat(LinkHeartbeat),
 }
 
@@ -159,17 +142,6 @@ pub(super) fn write_ack(datagram: &mut Vec<u8>, sender: ServerId, ack: &Ack) {
     datagram.extend(&ack.bits);
     seal(datagram);
 }
-
-/// Encodes a retransmission request into `datagram`.
-pub(super) fn write_request(datagram: &mut Vec<u8>, sender: ServerId, request: &Request) {
-    begin(datagram, REQUEST, sender);
-    datagram.extend(request.epoch.0.to_be_bytes());
-    datagram.extend(request.after.0.to_be_bytes());
-    datagram.extend(request.through.0.to_be_bytes());
-    datagram.extend(request.window_bytes.to_be_bytes());
-    seal(datagram);
-}
-
 
 
 /// Encodes a link heartbeat into `datagram`.
@@ -240,16 +212,6 @@ pub(super) fn read(datagram: &[u8]) -> Option<(ServerId, Datagram<'_>)> {
             base: take_u32(&mut rest)?,
             bits: (rest.len() <= ACK_SPAN_FRAGMENTS as usize / 8).then(|| rest.to_vec())?,
         }),
-        REQUEST => {
-            let request = Request {
-                epoch: Epoch(take_u32(&mut rest)?),
-                after: Zxid(take_u64(&mut rest)?),
-                through: Zxid(take_u64(&mut rest)?),
-                window_bytes: take_u32(&mut rest)?,
-            };
-            rest.is_empty().then_some(Datagram::Request(request))?
-        }
-        
         HEARTBEAT => Datagram::LinkHeartbeat(read_heartbeat(rest)?),
         _ => return None,
     };

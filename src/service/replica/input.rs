@@ -12,7 +12,7 @@ use stateright::actor::{Actor, Id, Out};
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{DiskHealth, Storage};
-use zab::Timer::{Abandon, Commit, Disk, Establish, Finalize, Heartbeat, Peer};
+use zab::Timer::{Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, Peer, Probe};
 
 /// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,8 @@ pub enum Input {
 Disk(DiskHealth),
 /// The set of servers with which a large message is making progress.
 Transferring(ServerSet),
+    /// The set of servers to which this server is still sending a large amount of earlier data.
+    Congested(ServerSet),
 }
 
 impl Input {
@@ -59,6 +61,7 @@ impl Input {
             Self::Links(links) => (id, Msg::Links(links)),
 Self::Disk(health) => (id, Msg::Disk(health)),
 Self::Transferring(peers) => (id, Msg::Transferring(peers)),
+            Self::Congested(peers) => (id, Msg::Congested(peers)),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
         replica.handle(id, state, src, msg, out);
@@ -92,9 +95,17 @@ Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             }
             Self::Disk(health) => format!("server {server} measures its disk: {health:?}"),
 Self::Transferring(peers) => format!("server {server} transfers large messages with {peers:?}"),
-Self::Timeout(timer) => match timer {
+            Self::Congested(peers) if peers.is_empty() => format!("server {server} has no congested links"),
+            Self::Congested(peers) => {
+            let ids: Vec<_> = peers.iter().map(|sid| sid.to_string()).collect();
+            format!("server {server} has congested links to: {}", ids.join(", "))
+            }
+            Self::Timeout(timer) => match timer {
                 Timer::Session => format!("server {server}: session tick"),
                 Timer::Retransmit => format!("server {server} retransmits forwarded writes"),
+                Timer::Accept => format!("server {server} acknowledges forwarded writes"),
+                Timer::Zab(Probe) => format!("server {server} repeats its status after a burst"),
+                Timer::Zab(Fetch) => format!("server {server} checks for missing transactions"),
                 Timer::Zab(Heartbeat) => format!("server {server} repeats its status"),
                 Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),
                 Timer::Zab(Establish) => format!("server {server} is not established in time"),

@@ -7,10 +7,12 @@
 
 pub(crate) mod input;
 mod lag;
+mod resend;
 
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
+use crate::replica::resend::{Resend, Unaccepted};
 use crate::replication::{self, Replication};
 use crate::stats::{Mode, Stats};
 use crate::{Config, Effect, Env, Msg, PeerMsg, Service};
@@ -20,6 +22,7 @@ use stateright::actor::{Actor, Command, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use types::{Epoch, ServerId, Zxid};
 use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{Tree, Txn};
@@ -43,6 +46,18 @@ pub struct State {
     lag: Lag,
     /// The tree at the end of the recovered history. It is kept until that history is committed.
     end: Option<Snapshot<Tree>>,
+    forwarding: Forwarding,
+    }
+
+    /// The timing of forwarded writes and of their acknowledgements.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+    struct Forwarding {
+    /// The latest reading of the monotonic clock.
+    now: Duration,
+    /// On a learner, the schedule of retransmissions.
+    resend: Resend,
+    /// On the leader, the latest acknowledgement for each origin. It waits for [`Timer::Accept`].
+    accepted: BTreeMap<ServerId, PeerMsg>,
 }
 
 /// The timers of a server.
@@ -54,6 +69,9 @@ pub enum Timer {
     Session,
     /// Forwarded writes are due for retransmission.
     Retransmit,
+    /// The leader acknowledges the forwarded writes of one batch of inputs together. This timer has
+    /// no delay.
+    Accept,
 }
 
 impl State {
@@ -154,6 +172,7 @@ impl Actor for Replica {
             since_snapshot: replication::initial_snapshot_progress(&self.config),
             lag: Lag::default(),
             end: None,
+            forwarding: Forwarding::default(),
         };
         ActorStep::new(self, id, &mut state, o).finish();
         state
@@ -177,6 +196,7 @@ impl Replica {
     pub fn handle(&self, id: Id, state: &mut State, src: Id, msg: Msg, o: &mut Out<Self>) {
         if let Msg::Clock(time) = msg {
             // A clock reading causes no other work, and the previous step left none unfinished.
+            state.forwarding.now = Duration::from_millis(time.elapsed_ms.max(0).unsigned_abs());
             return state.service.on_clock(time);
         }
         let mut step = ActorStep::new(self, id, state, o);
@@ -194,7 +214,10 @@ step.replication.on_msg(id, zab::Msg::Disk(health));
 Msg::Transferring(peers) => {
 step.replication.on_msg(id, zab::Msg::Transferring(peers));
 }
-Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
+            Msg::Congested(peers) => {
+            step.replication.on_msg(id, zab::Msg::Congested(peers));
+            }
+            Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
             Msg::Clock(_) => unreachable!("handled above"),
             Msg::ToClient(_) | Msg::Warning(_) | Msg::Outcome(_) => {} // These are outputs.
         }
@@ -216,7 +239,12 @@ Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
                 step.replication.lag.on_tick(committed, self.lag_limit());
                 step.service.on_session_timeout(&mut step.env);
             }
-            Timer::Retransmit => step.service.on_retransmit_timeout(&mut step.env),
+            Timer::Retransmit => step.on_retransmit_timeout(),
+            Timer::Accept => {
+            for (origin, message) in std::mem::take(&mut step.forwarding.accepted) {
+            step.replication.out.send(origin.into(), Msg::Peer(message));
+            }
+            }
         }
         step.finish();
     }
@@ -227,6 +255,7 @@ struct ActorStep<'a> {
     service: &'a mut Service,
     since_snapshot: &'a mut u64,
     end: &'a mut Option<Snapshot<Tree>>,
+    forwarding: &'a mut Forwarding,
     env: Env<'a>,
     replication: ZabLayer<'a>,
 }
@@ -272,13 +301,6 @@ impl Replication for ZabLayer<'_> {
         EnsembleStatus {
             is_changing: self.actor.voter_config(self.state).next.is_some(),
             synchronized: self.actor.up_to_date_servers(self.state, self.me),
-        }
-    }
-
-    fn synchronizes(&self) -> bool {
-        match self.state.role() {
-            zab::Role::Leading(leader) => leader.active != self.state.learners(),
-            zab::Role::Looking(_) | zab::Role::Following(_) => false,
         }
     }
 
@@ -338,6 +360,7 @@ impl<'a> ActorStep<'a> {
             service: &mut state.service,
             since_snapshot: &mut state.since_snapshot,
             end: &mut state.end,
+            forwarding: &mut state.forwarding,
             env: Env::new(&replica.config),
             replication,
         }
@@ -359,9 +382,37 @@ impl<'a> ActorStep<'a> {
                     self.replication.lag.on_commit(zxid);
                 }
             }
-            message => self.service.on_peer(&mut self.env, from, message),
-        }
-    }
+            message => {
+            let is_accepted = matches!(message, PeerMsg::Accepted { .. });
+            self.service.on_peer(&mut self.env, from, message);
+            let Forwarding { now, resend, .. } = self.forwarding;
+            if is_accepted && resend.on_ack(*now, Unaccepted::of(self.service)) {
+            self.retransmit();
+            }
+            }
+            }
+            }
+
+            /// Retransmits forwarded writes if the leader has accepted none since the timer was
+            /// set.
+            fn on_retransmit_timeout(&mut self) {
+            if self.forwarding.resend.on_due(Unaccepted::of(self.service)) {
+            self.retransmit();
+            } else {
+            self.env.out.push(Effect::SetRetransmitTimer);
+            }
+            }
+
+            /// Retransmits the oldest unacknowledged writes, unless they are probably still in
+            /// transit.
+            fn retransmit(&mut self) {
+            let zab = &self.replication.state;
+            if zab.following().is_some_and(|it| zab.congested.contains(it)) {
+            self.env.out.push(Effect::SetRetransmitTimer);
+            } else {
+            self.service.on_retransmit_timeout(&mut self.env);
+            }
+            }
 
     /// Lets the service and Zab exchange commits and proposals, and then emits the service's
     /// effects.
@@ -383,17 +434,38 @@ replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()))
 }
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
-        let (out, period) = (&mut *replication.out, env.config.retransmit);
+        let (out, forwarding) = (&mut *replication.out, self.forwarding);
         for effect in self.env.out {
             match effect {
                 Effect::ToClient(id, output) => out.send(id, Msg::ToClient(output)),
+                Effect::ToPeer(peer, message @ PeerMsg::Accepted { .. }) => {
+                forwarding.acknowledge(peer, message, out);
+                }
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
                 Effect::Warn(warning) => out.send(replication.id, Msg::Warning(warning)),
-                Effect::SetRetransmitTimer => out.set_timer(Timer::Retransmit, period..period),
-            }
-        }
-    }
-}
+                Effect::SetRetransmitTimer => {
+                let wait = forwarding.resend.on_set(forwarding.now, Unaccepted::of(service));
+                out.set_timer(Timer::Retransmit, wait..wait);
+                }
+                }
+                }
+                }
+                }
+
+                impl Forwarding {
+                /// Holds an acknowledgement until [`Timer::Accept`], because a later one replaces
+                /// it. Sends a duplicate immediately, because it signals that a write is missing.
+                fn acknowledge(&mut self, origin: ServerId, message: PeerMsg, out: &mut Out<Replica>) {
+                if self.accepted.is_empty() {
+                out.set_timer(Timer::Accept, Duration::ZERO..Duration::ZERO);
+                }
+                if self.accepted.get(&origin) == Some(&message) {
+                out.send(origin.into(), Msg::Peer(message));
+                } else {
+                self.accepted.insert(origin, message);
+                }
+                }
+                }
 
 /// Converts Zab's commands to commands of the replica.
 fn translate(commands: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {

@@ -4,13 +4,13 @@ use super::ensemble::SERVERS;
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
 use config::Credentials;
 use peer::channel::{Channels, Identity};
-use peer::transport::{PROTOCOL, Request, Transport};
+use peer::transport::{PROTOCOL, Transport};
 use service::replica::Timer;
 use service::{Input, PeerMsg};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
-use types::{Epoch, ServerId, Zxid};
+use types::ServerId;
 
 const OWN: ServerId = ServerId(1);
 const PEER: ServerId = ServerId(2);
@@ -33,13 +33,6 @@ pub const DATAGRAMS: Target = Target {
         let mut seeds = Vec::new();
         for length in [3, 5000] {
             let (mut own, mut peer) = (transport(OWN), transport(PEER));
-            let request = Request {
-                epoch: Epoch(1),
-                after: Zxid(2),
-                through: Zxid(9),
-                window_bytes: 1 << 20,
-            };
-            peer.request_retransmission(OWN, request);
             let now = Instant::now();
             own.send(now, PEER, None, LARGE.to_vec());
             peer.send(now, OWN, None, vec![7; length]);

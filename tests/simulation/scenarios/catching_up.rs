@@ -118,7 +118,7 @@ pub fn follower_dead(world: &mut World) {
 }
 
 /// Makes the clients send 2,000 writes per second to the leader. Returns a follower.
-fn load(world: &mut World) -> u8 {
+pub fn load(world: &mut World) -> u8 {
     let leader = world.leader();
     // Disable reordering, which would cause additional gaps.
     world.network.jitter = Duration::ZERO;
@@ -145,7 +145,7 @@ fn check_shown(world: &mut World, sid: u8, committed: Zxid, when: &str) {
 }
 
 /// Checks that a server lags by less than 100 ms.
-fn check_caught_up(world: &mut World, sid: u8) {
+pub fn check_caught_up(world: &mut World, sid: u8) {
     let committed = world.oracle.last();
     world.advance(SECOND / 10);
     let applied = applied(world, sid);

@@ -13,6 +13,7 @@ mod directories;
 mod health;
 mod histories;
 mod leaders;
+mod slow_learners;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +48,13 @@ const LOGS_APART: Settings = Settings {
 const SNAPSHOTS: Settings = Settings {
     snap_count: 1000,
     ..SHORT_TICKS
+};
+/// Frequent snapshots and small limits on memory.
+const SMALL_LOG: Settings = Settings {
+    snap_count: 200,
+    retain: Some(2),
+    memory_limit: Some(slow_learners::MEMORY_LIMIT),
+    ..USUAL_TICKS
 };
 const ENCRYPTED: Settings = Settings {
     encrypts: true,
@@ -89,6 +97,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("proposals-lost", USUAL_TICKS, catching_up::proposals_lost),
     scenario("follower-behind", SHORT_TICKS, catching_up::follower_behind),
     scenario("follower-dead", USUAL_TICKS, catching_up::follower_dead),
+    scenario("hung-disk-keeps-memory-bounded", SMALL_LOG, slow_learners::hung_disk),
+    scenario("one-snapshot-is-enough", SMALL_LOG, slow_learners::one_snapshot),
     scenario("slow-clock", USUAL_TICKS, clocks::slow_clock),
     scenario("fast-clock", USUAL_TICKS, clocks::fast_clock),
     scenario("earlier-clock", USUAL_TICKS, clocks::earlier_clock),

@@ -11,8 +11,7 @@ use std::time::Instant;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::{
-    Broadcast, Difference, DiskState, DurableMark, Entry, Follower, Leader, Lineage, Message,
-    Role, Stage, State, StateSummary, Storage, Zab,
+Broadcast, Difference, Entry, Follower, Leader, Lineage, Message, Role, Stage, State, StateSummary, Storage, Zab,
 };
 use znode::{SessionId, Txn, TxnBody};
 
@@ -36,7 +35,6 @@ pub struct Fixture {
     pub peer: Transport,
     pub role: Role<ZooKeeper>,
     pub storage: Storage<ZooKeeper>,
-    pub pending_saves: usize,
     pub links: Option<ServerSet>,
 }
 
@@ -59,7 +57,6 @@ impl Fixture {
                 current_epoch: EPOCH,
                 ..Storage::default()
             },
-            pending_saves: 0,
             links: None,
         }
     }
@@ -82,6 +79,7 @@ impl Fixture {
             epoch: EPOCH,
             initial: Zxid::ZERO,
             acked: BTreeMap::new(),
+            progress: BTreeMap::new(),
             recovering: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             established: false,
@@ -103,41 +101,23 @@ impl Fixture {
         leader
     }
 
-    /// Returns the zxids that the learners have acknowledged.
-    pub fn acked(&mut self) -> &mut BTreeMap<ServerId, Zxid> {
-        let Stage::Broadcast(epoch) = &mut self.leader().stage else {
-            panic!("the leader is not in the broadcast phase")
-        };
-        &mut epoch.acked
-    }
-
-    pub fn append(&mut self, counter: u32, bytes: usize) {
-        let Entry { zxid, txn } = entry(counter, bytes);
-        self.storage.history.append(zxid, txn);
-    }
-
-    /// Builds the actor state. Only the protocol can construct one, so it is deserialized from its
-    /// fields.
+    /// Builds the actor state.
     pub fn state(&self) -> State<ZooKeeper> {
-        let durable = DurableMark::from(&self.storage);
-        let pending = vec![durable; self.pending_saves];
-        let (committed, diverged, declines_leadership) = (Zxid::ZERO, Vec::<()>::new(), false);
-        let disk = (&self.storage, durable, pending, committed);
-        let fields = (disk, &self.role, diverged, declines_leadership, self.links);
-        postcard::from_bytes(&postcard::to_stdvec(&fields).unwrap()).unwrap()
+    let mut state = State::restored(self.storage.clone(), self.role.clone());
+        state.links = self.links;
+    state
     }
 
     /// Sends a message from the actor to `PEER`.
     pub fn send(&mut self, message: &PeerMsg) {
-        self.link_layer
-            .send(self.now, &self.state(), PEER, message, false);
+        self.link_layer.send(self.now, PEER, message);
     }
 
     /// Ends a loop iteration, and returns the messages that `PEER` receives.
     pub fn sent(&mut self) -> Vec<PeerMsg> {
         let (now, state, mut sent) = (self.now, self.state(), Vec::new());
         self.link_layer
-            .transmit(now, &self.zab, &state, |_, datagram| {
+            .transmit(now, state.partners(), |_, datagram| {
                 let deliver = |_, bytes: &[u8]| sent.push(postcard::from_bytes(bytes).unwrap());
                 self.peer.on_datagram(now, address(ME), datagram, deliver);
             });
@@ -162,7 +142,7 @@ impl Fixture {
 
     pub fn arrival(&mut self) -> Option<Arrival> {
         self.link_layer
-            .next_arrival(self.now, &self.zab, &self.state())
+            .next_arrival(&self.zab, &self.state())
     }
 
     /// Returns whether the link layer needs another loop iteration immediately.
@@ -171,13 +151,6 @@ impl Fixture {
     }
 
     
-
-    /// Queues a large message for `PEER`.
-    pub fn occupy(&mut self, bytes: usize) {
-        self.link_layer
-            .transport
-            .send(self.now, PEER, None, vec![0; bytes]);
-    }
 }
 
 fn address(server: ServerId) -> SocketAddr {
@@ -223,24 +196,6 @@ pub fn sync(bytes: usize) -> PeerMsg {
 }
 
 
-
-pub fn follower_info() -> PeerMsg {
-    let accepted_epoch = Epoch(1);
-    PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }))
-}
-
-pub fn ack_epoch() -> PeerMsg {
-    PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch {
-        epoch: EPOCH,
-        current_epoch: Epoch(1),
-        last_zxid: Zxid::ZERO,
-        promise: true,
-        lineage: Lineage::default(),
-        disk_state: DiskState::Intact,
-        incarnation: 0,
-        newer: None,
-    }))
-}
 
 pub fn ack(epoch: Epoch) -> PeerMsg {
     let zxid = zxid(1);

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::transport::wire::{self, Ack, Datagram, Fragment, MessageId, MessageInfo, Request};
+use crate::transport::wire::{self, Ack, Datagram, Fragment, MessageId, MessageInfo};
 use crate::transport::{LinkHeartbeat, ServerId};
 use jute::{CreateMode, Reconfiguration};
 use service::requests::classify::{Operation, Submission, Write};
@@ -252,6 +252,7 @@ Message::FollowerInfo(zab::FollowerInfo {
             after: AFTER,
             entry: entry(TxnBody::Activate),
         }),
+        Message::Fetch(zab::Fetch { epoch: EPOCH, after: AFTER, through: ZXID, window_bytes: 1 << 20 }),
     ];
     let all = notifications.into_iter().chain(syncs).chain(rejections);
     all.chain(others).chain(proposals).collect()
@@ -314,12 +315,6 @@ fn datagrams() -> Vec<Vec<u8>> {
         base: 1,
         bits: vec![2],
     };
-    let request = Request {
-        epoch: EPOCH,
-        after: AFTER,
-        through: ZXID,
-        window_bytes: 1 << 20,
-    };
     let heartbeat = LinkHeartbeat {
         sequence: 5,
         receives_from: [1, 3].map(ServerId).into_iter().collect(),
@@ -341,8 +336,6 @@ fn datagrams() -> Vec<Vec<u8>> {
             wire::write_fragment(datagram, own, &fragment);
         }),
         write(&|datagram| wire::write_ack(datagram, own, &ack)),
-        write(&|datagram| wire::write_request(datagram, own, &request)),
-        
         write(&|datagram| wire::write_heartbeat(datagram, own, heartbeat)),
     ]
 }
@@ -360,8 +353,6 @@ fn wire_format_matches_the_golden_file() {
             Datagram::Messages(_) => "messages",
             Datagram::Fragment(_) => "fragment",
             Datagram::Ack(_) => "acknowledgement",
-            Datagram::Request(_) => "request",
-            
             Datagram::LinkHeartbeat(_) => "heartbeat",
         };
         line(&format!("datagram {name}"), &datagram)

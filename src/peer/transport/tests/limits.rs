@@ -40,7 +40,7 @@ is_delivered
 fn messages_fill_a_datagram_to_its_limit_and_are_counted_until_they_are_sent() {
     let (mut transport, now) = (transport(ME, PEER), Instant::now());
     transmitted(&mut transport, now);
-    assert!(!transport.is_paced(PEER, FITS) && transport.is_paced(PEER, FITS + 1));
+    assert!(!transport.peers[&PEER].is_large(FITS) && transport.peers[&PEER].is_large(FITS + 1));
     for length in [100, FITS - 100 - MESSAGE_OVERHEAD_BYTES, 50] {
         transport.send(now, PEER, None, vec![0; length]);
     }
@@ -58,7 +58,6 @@ fn messages_fill_a_datagram_to_its_limit_and_are_counted_until_they_are_sent() {
 fn small_and_large_messages_have_limits_of_their_own() {
     let (mut transport, now) = (transport(ME, PEER), Instant::now());
     transport.peers.get_mut(&PEER).unwrap().ready_bytes = MAX_SMALL_BYTES;
-    assert!(!transport.has_capacity(PEER));
     for (length, dropped) in [(1, 1), (MAX_QUEUED_BYTES, 1), (MAX_DATAGRAM_BYTES, 2)] {
         transport.send(now, PEER, None, vec![0; length]);
         assert_eq!(transport.counters().dropped, dropped);

@@ -53,6 +53,7 @@ fn established(voter: u8, caught_up_at: Zxid) -> TestServer {
         epoch: Epoch(1),
         initial: Zxid::ZERO,
         acked: BTreeMap::new(),
+progress: BTreeMap::new(),
         recovering: BTreeMap::from([(ServerId(voter), caught_up_at)]),
         incarnations: BTreeMap::new(),
         established: true,

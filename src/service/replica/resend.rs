@@ -1,6 +1,6 @@
 //! Decides when a server retransmits its clients' forwarded writes to the leader.
 //!
-//! The actor retransmits a limited number of writes whenever its `Retransmit` timer fires. A fixed
+//! The service retransmits a limited number of writes whenever its `Retransmit` timer fires. A fixed
 //! period would repeat writes that are only slow, and each gap would cost a whole period. This
 //! module therefore schedules the timer from the leader's acknowledgements and their latency, like
 //! TCP. The model checker covers every schedule, because its timers may fire at any time. A timeout
@@ -8,9 +8,10 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::transport::RttEstimator;
-use service::requests::forward::StreamId;
-use std::time::{Duration, Instant};
+use crate::Service;
+use crate::requests::forward::StreamId;
+use std::time::Duration;
+use types::rtt::RttEstimator;
 
 /// The number of duplicate acknowledgements that indicates a loss. Reordering rarely causes as
 /// many.
@@ -30,14 +31,22 @@ pub struct Unaccepted {
     pub end: u64,
 }
 
-/// The retransmission state for forwarded writes.
-#[derive(Default)]
+impl Unaccepted {
+    /// Returns the range of a learner, or `None` for any other server.
+    pub fn of(service: &Service) -> Option<Self> {
+        let (stream, first, end) = service.forwarded_in_flight()?;
+        Some(Self { stream, first, end })
+    }
+}
+
+/// The retransmission state for forwarded writes. Times are readings of the monotonic clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Resend {
     /// The estimate of the round-trip time.
     rtt: RttEstimator,
     /// The start of the current round-trip measurement. It is `None` after an acknowledgement and
     /// for retransmitted writes.
-    sample_start: Option<Instant>,
+    sample_start: Option<Duration>,
     stream: StreamId,
     /// The first missing write in the latest acknowledgement, and the number of duplicates of it.
     first: u64,
@@ -50,11 +59,11 @@ pub struct Resend {
 
 impl Resend {
     /// Processes an acknowledgement from the leader. Returns whether to retransmit immediately.
-    pub fn on_ack(&mut self, at: Instant, pending: Option<Unaccepted>) -> bool {
+    pub fn on_ack(&mut self, at: Duration, pending: Option<Unaccepted>) -> bool {
         if pending.is_none_or(|pending| pending.first != self.first_when_set) {
             self.rtt.on_progress();
             if let Some(sample_start) = self.sample_start.take() {
-                self.rtt.on_sample(at - sample_start);
+                self.rtt.on_sample(at.saturating_sub(sample_start));
             }
         }
         let Some(pending) = self.track_stream(pending) else {
@@ -74,7 +83,7 @@ impl Resend {
     }
 
     /// Records that the actor sets the timer. Returns the timeout to use.
-    pub fn on_set(&mut self, at: Instant, pending: Option<Unaccepted>) -> Duration {
+    pub fn on_set(&mut self, at: Duration, pending: Option<Unaccepted>) -> Duration {
         if let Some(pending) = self.track_stream(pending) {
             self.first_when_set = pending.first;
             // The acknowledgement of a retransmitted write is not a valid round-trip sample.
@@ -125,7 +134,7 @@ mod tests {
 
     #[test]
     fn slowly_acknowledged_writes_are_not_retransmitted() {
-        let (mut resend, now) = (Resend::default(), Instant::now());
+        let (mut resend, now) = (Resend::default(), Duration::ZERO);
         for first in 1..100 {
             resend.on_set(now, at(first, first + 50));
             assert!(!resend.on_ack(now, at(first + 1, first + 50)));
@@ -136,7 +145,7 @@ mod tests {
 
     #[test]
     fn timeout_is_slightly_longer_than_the_round_trip() {
-        let (mut resend, mut now) = (Resend::default(), Instant::now());
+        let (mut resend, mut now) = (Resend::default(), Duration::ZERO);
         let mut request_retransmission = |number, takes: u64| {
             let timeout = resend.on_set(now, at(number, number + 1));
             now += Duration::from_millis(takes);
@@ -155,7 +164,7 @@ mod tests {
 
     #[test]
     fn retransmitted_write_gives_no_round_trip_sample() {
-        let (mut resend, now) = (Resend::default(), Instant::now());
+        let (mut resend, now) = (Resend::default(), Duration::ZERO);
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)), "nothing was acknowledged");
         resend.on_set(now, at(1, 9));
@@ -165,7 +174,7 @@ mod tests {
 
     #[test]
     fn each_gap_is_retransmitted_as_acknowledgements_reveal_it() {
-        let (mut resend, now) = (Resend::default(), Instant::now());
+        let (mut resend, now) = (Resend::default(), Duration::ZERO);
         assert!(!resend.on_ack(now, at(10, 50)));
         let repeated = [50, 55, 60, 65].map(|end| resend.on_ack(now, at(10, end)));
         assert_eq!(repeated, [false, false, true, false]);
@@ -178,7 +187,7 @@ mod tests {
 
     #[test]
     fn timer_fires_without_an_acknowledgement() {
-        let (mut resend, now) = (Resend::default(), Instant::now());
+        let (mut resend, now) = (Resend::default(), Duration::ZERO);
         resend.on_set(now, at(1, 9));
         let fires = [1, 1, 5].map(|first| resend.on_due(at(first, 9)));
         assert_eq!(fires, [true, true, false]);
@@ -191,7 +200,7 @@ mod tests {
 
     #[test]
     fn duplicate_acknowledgements_after_a_timeout_cause_no_second_retransmission() {
-        let (mut resend, now) = (Resend::default(), Instant::now());
+        let (mut resend, now) = (Resend::default(), Duration::ZERO);
         resend.on_ack(now, at(1, 9));
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
@@ -204,7 +213,7 @@ mod tests {
 
     #[test]
     fn new_stream_resets_losses_and_keeps_the_timeout() {
-        let (mut resend, now) = (Resend::default(), Instant::now());
+        let (mut resend, now) = (Resend::default(), Duration::ZERO);
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
         let mut next = at(2, 5).unwrap();

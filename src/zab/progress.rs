@@ -1,0 +1,232 @@
+//! The leader's record of each learner's progress, and the log that it keeps for learners.
+//!
+//! A learner with a hung disk still repeats its last Ack on every heartbeat, so contact does not
+//! prove health. The leader therefore tracks whether each learner's Acks *advance*:
+//!
+//! | the learner is | condition | the leader sends |
+//! | --- | --- | --- |
+//! | inactive | no contact for `peer_timeout`, or no link | nothing |
+//! | synchronizing | no Ack in this epoch | one synchronization step per report |
+//! | streaming | its Acks advance, or it lacks nothing | every proposal and commit |
+//! | stalled | no new Ack for `stall_timeout` | heartbeats, and the ranges that it fetches |
+//!
+//! A stalled learner streams again as soon as it acknowledges anything new. The record affects only
+//! which messages the leader sends and how much log it keeps, so safety does not depend on it.
+//!
+//! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D135 in `spec/deviations.toml`.
+
+use crate::actor::Zab;
+use crate::history::{History, Payload, Snapshot, retained};
+use crate::mutant;
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::{Role, State};
+use crate::step::Step;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use types::quorum::ServerSet;
+use types::{ServerId, Zxid};
+
+/// The progress of one learner in the leader's epoch, in addition to its
+/// [acknowledged zxid](crate::Broadcast::acked).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Progress {
+    /// The zxid at which the learner's history will end after the DIFF or snapshot that the leader
+    /// has sent. It is `None` once the learner has acknowledged that zxid.
+    pub sync_target: Option<Zxid>,
+    /// Whether the learner has acknowledged anything new since the last heartbeat or probe.
+    pub has_advanced: bool,
+    /// The time for which the learner has lacked transactions without acknowledging any, counted
+    /// in heartbeats.
+    pub idle: Duration,
+    /// Whether `idle` has exceeded [`stall_timeout`](crate::FlowControl::stall_timeout).
+    pub is_stalled: bool,
+}
+
+impl<P: Payload> State<P> {
+    /// Returns this leader's healthy learners. They are streaming and are not waiting for a DIFF or
+    /// a snapshot. The set is empty in any other role.
+    pub fn learners(&self) -> ServerSet {
+        let is_synchronized = |peer: &ServerId| self.progress(*peer).sync_target.is_none();
+        self.streaming().iter().filter(is_synchronized).collect()
+    }
+
+    /// Returns the learners to which this leader sends every new proposal and commit. They are
+    /// active, have acknowledged the epoch, and are not stalled.
+    pub fn streaming(&self) -> ServerSet {
+        let (Some(leader), Some(broadcast)) = (self.leading(), self.broadcast()) else {
+            return ServerSet::EMPTY;
+        };
+        let mut streaming = broadcast.synchronized().intersection(&leader.active);
+        for (peer, progress) in &broadcast.progress {
+            if progress.is_stalled {
+                streaming.remove(*peer);
+            }
+        }
+        streaming
+    }
+
+    /// Returns this leader's record of a learner, or the default if it has none.
+    pub fn progress(&self, peer: ServerId) -> Progress {
+        let progress = self.broadcast().and_then(|it| it.progress.get(&peer));
+        progress.copied().unwrap_or_default()
+    }
+
+    /// Returns the servers with which this server exchanges transactions and histories. The runtime
+    /// may drop the messages that it has queued for any other server.
+    pub fn partners(&self) -> ServerSet {
+        match &self.role {
+            Role::Looking(_) => ServerSet::EMPTY,
+            Role::Following(follower) => ServerSet::of(follower.leader),
+            // A rejected peer still receives NewEpoch, because its history may have been replaced.
+            Role::Leading(leader) => {
+                let rejected = self.diverged.keys().copied().collect();
+                leader.active.union(&rejected)
+            }
+        }
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns the maximum size in bytes of the transactions up to `snapshot` that a leader keeps
+    /// for its learners.
+    ///
+    /// The limit includes the size of the snapshot. A learner can catch up only if its link is
+    /// faster than the writes. In that case, fewer bytes are written during the transfer of a
+    /// snapshot than the snapshot has, so one snapshot is always enough.
+    pub fn learner_log_limit(&self, snapshot: &Snapshot<P::Snapshot>) -> usize {
+        let size = P::snapshot_weight(&snapshot.state);
+        self.config.learner_log_bytes.saturating_add(size)
+    }
+}
+
+/// The leader's updates of the record. Without flow control the record stays empty.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Counts a learner as active. If the leader had dropped it, sends it what it missed.
+    pub(crate) fn activate(&mut self, peer: ServerId) {
+        if self.leader().active.contains(peer) {
+            return;
+        }
+        self.leader_mut().active.insert(peer);
+        self.bring_up_to_date(peer);
+    }
+
+    /// Records that a learner has acknowledged `zxid`, which it had not acknowledged before.
+    pub(crate) fn record_advance(&mut self, peer: ServerId, zxid: Zxid) {
+        self.update_progress(peer, |progress| {
+            *progress = Progress {
+                sync_target: progress.sync_target.filter(|target| *target > zxid),
+                has_advanced: true,
+                ..Progress::default()
+            };
+        });
+    }
+
+    /// Records that the leader has sent a learner a DIFF or snapshot that ends at `target`.
+    pub(crate) fn record_sync(&mut self, peer: ServerId, target: Zxid) {
+        if self.broadcast().acked.get(&peer) >= Some(&target) {
+            return; // The leader has responded to a delayed report.
+        }
+        // Any of the messages that the leader has sent may be the one that arrives, so the oldest
+        // target stays.
+        self.update_progress(peer, |progress| {
+            progress.sync_target = Some(progress.sync_target.map_or(target, |old| old.min(target)));
+        });
+    }
+
+    /// Counts a heartbeat for each synchronized, active learner, and detects those that have
+    /// stalled.
+    pub(crate) fn detect_stalls(&mut self) {
+        let config = &self.zab.config;
+        let (Some(flow), Some(broadcast)) = (config.flow_control, self.state.broadcast()) else {
+            return;
+        };
+        let learners = broadcast.synchronized().intersection(&self.leader().active);
+        for peer in learners.iter() {
+            let is_behind = self.broadcast().acked[&peer] < self.last_for(peer);
+            self.update_progress(peer, |progress| {
+                if !is_behind {
+                    progress.idle = Duration::ZERO;
+                } else if !progress.is_stalled {
+                    progress.idle += config.heartbeat;
+                }
+                progress.is_stalled = progress.idle > flow.stall_timeout;
+            });
+        }
+    }
+
+    /// Returns whether a learner has acknowledged anything new since the previous call.
+    pub(crate) fn take_advance(&mut self, peer: ServerId) -> bool {
+        let has_advanced = self.state.progress(peer).has_advanced;
+        self.update_progress(peer, |progress| progress.has_advanced = false);
+        has_advanced
+    }
+
+    fn update_progress(&mut self, peer: ServerId, update: impl FnOnce(&mut Progress)) {
+        if self.zab.config.flow_control.is_some() {
+            update(self.broadcast_mut().progress.entry(peer).or_default());
+        }
+    }
+}
+
+/// Log compaction, in any role.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Stores the service's snapshot and drops older transactions, except for the last
+    /// `Config::retain`. A leader also keeps those that its learners need, up to a limit.
+    pub(crate) fn on_snapshot(&mut self, snapshot: Snapshot<P::Snapshot>) -> StepOutcome {
+        let (config, history) = (&self.zab.config, &self.state.storage.history);
+        // A snapshot records one membership, so it cannot be taken during a reconfiguration.
+        let voters = history.voter_config_at(&config.membership, snapshot.zxid);
+        let is_usable = snapshot.zxid > history.snapshot().zxid
+            && snapshot.zxid <= self.state.committed
+            && voters.next.is_none()
+            && history.contains(snapshot.zxid);
+        if !is_usable {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        let latest = history.newest_first(snapshot.zxid);
+        let retain = retained::<P>(latest, config.retain, config.retain_bytes);
+        let keep_after = self.oldest_needed(&snapshot);
+
+        let history = &mut self.storage_mut().history;
+        history.compact(snapshot, retain, keep_after);
+        let start = history.start();
+        if let Some(broadcast) = self.state.to_mut().broadcast_mut() {
+            for progress in broadcast.progress.values_mut() {
+                // This learner needs another snapshot, which then becomes its target.
+                progress.sync_target.take_if(|target| *target < start);
+            }
+        }
+        self.save();
+        StepOutcome::Handled
+    }
+
+    /// Returns the zxid after which the log must be kept for learners when `snapshot` is stored.
+    ///
+    /// A learner whose transactions exceed the limit gets none of them, because it needs a snapshot
+    /// even if only the first one is missing.
+    fn oldest_needed(&self, snapshot: &Snapshot<P::Snapshot>) -> Zxid {
+        let Some(broadcast) = self.state.broadcast() else {
+            return snapshot.zxid;
+        };
+        let (active, history) = (self.leader().active, &self.state.storage.history);
+        let acked = broadcast.acked.iter();
+        let acked = acked.filter_map(|(peer, zxid)| active.contains(*peer).then_some(*zxid));
+        // The target of an inactive learner counts too. A learner sends nothing while it saves a
+        // snapshot, which can take longer than the peer timeout.
+        let targets = broadcast.progress.values().filter_map(|it| it.sync_target);
+
+        let limit = self.zab.learner_log_limit(snapshot);
+        mutant!(self.hooks, limit = learner_log_limit());
+        let needed = acked.chain(targets);
+        let fitting = needed.filter(|after| fits(history, *after, snapshot.zxid, limit));
+        fitting.min().unwrap_or(snapshot.zxid)
+    }
+}
+
+/// Returns whether `history` has all transactions after `after`, and those up to `end` have at most
+/// `limit` bytes.
+fn fits<P: Payload>(history: &History<P>, after: Zxid, end: Zxid, limit: usize) -> bool {
+    let mut needed = history.after(after).take_while(|entry| entry.zxid <= end);
+    let left = needed.try_fold(limit, |left, entry| left.checked_sub(P::weight(&entry.txn)));
+    after >= history.start() && left.is_some()
+}
