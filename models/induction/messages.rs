@@ -44,7 +44,7 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
         let reports = reports(facts, src, dst, epoch).into_iter();
         all.extend(reports.map(Message::AckEpoch));
         if sender.held(epoch).is_some() {
-            all.extend(ghost.ends().map(|zxid| Message::Ack(Ack { epoch, zxid })));
+            all.extend(ghost.ends().map(|zxid| Message::Ack(Ack::new(epoch, zxid))));
         }
         if ghost.has_started(src, epoch) {
             all.extend(of_leader(facts, epoch).into_iter().flatten());

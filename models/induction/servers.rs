@@ -119,9 +119,10 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Leader<Wr
                     epoch,
                     initial: start.initial,
                     acked: acked.clone(),
-progress: BTreeMap::new(),
+                    progress: BTreeMap::new(),
                     recovering: BTreeMap::new(),
                     incarnations: BTreeMap::new(),
+                    unconfirmed: Default::default(),
                     established,
                 });
                 all.push(Leader {

@@ -76,7 +76,7 @@ pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ("ensemble", Bounds::new(2, 1, 1, 1).with(PENDING)),
     ("ensemble", Bounds::new(2, 1, 1, 0).with(RECONFIG)),
     ("links", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
-("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
+    ("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
 ];
 
 /// A bounded model with convergence properties.
@@ -92,9 +92,9 @@ impl ConvergenceModel {
             &[CONVERGES]
         } else if spec.setting.links {
             &[CONVERGES, UNDISTURBED, LED]
-} else if spec.setting.health {
-&[CONVERGES, RESUMES]
-} else {
+        } else if spec.setting.health {
+            &[CONVERGES, RESUMES]
+        } else {
             &[CONVERGES, UNDISTURBED]
         };
         let model = Environment::new(spec.setting, bounds, mutant, &[], false);
@@ -111,7 +111,7 @@ impl ConvergenceModel {
             Property::always(CONVERGES, |model, world| holds(model, CONVERGES, world)),
             Property::always(UNDISTURBED, |model, world| holds(model, UNDISTURBED, world)),
             Property::always(LED, |model, world| holds(model, LED, world)),
-Property::always(RESUMES, |model, world| holds(model, RESUMES, world)),
+            Property::always(RESUMES, |model, world| holds(model, RESUMES, world)),
         ];
         let checked = all.into_iter().filter(|p| ids.contains(&p.name));
         let cache = Arc::new(RunCache::default());
@@ -164,7 +164,7 @@ Property::always(RESUMES, |model, world| holds(model, RESUMES, world)),
         let (scheduler, fingerprint) = (self.under(Schedule::Restart), engine::fingerprint(world));
         let results = scheduler.results(world);
         let has_faults = self.model.setting.links || self.model.setting.health;
-let of_faults = has_faults.then(|| scheduler.worst_fault(world));
+        let of_faults = has_faults.then(|| scheduler.worst_fault(world));
         let mut recoveries = recoveries.lock().expect(NOT_POISONED);
         for (row, result) in results.into_iter().chain([of_faults]).enumerate() {
             if let Some((schedule, Some(length))) = result {
@@ -277,27 +277,33 @@ impl Scheduler<'_> {
     }
 
     /// Returns the lasting fault with the slowest convergence, or the first one with which the
-/// ensemble does not converge. The faults are the link graphs, or the faults of one server in
-/// the model `health`.
-fn worst_fault(&self, world: &World) -> Convergence {
-self.cache.worst_faults.get(self.key(&self.start_from(world)), || {
-let faults: Vec<Schedule> = if self.model.setting.health {
-let of_server = |id| [Schedule::HungDisk(id), Schedule::DeadSuccessor(id)];
-world.ids().flat_map(of_server).collect()
-} else {
-LinkGraph::all(self.model.size()).map(Schedule::Links).collect()
-};
-let mut worst = (Schedule::Restart, None);
-for schedule in faults {
-let scheduler = self.under(schedule);
-match scheduler.walk(scheduler.start_from(world)) {
-                    None => return (schedule, None),
-                    Some((length, _)) if Some(length) > worst.1 => worst = (schedule, Some(length)),
-                    Some(_) => {}
+    /// ensemble does not converge. The faults are the link graphs, or the faults of one server in
+    /// the model `health`.
+    fn worst_fault(&self, world: &World) -> Convergence {
+        self.cache
+            .worst_faults
+            .get(self.key(&self.start_from(world)), || {
+                let faults: Vec<Schedule> = if self.model.setting.health {
+                    let of_server = |id| [Schedule::HungDisk(id), Schedule::DeadSuccessor(id)];
+                    world.ids().flat_map(of_server).collect()
+                } else {
+                    LinkGraph::all(self.model.size())
+                        .map(Schedule::Links)
+                        .collect()
+                };
+                let mut worst = (Schedule::Restart, None);
+                for schedule in faults {
+                    let scheduler = self.under(schedule);
+                    match scheduler.walk(scheduler.start_from(world)) {
+                        None => return (schedule, None),
+                        Some((length, _)) if Some(length) > worst.1 => {
+                            worst = (schedule, Some(length))
+                        }
+                        Some(_) => {}
+                    }
                 }
-            }
-            worst
-        })
+                worst
+            })
     }
 
     /// Returns the time until the run from `world` converges, or `None` if it never does.
@@ -334,9 +340,9 @@ match scheduler.walk(scheduler.start_from(world)) {
             }
             let is_converged = self.is_converged(ensemble);
             // The election-only model drops the messages of later phases, so the agreement could not
-// last. With a faulty server, only the time until the first write matters.
-let ends = self.model.setting.election_alone || self.schedule.faulty().is_some();
-let (next, length) = if is_converged && ends {
+            // last. With a faulty server, only the time until the first write matters.
+            let ends = self.model.setting.election_alone || self.schedule.faulty().is_some();
+            let (next, length) = if is_converged && ends {
                 (ensemble.clone(), Length::default())
             } else {
                 self.round(ensemble)
@@ -367,15 +373,15 @@ let (next, length) = if is_converged && ends {
     /// With an incomplete link graph, the condition applies only to the servers that are connected
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
     /// server leads. With a faulty server, it is sufficient that another one has committed the write.
-pub fn is_converged(&self, ensemble: &RoundState) -> bool {
+    pub fn is_converged(&self, ensemble: &RoundState) -> bool {
         let (model, schedule) = (self.model, self.schedule);
         if let Some(faulty) = schedule.faulty() {
-return ensemble.up().any(|(id, state)| {
-let is_committed = state.committed() == state.storage().history.last_zxid();
-id != faulty && is_established(state) && has_write(state) && is_committed
-});
-}
-let cannot_start = ensemble.servers().any(|(_, process)| {
+            return ensemble.up().any(|(id, state)| {
+                let is_committed = state.committed() == state.storage().history.last_zxid();
+                id != faulty && is_established(state) && has_write(state) && is_committed
+            });
+        }
+        let cannot_start = ensemble.servers().any(|(_, process)| {
             process.state.is_none() && process.disk.incomplete_epoch().is_some()
         });
         if cannot_start && schedule != Schedule::Down {

@@ -42,7 +42,7 @@ pub struct RunCache {
     /// Whether the stable leader of a state keeps leading.
     pub undisturbed: Memo<bool>,
     /// The lasting fault with the slowest convergence from a state.
-pub worst_faults: Memo<Convergence>,
+    pub worst_faults: Memo<Convergence>,
 }
 
 /// The time until convergence and the converged state, or `None` if the run never converges.
@@ -67,10 +67,10 @@ pub enum Schedule {
     VeryLate,
     /// Only these links work.
     Links(LinkGraph),
-/// This server's disk completes no further save, and no long timeout fires.
-HungDisk(ServerId),
-/// Leadership is transferred to this server, which has just stopped, and no long timeout fires.
-DeadSuccessor(ServerId),
+    /// This server's disk completes no further save, and no long timeout fires.
+    HungDisk(ServerId),
+    /// Leadership is transferred to this server, which has just stopped, and no long timeout fires.
+    DeadSuccessor(ServerId),
 }
 
 impl Schedule {
@@ -83,20 +83,20 @@ impl Schedule {
             Self::Delayed => "delayed",
             Self::VeryLate => "very late",
             Self::Links(_) => "any links",
-Self::HungDisk(_) | Self::DeadSuccessor(_) => "bad server",
+            Self::HungDisk(_) | Self::DeadSuccessor(_) => "bad server",
         }
     }
 
     /// Returns the server that stays faulty during the run. The others must then commit a write
-/// without waiting for syncLimit or initLimit.
-pub fn faulty(self) -> Option<ServerId> {
-match self {
-Self::HungDisk(server) | Self::DeadSuccessor(server) => Some(server),
-_ => None,
-}
-}
+    /// without waiting for syncLimit or initLimit.
+    pub fn faulty(self) -> Option<ServerId> {
+        match self {
+            Self::HungDisk(server) | Self::DeadSuccessor(server) => Some(server),
+            _ => None,
+        }
+    }
 
-/// Returns the links that work during the run.
+    /// Returns the links that work during the run.
     pub fn graph(self) -> LinkGraph {
         match self {
             Self::Links(graph) => graph,
@@ -114,8 +114,10 @@ impl std::fmt::Display for Schedule {
             Self::Delayed => f.write_str("all servers start, old messages in round 3"),
             Self::VeryLate => f.write_str("all servers start, old messages afterwards"),
             Self::Links(graph) => write!(f, "all servers start, {graph}"),
-Self::HungDisk(id) => write!(f, "the disk of server {id} hangs, no long timeouts"),
-Self::DeadSuccessor(id) => write!(f, "the successor {id} has stopped, no long timeouts"),
+            Self::HungDisk(id) => write!(f, "the disk of server {id} hangs, no long timeouts"),
+            Self::DeadSuccessor(id) => {
+                write!(f, "the successor {id} has stopped, no long timeouts")
+            }
         }
     }
 }
@@ -164,12 +166,12 @@ struct Inputs {
     write: bool,
     /// The reachable peers, if the server does not know them yet.
     links: Option<ServerSet>,
-/// The facts about its disk, its transfers and a leadership transfer that are new to the server.
-reports: [Option<Report>; 3],
-/// Whether the server's disk completes no save.
-hangs: bool,
-/// Whether the timers that last for syncLimit or initLimit fire.
-has_long_timeouts: bool,
+    /// The facts about its disk, its transfers and a leadership transfer that are new to the server.
+    reports: [Option<Report>; 3],
+    /// Whether the server's disk completes no save.
+    hangs: bool,
+    /// Whether the timers that last for syncLimit or initLimit fire.
+    has_long_timeouts: bool,
 }
 
 /// One step of a server in a round.
@@ -178,8 +180,8 @@ enum Event {
     Start,
     Saved,
     Links(ServerSet),
-Report(Report),
-Elected(ServerId),
+    Report(Report),
+    Elected(ServerId),
     Write,
     Deliver(Interned<Envelope>),
     Fire(Timer),
@@ -236,9 +238,11 @@ impl Scheduler<'_> {
         let inbox = self.inbox(Inbox::new());
         let member = |id: ServerId| {
             let mut process = world.server(id);
-if self.schedule == Schedule::DeadSuccessor(id) {
-process = self.model.intern_process(Process::down(process.disk.clone()));
-}
+            if self.schedule == Schedule::DeadSuccessor(id) {
+                process = self
+                    .model
+                    .intern_process(Process::down(process.disk.clone()));
+            }
             let mut timers = Timers::default();
             for timer in self.model.needed_timers(id, process.state.as_ref()) {
                 timers.set(timer, Some(timers::duration(timer)));
@@ -267,8 +271,14 @@ process = self.model.intern_process(Process::down(process.disk.clone()));
     /// Returns a cache key that is equal for equal states under schedules with equal rounds.
     pub fn key(&self, ensemble: &RoundState) -> Key {
         let (schedule, graph) = (self.schedule, self.schedule.graph());
-        let hung = schedule.faulty().map(|id| (id, schedule == Schedule::HungDisk(id)));
-let rules = (schedule == Schedule::Down, schedule == Schedule::Reversed, hung);
+        let hung = schedule
+            .faulty()
+            .map(|id| (id, schedule == Schedule::HungDisk(id)));
+        let rules = (
+            schedule == Schedule::Down,
+            schedule == Schedule::Reversed,
+            hung,
+        );
         let hash = |part: fn(&Member) -> u64| {
             let parts: SmallVec<[u64; 3]> = ensemble.members.iter().map(part).collect();
             fingerprint(&(rules, graph, parts))
@@ -354,14 +364,14 @@ let rules = (schedule == Schedule::Down, schedule == Schedule::Reversed, hung);
         members.map(move |(id, member)| {
             let state = member.process.state.as_ref();
             let faulty = self.schedule.faulty();
-let links = (self.model.setting.links || faulty.is_some()).then(|| graph.links(id, up));
-let stays_down = [Schedule::Down, Schedule::DeadSuccessor(id)].contains(&self.schedule);
+            let links = (self.model.setting.links || faulty.is_some()).then(|| graph.links(id, up));
+            let stays_down = [Schedule::Down, Schedule::DeadSuccessor(id)].contains(&self.schedule);
             let inputs = Inputs {
                 start: state.is_none() && !stays_down,
-reports: self.reports(id, &member.process),
-hangs: self.schedule == Schedule::HungDisk(id),
-has_long_timeouts: faulty.is_none(),
-elected: elected.filter(|_| state.is_some_and(is_looking)),
+                reports: self.reports(id, &member.process),
+                hangs: self.schedule == Schedule::HungDisk(id),
+                has_long_timeouts: faulty.is_none(),
+                elected: elected.filter(|_| state.is_some_and(is_looking)),
                 write: writer == Some(id),
                 links: links.filter(|_| state.is_some_and(|state| state.links() != links)),
             };
@@ -369,20 +379,20 @@ elected: elected.filter(|_| state.is_some_and(is_looking)),
         })
     }
 
-/// Returns the true reports that would change what a server believes.
-fn reports(&self, id: ServerId, process: &Process) -> [Option<Report>; 3] {
-let Some(state) = &process.state else {
-return [None; 3];
-};
-let disk = if self.schedule == Schedule::HungDisk(id) && !process.unsaved.is_empty() {
-(state.disk_health != DiskHealth::Stalled).then_some(Report::DiskStalled)
-} else {
-(state.disk_health != DiskHealth::Healthy).then_some(Report::DiskHealthy)
-};
-let yields = matches!(self.schedule, Schedule::DeadSuccessor(_)) && !state.yields;
-let transfer = (!state.transferring.is_empty()).then_some(Report::TransferEnded);
-[disk, transfer, yields.then_some(Report::Yield)]
-}
+    /// Returns the true reports that would change what a server believes.
+    fn reports(&self, id: ServerId, process: &Process) -> [Option<Report>; 3] {
+        let Some(state) = &process.state else {
+            return [None; 3];
+        };
+        let disk = if self.schedule == Schedule::HungDisk(id) && !process.unsaved.is_empty() {
+            (state.disk_health != DiskHealth::Stalled).then_some(Report::DiskStalled)
+        } else {
+            (state.disk_health != DiskHealth::Healthy).then_some(Report::DiskHealthy)
+        };
+        let yields = matches!(self.schedule, Schedule::DeadSuccessor(_)) && !state.yields;
+        let transfer = (!state.transferring.is_empty()).then_some(Report::TransferEnded);
+        [disk, transfer, yields.then_some(Report::Yield)]
+    }
 }
 
 /// Returns the server that a fair election oracle chooses among the running servers `up`, or `None`
@@ -438,8 +448,8 @@ struct RoundRunner<'a> {
     model: &'a Environment,
     id: ServerId,
     process: Process,
-hangs: bool,
-timers: Timers,
+    hangs: bool,
+    timers: Timers,
     sent: SmallVec<[Envelope; 8]>,
     /// The steps that the server has taken.
     events: SmallVec<[Event; 8]>,
@@ -453,29 +463,40 @@ impl<'a> RoundRunner<'a> {
             model,
             id,
             process: member.process.process.clone(),
-hangs: inputs.hangs,
+            hangs: inputs.hangs,
             timers: member.timers,
             sent: SmallVec::new(),
             events: SmallVec::new(),
         };
-        let short = [Timer::Abandon, Timer::Heartbeat, Timer::Finalize, Timer::Disk];
-let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(id)));
-let long = [Timer::Establish, Timer::Commit].into_iter().chain(peer_timers);
-let long = long.filter(|_| inputs.has_long_timeouts);
-let all_timers: SmallVec<[Timer; 12]> = short.into_iter().chain(long).collect();
+        let short = [
+            Timer::Abandon,
+            Timer::Heartbeat,
+            Timer::Finalize,
+            Timer::Disk,
+        ];
+        let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(id)));
+        let long = [Timer::Establish, Timer::Commit]
+            .into_iter()
+            .chain(peer_timers);
+        let long = long.filter(|_| inputs.has_long_timeouts);
+        let all_timers: SmallVec<[Timer; 12]> = short.into_iter().chain(long).collect();
         runner.timers.advance(&all_timers);
         if inputs.start {
             runner.take(Event::Start);
         }
-        let saves = if inputs.hangs { 0 } else { runner.process.unsaved.len() };
-for _ in 0..saves {
+        let saves = if inputs.hangs {
+            0
+        } else {
+            runner.process.unsaved.len()
+        };
+        for _ in 0..saves {
             let save = runner.process.unsaved.remove(0);
             runner.process.persist(model.zab.mutant(), save);
             runner.take(Event::Saved);
         }
         let events = (inputs.links.map(Event::Links).into_iter())
             .chain(inputs.reports.into_iter().flatten().map(Event::Report))
-.chain(inputs.elected.map(Event::Elected))
+            .chain(inputs.elected.map(Event::Elected))
             .chain(inputs.write.then_some(Event::Write))
             .chain(member.inbox.iter().copied().map(Event::Deliver));
         for event in events {
@@ -493,18 +514,23 @@ for _ in 0..saves {
     /// Runs the handler for an event. Nothing happens if the server is down and does not start.
     fn take(&mut self, event: Event) {
         let (model, id, process) = (self.model, self.id, &self.process);
-        let hung = Runtime { zab: &model.zab, id, pending_saves: true, on_handled: &|_, _, _| {} };
-let handle = |input| match self.hangs {
-true => Some(hung.handle(process, &[input])?.0),
-false => Some(model.handle(id, process, &[input])?.0),
-};
+        let hung = Runtime {
+            zab: &model.zab,
+            id,
+            pending_saves: true,
+            on_handled: &|_, _, _| {},
+        };
+        let handle = |input| match self.hangs {
+            true => Some(hung.handle(process, &[input])?.0),
+            false => Some(model.handle(id, process, &[input])?.0),
+        };
         let step = match event {
             Event::Start => model.start(id, &process.disk),
             Event::Saved => handle(Input::Local(Msg::Saved(1))),
             Event::Links(links) => handle(Input::Local(Msg::Links(links))),
             Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
             Event::Report(report) => handle(Input::Local(report.input())),
-Event::Write => handle(Input::Local(Msg::Propose(WRITE))),
+            Event::Write => handle(Input::Local(Msg::Propose(WRITE))),
             Event::Deliver(envelope) => handle(Input::Deliver(envelope.get())),
             Event::Fire(timer) => handle(Input::Timeout(timer)),
         };
@@ -517,7 +543,7 @@ Event::Write => handle(Input::Local(Msg::Propose(WRITE))),
         self.timers.follow(&step);
         self.process = step.process;
         self.sent.extend(step.sent);
-self.sent.extend(step.notices);
+        self.sent.extend(step.notices);
     }
 }
 
@@ -530,7 +556,7 @@ impl Event {
                 format!("server {id} detects that its reachable peers are {links:?}")
             }
             Self::Report(report) => report.describe(id),
-Self::Elected(leader) => format!("server {id} learns that server {leader} is elected"),
+            Self::Elected(leader) => format!("server {id} learns that server {leader} is elected"),
             Self::Write => format!("a client sends a write to leader {id}"),
             Self::Deliver(envelope) => {
                 let Envelope { src, message, .. } = envelope.get();

@@ -204,26 +204,37 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 /// cannot get a quorum. Returns whether a write is committed without a long timeout after server 1
 /// has started.
 fn admits_third_server(mutant: Mutant) -> bool {
-let checked = checked("health", Bounds::new(3, 0, 0, 0), mutant);
-let (model, waiting) = (&checked.model, checked.under(Schedule::Down));
-let mut ensemble = waiting.start_from(&stateright::Model::init_states(model).remove(0));
-let empty = Storage { disk_state: zab::DiskState::Wiped, ..Storage::default() };
-ensemble.members[0].process = model.intern_process(Process::down(disk(&[1, 2, 3])));
-for (id, disk) in [(2, empty), (3, disk(&[1]))] {
-let started = model.start(ServerId(id), &disk).expect("the disk is complete");
-ensemble.members[usize::from(id) - 1].process = model.intern_process(started.process);
-}
-while !ensemble.up().any(|(_, state)| state.follower().is_some_and(|own| own.promised)) {
-ensemble = waiting.round(&ensemble).0;
-}
-// There is no server 4, so this schedule only disables the long timeouts.
-checked.under(Schedule::HungDisk(ServerId(4))).walk(ensemble).is_some()
+    let checked = checked("health", Bounds::new(3, 0, 0, 0), mutant);
+    let (model, waiting) = (&checked.model, checked.under(Schedule::Down));
+    let mut ensemble = waiting.start_from(&stateright::Model::init_states(model).remove(0));
+    let empty = Storage {
+        disk_state: zab::DiskState::Wiped,
+        ..Storage::default()
+    };
+    ensemble.members[0].process = model.intern_process(Process::down(disk(&[1, 2, 3])));
+    for (id, disk) in [(2, empty), (3, disk(&[1]))] {
+        let started = model
+            .start(ServerId(id), &disk)
+            .expect("the disk is complete");
+        ensemble.members[usize::from(id) - 1].process = model.intern_process(started.process);
+    }
+    while !ensemble
+        .up()
+        .any(|(_, state)| state.follower().is_some_and(|own| own.promised))
+    {
+        ensemble = waiting.round(&ensemble).0;
+    }
+    // There is no server 4, so this schedule only disables the long timeouts.
+    checked
+        .under(Schedule::HungDisk(ServerId(4)))
+        .walk(ensemble)
+        .is_some()
 }
 
 #[test]
 fn leader_that_depends_on_an_empty_disk_gives_way_to_the_third_server() {
-assert!(admits_third_server(Mutant::Unmodified));
-assert!(!admits_third_server(Mutant::LateVoterIgnored));
+    assert!(admits_third_server(Mutant::Unmodified));
+    assert!(!admits_third_server(Mutant::LateVoterIgnored));
 }
 
 /// Returns whether three servers converge after a power loss, for every partial result of the save

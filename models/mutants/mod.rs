@@ -81,6 +81,15 @@ pub const ALL: &[Case] = &[
                 .with_reconfiguration(1, 2, 2),
         )
         .violates("committed_survives"),
+    case("joiner_not_awaited", Mutant::JoinerNotAwaited)
+        .within(
+            "joining",
+            Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
+        )
+        .violates("reconfiguration_survives_leader"),
+    case("acknowledged_while_joint", Mutant::AcknowledgedWhileJoint)
+        .within("joining", REPLACE_ONE_VOTER)
+        .violates("reconfiguration_survives_leader"),
     case("no_new_epoch", Mutant::NoNewEpoch)
         .within("zab", Bounds::new(3, 0, 1, 0))
         .violates("leadership2"),
@@ -102,9 +111,12 @@ pub const ALL: &[Case] = &[
     case("promise_before_saved", Mutant::PromiseBeforeSaved)
         .within("zab", Bounds::new(3, 0, 0, 0).with(PENDING))
         .violates("durable_before_sent"),
-    case("log_kept_for_stalled_learner", Mutant::LogKeptForStalledLearner)
-        .within("progress", Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS))
-        .violates("retained_log_bounded"),
+    case(
+        "log_kept_for_stalled_learner",
+        Mutant::LogKeptForStalledLearner,
+    )
+    .within("progress", Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS))
+    .violates("retained_log_bounded"),
     case("no_trunc", Mutant::NoTrunc)
         .within("zab", Bounds::new(3, 2, 2, 0))
         .violates("prefix_consistency"),
@@ -166,17 +178,21 @@ pub const ALL: &[Case] = &[
         .within("links", Bounds::new(3, 0, 0, 0))
         .violates("leader_undisturbed"),
     case("stalled_disk_leads", Mutant::StalledDiskLeads)
-.within("health", Bounds::new(3, 0, 0, 0))
-.violates("writes_resume"),
-case("late_voter_ignored", Mutant::LateVoterIgnored)
-.within("health", Bounds::new(3, 0, 0, 0))
-.violates("writes_resume"),
-case("transfer_waits_for_successor", Mutant::TransferWaitsForSuccessor)
-.within("health", Bounds::new(3, 0, 0, 0))
-.violates("writes_resume"),
-case("epoch_below_round", Mutant::EpochBelowRound).within("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE))
-.violates("writes_resume"),
-case("truncate_to_committed", Mutant::TruncateToCommitted)
+        .within("health", Bounds::new(3, 0, 0, 0))
+        .violates("writes_resume"),
+    case("late_voter_ignored", Mutant::LateVoterIgnored)
+        .within("health", Bounds::new(3, 0, 0, 0))
+        .violates("writes_resume"),
+    case(
+        "transfer_waits_for_successor",
+        Mutant::TransferWaitsForSuccessor,
+    )
+    .within("health", Bounds::new(3, 0, 0, 0))
+    .violates("writes_resume"),
+    case("epoch_below_round", Mutant::EpochBelowRound)
+        .within("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE))
+        .violates("writes_resume"),
+    case("truncate_to_committed", Mutant::TruncateToCommitted)
         .within("zab", Bounds::new(3, 1, 1, 0))
         .violates("committed_survives"),
     case("removed_gives_no_support", Mutant::RemovedGivesNoSupport)

@@ -42,7 +42,8 @@ fn weight(action: &Action) -> u64 {
         Action::DiskError { .. }
         | Action::Wipe(_)
         | Action::Alone(_)
-        | Action::Links { .. } | Action::Report { .. }
+        | Action::Links { .. }
+        | Action::Report { .. }
         | Action::Heartbeat(_) => 1,
         Action::Deliver(_) | Action::Outage(_) => 0, // These are never local actions.
     }

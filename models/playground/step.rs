@@ -70,8 +70,8 @@ impl fmt::Display for Step {
                 Action::Snapshot(server) => write!(f, "p{server}"),
                 Action::Heartbeat(server) => write!(f, "h{server}"),
                 // These never occur: a run delivers messages by number, and has no outages and no
-// health reports.
-Action::Deliver(_) | Action::Report { .. } | Action::Outage(_) => Err(fmt::Error),
+                // health reports.
+                Action::Deliver(_) | Action::Report { .. } | Action::Outage(_) => Err(fmt::Error),
             },
         }
     }

@@ -164,10 +164,10 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
             "A follower accepts the epoch and reports how recent its history is.",
         ),
         Message::Notice(_) => (
-"Notice".to_owned(),
-"The sender reports its role, so that the receiver need not wait for a timeout.",
-),
-Message::Reject(_) => (
+            "Notice".to_owned(),
+            "The sender reports its role, so that the receiver need not wait for a timeout.",
+        ),
+        Message::Reject(_) => (
             "Reject".to_owned(),
             "The histories of the two servers have diverged.",
         ),

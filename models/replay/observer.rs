@@ -288,7 +288,12 @@ impl Observer {
 
 /// Returns whether an invariant depends on the disks of a quorum.
 fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
-    ["committed_survives", "reconfigured_by_both"].contains(&invariant.id)
+    [
+        "committed_survives",
+        "reconfigured_by_both",
+        "reconfiguration_survives_leader",
+    ]
+    .contains(&invariant.id)
 }
 
 /// Returns the bounds of a stored history. The history changes only if they do.

@@ -128,6 +128,7 @@ impl Model {
             // only in mutants. The oracle chooses the next leader.
             PeerMsg::Touch { .. }
             | PeerMsg::DigestMismatch { .. }
+            | PeerMsg::LeaderAddress { .. }
             | PeerMsg::DeclineLeadership { .. }
             | PeerMsg::Zab(_) => true,
         }

@@ -91,6 +91,7 @@ impl RandomWalk for Model {
                 // Digests differ only in mutants, and the model has no leadership transfer.
                 PeerMsg::Touch { .. }
                 | PeerMsg::DigestMismatch { .. }
+                | PeerMsg::LeaderAddress { .. }
                 | PeerMsg::DeclineLeadership { .. } => Event::Touch,
                 PeerMsg::Zab(_) => Event::Zab,
             },

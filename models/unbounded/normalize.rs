@@ -220,7 +220,7 @@ impl Unbounded {
 /// Returns whether a message acknowledges a transaction that its recipient has not proposed yet.
 /// Only a forged message does.
 fn is_premature(process: &Process, envelope: &Envelope) -> bool {
-    let Message::Ack(zab::Ack { epoch, zxid }) = envelope.message else {
+    let Message::Ack(zab::Ack { epoch, zxid, .. }) = envelope.message else {
         return false;
     };
     let storage = process.state.as_ref().map_or(&process.disk, State::storage);

@@ -29,13 +29,14 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
             Message::NewLeader(new_leader) => end(&mut prefix, new_leader.last_zxid),
             Message::Notification(_)
             | Message::FollowerInfo(_)
-            | Message::Reject(_) | Message::Notice(_)
+            | Message::Reject(_)
+            | Message::Notice(_)
             | Message::NewEpoch(_)
             | Message::Propose(_)
             | Message::Ack(_)
             | Message::Commit(_)
             | Message::Fetch(_)
-| Message::Inform(_) => {}
+            | Message::Inform(_) => {}
         }
     }
     // A leader that is waiting for more promises may still adopt a history that a follower has

@@ -551,7 +551,8 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
         Message::NewEpoch(m) => disk.accepted_epoch >= m.epoch,
         Message::Notification(_)
         | Message::FollowerInfo(_)
-        | Message::Reject(_) | Message::Notice(_)
+        | Message::Reject(_)
+        | Message::Notice(_)
         | Message::Sync(_)
         | Message::NewLeader(_)
         | Message::Propose(_)
@@ -611,6 +612,7 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         reconfigured_by_both of Ensemble / reconfiguration_delivered of Record,
         standalone_writes_kept of Server / peer_rejected of Pair,
         activated_after_commit of Server / membership_activated of Server,
+        reconfiguration_survives_leader of Ensemble / leader_dispensable of Server,
         one_leader_per_round of Ensemble / leader_supported of Ensemble,
         highest_vote_wins of Record / leader_elected of Pair,
     ]

@@ -46,6 +46,10 @@ mutants! {
         ActivatedWhenProposed,
         /// Elections and discovery ignore a proposed membership until it is activated.
         ElectedByOld,
+        /// The leader proposes a membership that depends on a voter that is still recovering.
+        JoinerNotAwaited,
+        /// A reconfiguration is acknowledged before its activation is committed.
+        AcknowledgedWhileJoint,
         /// A new leader reuses the highest epoch that it has seen instead of the next one.
         NoNewEpoch,
         /// A follower saves the current epoch before the history that belongs to it.

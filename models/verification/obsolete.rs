@@ -186,7 +186,7 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 least > *epoch || (current >= *epoch && has_it)
             }
             // An Ack may reactivate a learner that the leader has dropped, as FollowerInfo may.
-            Message::Ack(zab::Ack { epoch, zxid }) => match stage(to, *epoch) {
+            Message::Ack(zab::Ack { epoch, zxid, .. }) => match stage(to, *epoch) {
                 Leadership::Over => true,
                 Leadership::Possible => false,
                 Leadership::Now(Stage::Broadcast(broadcast)) => {
@@ -211,8 +211,8 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
             // Only models that keep all messages use flow control.
             Message::Fetch(_) => false,
             // A notice only starts a timer, and the checker may fire any timer at any time.
-Message::Notice(_) => true,
-// A rejection is sent only once, and only after a fault.
+            Message::Notice(_) => true,
+            // A rejection is sent only once, and only after a fault.
             Message::Reject(_) => false,
             Message::AckEpoch(zab::AckEpoch { epoch, .. }) => match stage(to, *epoch) {
                 Leadership::Over => true,
@@ -349,9 +349,11 @@ fn is_irrelevant_to_follower<P: Payload>(
             PeerState::Following(_) | PeerState::Leading { .. } => true,
         },
         // Only leaders handle these.
-        Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) | Message::Fetch(_) => true,
+        Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) | Message::Fetch(_) => {
+            true
+        }
         Message::Notice(_) => true,
-Message::Reject(_) => false,
+        Message::Reject(_) => false,
         // A follower accepts these only from its leader.
         Message::NewEpoch(_)
         | Message::Sync(_)

@@ -77,8 +77,8 @@ impl Erased<'_> {
                 }
             }
             // No model keeps a notice in its network.
-Message::Notice(_) => return None,
-Message::FollowerInfo(m) => self.promised(&mut m.accepted_epoch),
+            Message::Notice(_) => return None,
+            Message::FollowerInfo(m) => self.promised(&mut m.accepted_epoch),
             Message::Reject(m) => {
                 self.epoch(&mut m.epoch);
                 self.position(&mut m.current_epoch, &mut m.last_zxid);
@@ -113,8 +113,8 @@ Message::FollowerInfo(m) => self.promised(&mut m.accepted_epoch),
                 m.entry = self.entry(&m.entry)?;
             }
             Message::Fetch(m) => {
-            self.position(&mut m.epoch, &mut m.after);
-            self.zxid(&mut m.through);
+                self.position(&mut m.epoch, &mut m.after);
+                self.zxid(&mut m.through);
             }
             Message::Ack(m) => self.position(&mut m.epoch, &mut m.zxid),
             Message::Commit(m) => self.position(&mut m.epoch, &mut m.zxid),

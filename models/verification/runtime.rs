@@ -45,10 +45,10 @@ pub struct Step {
     /// The server after the step.
     pub process: Process,
     /// The messages that the server sent, except for notices.
-pub sent: SmallVec<[Envelope; 8]>,
-/// The notices that the server sent. A notice only starts a timer, so the search ignores it.
-/// The fair scheduler delivers it.
-pub notices: Vec<Envelope>,
+    pub sent: SmallVec<[Envelope; 8]>,
+    /// The notices that the server sent. A notice only starts a timer, so the search ignores it.
+    /// The fair scheduler delivers it.
+    pub notices: Vec<Envelope>,
     /// The timer commands in order: a duration for a timer that is set, `None` for one that is
     /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
     /// scheduler follows them.
@@ -68,7 +68,7 @@ impl Step {
         Self {
             process,
             sent: SmallVec::new(),
-notices: Vec::new(),
+            notices: Vec::new(),
             timers: SmallVec::new(),
             sent_before_durable: false,
             left_behind: false,
@@ -140,9 +140,9 @@ impl Runtime<'_> {
         let mut commands = out.iter().skip(earlier);
         let has_effect = matches!(after, Cow::Owned(_))
             || commands.any(|command| match command {
-Command::Send(_, Msg::Peer(Message::Notice(_))) => false,
-command => matches!(command, Command::Send(..) | Command::Save(_)),
-});
+                Command::Send(_, Msg::Peer(Message::Notice(_))) => false,
+                command => matches!(command, Command::Send(..) | Command::Save(_)),
+            });
         (self.on_handled)(input, state, has_effect);
         if let Cow::Owned(after) = after {
             *state = Cow::Owned(after);
@@ -168,10 +168,10 @@ command => matches!(command, Command::Send(..) | Command::Save(_)),
                         step.sent_before_durable |=
                             !invariants::is_durable(&step.process.disk, &message);
                         if matches!(message, Message::Notice(_)) {
-step.notices.push(Envelope { src, dst, message });
-} else {
-step.sent.push(Envelope { src, dst, message });
-}
+                            step.notices.push(Envelope { src, dst, message });
+                        } else {
+                            step.sent.push(Envelope { src, dst, message });
+                        }
                     }
                     Command::Send(..) => unreachable!("the actor sends only peer messages"),
                     Command::Save(save) if self.pending_saves => step.process.unsaved.push(save),

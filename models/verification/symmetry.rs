@@ -70,7 +70,7 @@ impl<P: Payload> Rename for State<P> {
             diverged.divergence.rename(names);
         }
         self.links.iter_mut().for_each(|links| links.rename(names));
-self.transferring.rename(names);
+        self.transferring.rename(names);
         self.congested.rename(names);
     }
 }
@@ -119,7 +119,8 @@ impl<P: Payload> Rename for Message<P> {
             Self::Sync(sync) => sync.lineage.rename(names),
             Self::NewLeader(new_leader) => new_leader.lineage.rename(names),
             Self::Reject(rejection) => rejection.divergence.rename(names),
-            Self::FollowerInfo(_) | Self::Notice(_)
+            Self::FollowerInfo(_)
+            | Self::Notice(_)
             | Self::Propose(_)
             | Self::Ack(_)
             | Self::Fetch(_)

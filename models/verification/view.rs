@@ -46,9 +46,9 @@ impl<P: Payload> WithHistory for State<P> {
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
             links: self.links,
-disk_health: self.disk_health,
-transferring: self.transferring,
-yields: self.yields,
+            disk_health: self.disk_health,
+            transferring: self.transferring,
+            yields: self.yields,
             congested: self.congested,
             inflow: Default::default(), // No invariant reads it.
             role: match &self.role {

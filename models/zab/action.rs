@@ -29,8 +29,8 @@ pub enum Action {
     PeerTimeout { server: ServerId, peer: ServerId },
     /// A server receives a report of which peers are reachable.
     Links { server: ServerId, links: Links },
-/// A server receives a `report` from its runtime or its service.
-Report { server: ServerId, report: Report },
+    /// A server receives a `report` from its runtime or its service.
+    Report { server: ServerId, report: Report },
     /// A server crashes, and `left` describes which of its pending saves survive.
     Crash {
         server: ServerId,
@@ -64,7 +64,8 @@ impl Action {
             | Self::Write(server)
             | Self::Timeout(server)
             | Self::PeerTimeout { server, .. }
-            | Self::Links { server, .. } | Self::Report { server, .. }
+            | Self::Links { server, .. }
+            | Self::Report { server, .. }
             | Self::Crash { server, .. }
             | Self::DiskError { server, .. }
             | Self::Wipe(server)
@@ -82,7 +83,9 @@ impl Action {
         match self {
             Self::Write(_) => spent.writes = 1,
             Self::Timeout(_) => spent.timeouts = 1,
-            Self::PeerTimeout { .. } | Self::Links { .. } | Self::Report { .. } => spent.link_failures = 1,
+            Self::PeerTimeout { .. } | Self::Links { .. } | Self::Report { .. } => {
+                spent.link_failures = 1
+            }
             Self::Crash { .. } => spent.crashes = 1,
             Self::Outage(_) => spent.outages = 1,
             Self::DiskError { .. } => spent.disk_errors = 1,
@@ -120,7 +123,7 @@ impl Action {
             Self::Heartbeat(_) => key(12, 0),
             Self::Alone(_) => key(13, 0),
             Self::Links { links, .. } => key(14, links.0.into()),
-Self::Report { report, .. } => key(20, report as u16),
+            Self::Report { report, .. } => key(20, report as u16),
             Self::Outage(_) => unreachable!("an outage is a crash of each server"),
         }
     }
@@ -129,48 +132,55 @@ Self::Report { report, .. } => key(20, report as u16),
 /// An input that affects who leads, and for how long a server waits. It may be right or wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Report {
-/// The disk is healthy.
-DiskHealthy,
-/// The disk is slow.
-DiskSlow,
-/// The disk is stalled.
-DiskStalled,
-/// Large messages are making progress with all peers.
-TransferStarted,
-/// No large message is making progress.
-TransferEnded,
-/// The server should yield in a leadership transfer.
-Yield,
+    /// The disk is healthy.
+    DiskHealthy,
+    /// The disk is slow.
+    DiskSlow,
+    /// The disk is stalled.
+    DiskStalled,
+    /// Large messages are making progress with all peers.
+    TransferStarted,
+    /// No large message is making progress.
+    TransferEnded,
+    /// The server should yield in a leadership transfer.
+    Yield,
 }
 
 impl Report {
-/// Every report.
-pub const ALL: [Self; 6] = [Self::DiskHealthy, Self::DiskSlow, Self::DiskStalled, Self::TransferStarted, Self::TransferEnded, Self::Yield];
+    /// Every report.
+    pub const ALL: [Self; 6] = [
+        Self::DiskHealthy,
+        Self::DiskSlow,
+        Self::DiskStalled,
+        Self::TransferStarted,
+        Self::TransferEnded,
+        Self::Yield,
+    ];
 
-/// Returns the input of the actor.
-pub fn input(self) -> Msg<Writes> {
-match self {
-Self::DiskHealthy => Msg::Disk(DiskHealth::Healthy),
-Self::DiskSlow => Msg::Disk(DiskHealth::Slow),
-Self::DiskStalled => Msg::Disk(DiskHealth::Stalled),
-Self::TransferStarted => Msg::Transferring(Links(u8::MAX).servers()),
-Self::TransferEnded => Msg::Transferring(Links(0).servers()),
-Self::Yield => Msg::Yield(true),
-}
-}
+    /// Returns the input of the actor.
+    pub fn input(self) -> Msg<Writes> {
+        match self {
+            Self::DiskHealthy => Msg::Disk(DiskHealth::Healthy),
+            Self::DiskSlow => Msg::Disk(DiskHealth::Slow),
+            Self::DiskStalled => Msg::Disk(DiskHealth::Stalled),
+            Self::TransferStarted => Msg::Transferring(Links(u8::MAX).servers()),
+            Self::TransferEnded => Msg::Transferring(Links(0).servers()),
+            Self::Yield => Msg::Yield(true),
+        }
+    }
 
-/// Describes that `server` receives this report.
-pub fn describe(self, server: ServerId) -> String {
-let fact = match self {
-Self::DiskHealthy => "its disk is healthy",
-Self::DiskSlow => "its disk is slow",
-Self::DiskStalled => "its disk is stalled",
-Self::TransferStarted => "a state transfer makes progress",
-Self::TransferEnded => "no state transfer makes progress",
-Self::Yield => "another server should lead",
-};
-format!("server {server} learns that {fact}")
-}
+    /// Describes that `server` receives this report.
+    pub fn describe(self, server: ServerId) -> String {
+        let fact = match self {
+            Self::DiskHealthy => "its disk is healthy",
+            Self::DiskSlow => "its disk is slow",
+            Self::DiskStalled => "its disk is stalled",
+            Self::TransferStarted => "a state transfer makes progress",
+            Self::TransferEnded => "no state transfer makes progress",
+            Self::Yield => "another server should lead",
+        };
+        format!("server {server} learns that {fact}")
+    }
 }
 
 /// The [`CrashOutcome`] of each server in an outage. Each server has one byte, with `kept` in the

@@ -38,7 +38,7 @@ pub struct Bounds {
     pub wipes: u8,
     /// Number of times that a leader loses contact with one learner. In the model `links`: number
     /// of times that a server detects a change in its set of reachable peers. In the model `health`:
-/// number of reports about a disk or a transfer
+    /// number of reports about a disk or a transfer
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub link_failures: u8,
     /// Number of snapshots. Each snapshot lets its server discard older transactions

@@ -42,8 +42,9 @@ const ENSEMBLE: Setting = Setting {
     symmetry: false,
     disks: Disks::Intact,
     links: false,
-health: false,
+    health: false,
     flow_control: false,
+    strict_reconfig: false,
 };
 
 const REPLACED: Setting = Setting {
@@ -53,6 +54,12 @@ const REPLACED: Setting = Setting {
     heartbeats: true,
     disks: Disks::Replaced,
     ..ZAB
+};
+
+const JOINING: Setting = Setting {
+    name: "joining",
+    strict_reconfig: true,
+    ..REPLACED
 };
 
 const ALONE: Setting = Setting {
@@ -68,19 +75,19 @@ const LINKS: Setting = Setting {
 };
 
 const HEALTH: Setting = Setting {
-name: "health",
-health: true,
-..ENSEMBLE
+    name: "health",
+    health: true,
+    ..ENSEMBLE
 };
 
 const PROGRESS: Setting = Setting {
-name: "progress",
-flow_control: true,
-// With flow control, heartbeats detect stalls, and old messages can trigger new responses.
-heartbeats: true,
-keeps_obsolete: true,
-symmetry: false,
-..ZAB
+    name: "progress",
+    flow_control: true,
+    // With flow control, heartbeats detect stalls, and old messages can trigger new responses.
+    heartbeats: true,
+    keeps_obsolete: true,
+    symmetry: false,
+    ..ZAB
 };
 
 const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
@@ -133,15 +140,15 @@ const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
 
 /// The invariants of flow control, and those that it could break.
 const PROGRESS_INVARIANTS: &[&str] = &[
-"retained_log_bounded",
-"late_joiner_caught_up",
-"prefix_consistency",
-"integrity",
-"local_primary_order",
-"durable_before_sent",
-"history_consistency",
-"acknowledged_is_held",
-"commit_held",
+    "retained_log_bounded",
+    "late_joiner_caught_up",
+    "prefix_consistency",
+    "integrity",
+    "local_primary_order",
+    "durable_before_sent",
+    "history_consistency",
+    "acknowledged_is_held",
+    "commit_held",
 ];
 /// Invariants that need three epochs.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
@@ -306,6 +313,18 @@ pub const ALL: &[Spec] = &[
         invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
     },
     Spec {
+        setting: JOINING,
+        about: "the model zab, with new servers that start with empty disks and become voters",
+        bounds: &[
+            Bounds::new(1, 2, 0, 1)
+                .with(PENDING)
+                .with_reconfiguration(2, 1, 2),
+            Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 1, 3),
+            Bounds::new(2, 2, 0, 0).with_reconfiguration(2, 1, 3),
+        ],
+        invariants: &[DISK_FAULT_INVARIANTS, &["reconfiguration_survives_leader"]],
+    },
+    Spec {
         setting: ALONE,
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
@@ -320,18 +339,18 @@ pub const ALL: &[Spec] = &[
         bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
         invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
     },
-Spec {
-setting: HEALTH,
-about: "all four phases, with right or wrong reports about disks and transfers",
-bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
-invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
-},
-Spec {
-setting: PROGRESS,
-about: "the model zab with flow control: stalled learners, gap repair and a bounded log",
-bounds: &[Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS)],
-invariants: &[PROGRESS_INVARIANTS],
-},
+    Spec {
+        setting: HEALTH,
+        about: "all four phases, with right or wrong reports about disks and transfers",
+        bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
+        invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
+    },
+    Spec {
+        setting: PROGRESS,
+        about: "the model zab with flow control: stalled learners, gap repair and a bounded log",
+        bounds: &[Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS)],
+        invariants: &[PROGRESS_INVARIANTS],
+    },
 ];
 
 /// Returns the model with this name.
@@ -352,6 +371,8 @@ impl Spec {
     pub fn validate(&self, bounds: Bounds) -> Result<Bounds, BoundsError> {
         let wipes = match self.setting.disks {
             Disks::Intact => bounds.wipes,
+            // A second fault could defeat the guarantee that this model checks.
+            _ if self.setting.strict_reconfig => bounds.wipes,
             // These models wipe voters, so they need no observer.
             Disks::Replaced | Disks::UsedAlone => 0,
         };

@@ -155,9 +155,9 @@ fn saved(action: &Action) -> Value {
             json!({ "links": { "server": server, "with": links } })
         }
         Action::Report { server, report } => {
-json!({ "report": { "server": server, "fact": format!("{report:?}") } })
-}
-Action::Crash { server, left } => json!({ "crash": crash((*server, *left)) }),
+            json!({ "report": { "server": server, "fact": format!("{report:?}") } })
+        }
+        Action::Crash { server, left } => json!({ "crash": crash((*server, *left)) }),
         Action::Outage(outage) => {
             json!({ "outage": { "servers": Vec::from_iter(outage.of_servers().map(crash)) } })
         }

@@ -92,8 +92,8 @@ impl Input {
             Local(Msg::Snapshot(_)) => Self::Snapshot,
             Local(Msg::Elected(_)) => Self::Elected,
             Local(Msg::Links(_) | Msg::Congested(_)) => Self::Links,
-Local(Msg::Disk(_) | Msg::Transferring(_) | Msg::Yield(_)) => Self::Report,
-Timeout(Timer::Abandon | Timer::Disk | Timer::Commit) => Self::HealthTimeout,
+            Local(Msg::Disk(_) | Msg::Transferring(_) | Msg::Yield(_)) => Self::Report,
+            Timeout(Timer::Abandon | Timer::Disk | Timer::Commit) => Self::HealthTimeout,
             Timeout(Timer::Heartbeat | Timer::Probe | Timer::Fetch) => Self::Heartbeat,
             Timeout(Timer::Finalize) => Self::Finalize,
             Timeout(Timer::Establish) => Self::Establish,
@@ -119,7 +119,7 @@ Timeout(Timer::Abandon | Timer::Disk | Timer::Commit) => Self::HealthTimeout,
             Message::Inform(_) => Self::Inform,
             Message::Fetch(_) => Self::Fetch,
             Message::Reject(_) => Self::Reject,
-Message::Notice(_) => Self::Notice,
+            Message::Notice(_) => Self::Notice,
         }
     }
 

@@ -63,7 +63,10 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
         Action::Crash { .. } | Action::DiskError { .. } | Action::Wipe(_) | Action::Alone(_) => {
             Mark::Fault
         }
-        Action::Timeout(_) | Action::PeerTimeout { .. } | Action::Links { .. } | Action::Report { .. } => Mark::Timeout,
+        Action::Timeout(_)
+        | Action::PeerTimeout { .. }
+        | Action::Links { .. }
+        | Action::Report { .. } => Mark::Timeout,
         _ => Mark::Step,
     };
     vec![(lane(action.server()), mark)]

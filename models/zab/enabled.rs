@@ -69,6 +69,7 @@ impl Environment {
             message: Message::Ack(zab::Ack {
                 epoch: Epoch(1),
                 zxid: Zxid::new(Epoch(1), 1),
+                recovering: false,
             }),
         })
     }
@@ -134,8 +135,8 @@ impl Environment {
             let all = Links::all(server, self.size()).filter(is_new);
             actions.extend(all.map(|links| Action::Links { server, links }));
         } else if budget.link_failures > 0 && self.setting.health {
-actions.extend(Report::ALL.map(|report| Action::Report { server, report }));
-} else if budget.link_failures > 0
+            actions.extend(Report::ALL.map(|report| Action::Report { server, report }));
+        } else if budget.link_failures > 0
             && let Role::Leading(leader) = state.role()
         {
             let timeout = |peer| Action::PeerTimeout { server, peer };

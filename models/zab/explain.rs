@@ -29,7 +29,7 @@ pub fn describe_action(action: &Action) -> String {
             format!("server {server} loses contact with server {peer}")
         }
         Action::Report { server, report } => report.describe(*server),
-Action::Links { server, links } => {
+        Action::Links { server, links } => {
             let ids: Vec<_> = links.servers().iter().map(|id| id.to_string()).collect();
             match ids.join(", ") {
                 ids if ids.is_empty() => {

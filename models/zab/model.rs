@@ -51,11 +51,13 @@ pub struct Setting {
     /// Whether servers receive reports of reachable peers. If so, the link failure budget limits
     /// the number of these reports.
     pub links: bool,
-/// Whether servers receive reports about their disks and about transfers. If so, the link
-/// failure budget limits the number of these reports.
-pub health: bool,
+    /// Whether servers receive reports about their disks and about transfers. If so, the link
+    /// failure budget limits the number of these reports.
+    pub health: bool,
     /// Whether the servers use flow control, with every limit set to one transaction.
     pub flow_control: bool,
+    /// Whether a leader proposes a membership only if its servers are ready, as in a real server.
+    pub strict_reconfig: bool,
 }
 
 impl Setting {
@@ -165,27 +167,28 @@ impl Environment {
             max_counter: bounds.max_counter,
             retain: 0,
             elections: setting.elections,
+            strict_reconfig: setting.strict_reconfig,
             heartbeat: timers::HEARTBEAT,
             finalize_wait: timers::FINALIZE,
             peer_timeout: timers::PEER,
-disk_timeout: timers::DISK,
-commit_timeout: timers::PEER,
+            disk_timeout: timers::DISK,
+            commit_timeout: timers::PEER,
             establish_timeout: timers::ESTABLISH,
             ..Config::new(bounds.membership())
         };
         if setting.flow_control {
-        (config.learner_log_bytes, config.retain_bytes) = (1, 1);
-        (config.retain, config.repeat_window) = (2, 1);
-        config.flow_control = Some(FlowControl {
-        stall_timeout: std::time::Duration::ZERO,
-        probe_delay: timers::HEARTBEAT,
-        fetch_tick: timers::HEARTBEAT,
-        max_fetch_ticks: 1,
-        min_window_bytes: 1,
-        max_window_bytes: 1,
-        early_bytes: 1,
-        unsaved_bytes: 1,
-        });
+            (config.learner_log_bytes, config.retain_bytes) = (1, 1);
+            (config.retain, config.repeat_window) = (2, 1);
+            config.flow_control = Some(FlowControl {
+                stall_timeout: std::time::Duration::ZERO,
+                probe_delay: timers::HEARTBEAT,
+                fetch_tick: timers::HEARTBEAT,
+                max_fetch_ticks: 1,
+                min_window_bytes: 1,
+                max_window_bytes: 1,
+                early_bytes: 1,
+                unsaved_bytes: 1,
+            });
         }
         let invariants = Writes::invariants(ids);
         assert_eq!(invariants.len(), ids.len(), "unknown invariant in {ids:?}");

@@ -165,6 +165,9 @@ impl Environment {
             let others = |id| world.server(id).get().state.as_ref();
             let before = world.server(step.server).get().state.as_ref();
             record.observe(step.server, before, state, others);
+            if let Some(before) = before.filter(|_| self.setting.strict_reconfig) {
+                record.observe_reconfiguration(before, state);
+            }
             if record == *world.record {
                 world.record
             } else {

@@ -39,14 +39,14 @@ impl Timers {
             Timer::Heartbeat => 0,
             Timer::Finalize => 1,
             Timer::Establish => 2,
-Timer::Abandon => 3,
-Timer::Disk => 4,
-Timer::Commit => 5,
-Timer::Probe => 6,
-Timer::Fetch => 7,
+            Timer::Abandon => 3,
+            Timer::Disk => 4,
+            Timer::Commit => 5,
+            Timer::Probe => 6,
+            Timer::Fetch => 7,
             Timer::Peer(ServerId(id)) => {
-            assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
-            7 + u32::from(id)
+                assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
+                7 + u32::from(id)
             }
         }
     }
@@ -97,8 +97,8 @@ pub fn duration(timer: Timer) -> Duration {
         Timer::Finalize => FINALIZE,
         Timer::Establish => ESTABLISH,
         Timer::Peer(_) | Timer::Commit => PEER,
-Timer::Abandon => Duration::ZERO,
-Timer::Disk => DISK,
+        Timer::Abandon => Duration::ZERO,
+        Timer::Disk => DISK,
     }
 }
 
@@ -133,9 +133,9 @@ impl Environment {
                 if !leader.established() {
                     needed.push(Timer::Establish);
                 }
-if state.disk_health == DiskHealth::Stalled {
-needed.push(Timer::Disk);
-}
+                if state.disk_health == DiskHealth::Stalled {
+                    needed.push(Timer::Disk);
+                }
             }
         }
         needed

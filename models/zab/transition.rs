@@ -243,10 +243,13 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Elect { leader, .. }, _) => Input::Local(Msg::Elected(leader)),
         (Action::Links { links, .. }, _) => Input::Local(Msg::Links(links.servers())),
         (Action::Report { report, .. }, _) => Input::Local(report.input()),
-(Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
+        (Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
         // The timers of flow control fire at least as often as the heartbeat.
         (Action::Heartbeat(_), _) if state.inflow.has_gap() => {
-        return [Timer::Heartbeat, Timer::Fetch].map(Input::Timeout).into_iter().collect();
+            return [Timer::Heartbeat, Timer::Fetch]
+                .map(Input::Timeout)
+                .into_iter()
+                .collect();
         }
         (Action::Heartbeat(_), _) => Input::Timeout(Timer::Heartbeat),
         (Action::PeerTimeout { peer, .. }, _) => Input::Timeout(Timer::Peer(peer)),
@@ -255,12 +258,12 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Timeout(_), Role::Leading(leader)) => {
             let peers = leader.active.iter().map(Timer::Peer);
             // Every timer that ends a role has the same effect. A leader with a pending save may
-// extend `Establish`, but another of these timers can still fire.
-let last = match state.pending_saves() {
-0 => Timer::Establish,
-_ => Timer::Abandon,
-};
-let timers = peers.chain([last]);
+            // extend `Establish`, but another of these timers can still fire.
+            let last = match state.pending_saves() {
+                0 => Timer::Establish,
+                _ => Timer::Abandon,
+            };
+            let timers = peers.chain([last]);
             return timers.map(Input::Timeout).collect();
         }
         _ => return SmallVec::new(),

@@ -1,7 +1,7 @@
 //! `keepright server`: loads the configuration and runs one server.
 
 use crate::log;
-use config::Config;
+use config::{Config, ConfigFile};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io;
@@ -62,7 +62,13 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         }
         Err(error) => tracing::error!(%error, "cannot reload configuration; nothing changed"),
     };
-    Ok(server::run(config, options.journal.as_deref(), on_hangup)?)
+    let file = ConfigFile::new(&options.config, &options.define);
+    Ok(server::run(
+        config,
+        file,
+        options.journal.as_deref(),
+        on_hangup,
+    )?)
 }
 
 /// Sets and returns the log level. `logLevel` takes precedence over `RUST_LOG` and the default.

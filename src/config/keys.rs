@@ -57,7 +57,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("autopurge.snapRetainCount", Clamped(0, 1_000_000)),
     ("autopurge.purgeInterval", Clamped(0, 1_000_000)),
     ("fsync.warningthresholdms", NOT_NEGATIVE),
-("diskStallThresholdMs", Number(1, 3_600_000)),
+    ("diskStallThresholdMs", Number(1, 3_600_000)),
     // Connections and sessions.
     ("clientPort", PORT),
     ("clientPortAddress", Host),

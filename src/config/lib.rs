@@ -17,6 +17,7 @@ mod peers;
 pub mod properties;
 pub mod requests;
 mod restrictions;
+mod rewrite;
 mod security;
 mod snapshots;
 mod throttling;
@@ -30,6 +31,7 @@ pub use four_letter::{
 pub use monitoring::{AdminServer, HttpAddress, MetricsServer, Monitoring};
 pub use peers::{Certificates, Credentials, Peers, modified};
 pub use requests::ServiceOptions;
+pub use rewrite::{ConfigFile, replace_file};
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
@@ -99,9 +101,9 @@ pub struct Config {
     pub audit: bool,
     /// The server logs a warning if an fsync takes longer than this (`fsync.warningthresholdms`).
     pub slow_fsync_threshold: Duration,
-/// A server avoids leadership if a write to its disk takes longer than this
-/// (`diskStallThresholdMs`).
-pub disk_stall_threshold: Duration,
+    /// A server avoids leadership if a write to its disk takes longer than this
+    /// (`diskStallThresholdMs`).
+    pub disk_stall_threshold: Duration,
     /// The HTTP endpoints and the log level.
     pub monitoring: Monitoring,
     /// The enabled four-letter commands (`4lw.commands.whitelist`). `*` enables all of them.

@@ -237,7 +237,7 @@ impl Parser {
             service: self.service_options(),
             audit: self.get_or("audit.enable", false),
             slow_fsync_threshold: Duration::from_millis(slow_fsync_ms),
-disk_stall_threshold: Duration::from_millis(self.get_or("diskStallThresholdMs", 500)),
+            disk_stall_threshold: Duration::from_millis(self.get_or("diskStallThresholdMs", 500)),
             four_letter_commands: self.enabled_commands(read_only_mode),
             my_id,
             members,

@@ -28,8 +28,7 @@ pub fn parse(text: &str) -> Vec<Property> {
             continue;
         }
         let mut logical = first.to_owned();
-        // An odd number of backslashes at the end continues the line.
-        while logical.bytes().rev().take_while(|&b| b == b'\\').count() % 2 == 1 {
+        while is_continued(&logical) {
             logical.pop();
             let Some((_, next)) = lines.next() else { break };
             logical.push_str(next.trim_start());
@@ -42,6 +41,11 @@ pub fn parse(text: &str) -> Vec<Property> {
         });
     }
     properties
+}
+
+/// Returns whether a line ends with an odd number of backslashes, which continues it.
+pub(crate) fn is_continued(line: &str) -> bool {
+    line.bytes().rev().take_while(|&b| b == b'\\').count() % 2 == 1
 }
 
 /// Splits at the first `=`, `:` or white space that is not escaped.

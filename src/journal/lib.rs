@@ -146,7 +146,16 @@ impl<'a> Action<'a> {
             // Warnings and outcomes are only logged. The other messages are inputs, which the actor
             // never sends.
             Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None,
-            Command::Send(_, Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Disk(_) | Msg::Transferring(_) | Msg::Congested(_) | Msg::Client(_)) => {
+            Command::Send(
+                _,
+                Msg::Saved(_)
+                | Msg::Clock(_)
+                | Msg::Links(_)
+                | Msg::Disk(_)
+                | Msg::Transferring(_)
+                | Msg::Congested(_)
+                | Msg::Client(_),
+            ) => {
                 return None;
             }
             Command::SetTimer(timer, range) => Self::SetTimer(*timer, range.start, range.end),

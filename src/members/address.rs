@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 /// The host that ZooKeeper writes for a client port that listens on all addresses.
@@ -40,6 +41,14 @@ pub struct PeerAddress {
     pub client: Option<Endpoint>,
 }
 
+impl Endpoint {
+    /// Returns whether the host stands for all addresses of a machine, as `0.0.0.0` and `::` do.
+    pub fn is_wildcard(&self) -> bool {
+        let ip = self.host.parse::<IpAddr>();
+        self.host.is_empty() || ip.is_ok_and(|ip| ip.to_canonical().is_unspecified())
+    }
+}
+
 impl PeerAddress {
     /// Returns the endpoint that peers try first.
     pub fn peer(&self) -> &Endpoint {
@@ -66,7 +75,7 @@ impl PeerAddress {
             endpoints.extend([peer.clone(), Endpoint { host, port }]);
         }
         endpoints.extend(self.client.clone());
-        endpoints.retain(|endpoint| !matches!(endpoint.host.as_str(), "" | ALL | "::"));
+        endpoints.retain(|endpoint| !endpoint.is_wildcard());
         endpoints
     }
 }

@@ -12,9 +12,11 @@
 
 mod address;
 mod groups;
+mod moves;
 
 pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
+pub use moves::{Address, Move, Moves};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -214,6 +216,21 @@ impl Members {
         Self::new(servers, Groups::default())
     }
 
+    /// Checks that the list is valid for every server, so that a reconfiguration may store it.
+    ///
+    /// # Errors
+    /// Fails if a peer address is a wildcard such as `0.0.0.0`.
+    pub fn ensure_no_wildcard(&self) -> Result<(), MembersError> {
+        for (id, line) in &self.servers {
+            if let Some(address) = line.addresses.iter().find(|one| one.peer.is_wildcard()) {
+                let problem = format!("server.{id} has the wildcard address {}", address.peer);
+                let hint = "add its line to the request, with an address that its peers can reach";
+                return Err(MembersError::new(problem, hint));
+            }
+        }
+        Ok(())
+    }
+
     /// Formats the list of a configuration file as the content of `/zookeeper/config`.
     ///
     /// As in ZooKeeper, the version is `zxid`, the transaction that writes the znode. The version
@@ -227,7 +244,7 @@ impl Members {
     }
 
     /// Formats all lines except the version.
-    fn lines(&self) -> String {
+    pub fn lines(&self) -> String {
         let line = |(id, server)| format!("server.{id}={server}\n");
         let servers: String = self.servers.iter().map(line).collect();
         format!("{servers}{}", self.groups)

@@ -159,7 +159,7 @@ mod tests {
             }))
         };
         let zxid = Zxid::new(epoch, 1);
-        let ack = PeerMsg::Zab(Message::Ack(zab::Ack { epoch, zxid }));
+        let ack = PeerMsg::Zab(Message::Ack(zab::Ack::new(epoch, zxid)));
         let (one, next) = (propose(1), propose(2));
         let mut encoder = Encoder::default();
         for message in [&one, &one, &ack, &ack, &one, &next, &next] {

@@ -78,7 +78,8 @@ pub struct PeerSockets {
     reachable: Rc<Cell<ServerSet>>,
     /// The time for which heartbeats continue while the event loop is busy.
     max_busy_time: Duration,
-    /// Whether this server listens on all addresses (`quorumListenOnAllIPs`).
+    /// Whether this server listens on all addresses, because of `quorumListenOnAllIPs` or a wildcard
+    /// in its own line.
     listen_on_all_ips: bool,
 }
 
@@ -92,12 +93,14 @@ struct Listener {
 }
 
 impl PeerSockets {
-    /// Binds this server's peer addresses.
+    /// Binds this server's peer addresses. `stored` is its line according to the history, which
+    /// replaces the configured one.
     ///
     /// # Errors
     /// Fails if an address cannot be resolved or bound, or if a thread cannot be started.
     pub async fn open(
         config: &Config,
+        stored: Option<&PeerAddress>,
         events: UnboundedSender<PeerEvent>,
     ) -> Result<Self, OpenError> {
         let mut peers = Self {
@@ -115,9 +118,11 @@ impl PeerSockets {
         let Some(own) = servers.and_then(|servers| servers.get(&config.my_id)) else {
             return Ok(peers);
         };
-        let id = config.my_id;
+        let (id, own) = (config.my_id, stored.unwrap_or(own));
         let sockets = Sockets::open(own, peers.listen_on_all_ips, None).await;
         let sockets = sockets.map_err(|source| OpenError::Sockets { id, source })?;
+        // A reconfiguration replaces a wildcard with an address that may not be a local one.
+        peers.listen_on_all_ips |= own.peer().is_wildcard();
         let keepalive = peers.keepalive(&sockets).map_err(OpenError::Keepalive)?;
         peers.own = Some(Listener {
             addresses: own.addresses.clone(),
@@ -136,8 +141,10 @@ impl PeerSockets {
     /// changed. Must be called on a `LocalSet`.
     pub fn watch(&mut self, servers: &BTreeMap<ServerId, PeerAddress>) {
         let Some(own) = &mut self.own else { return };
+        let ports = |all: &[QuorumAddress]| all.iter().map(|one| one.peer.port).collect::<Vec<_>>();
         if let Some(line) = servers.get(&self.me)
             && line.addresses != own.addresses
+            && !(self.listen_on_all_ips && ports(&line.addresses) == ports(&own.addresses))
         {
             own.addresses.clone_from(&line.addresses);
             let (former, events) = (Arc::clone(&own.sockets.senders), self.events.clone());

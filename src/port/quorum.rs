@@ -51,9 +51,9 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
         line(observers, &list(&membership.observers));
     }
     if quorum.disk_health == DiskHealth::Stalled {
-line("Disk", STALLED_DISK);
-}
-match quorum.disk_state {
+        line("Disk", STALLED_DISK);
+    }
+    match quorum.disk_state {
         DiskState::Intact => {}
         DiskState::New => line("Disk", NEW_DISK),
         DiskState::Wiped => line("Disk", WIPED_DISK),
@@ -135,7 +135,7 @@ mod tests {
             committed: Zxid::ZERO,
             diverged: Default::default(),
             disk_state: DiskState::Intact,
-disk_health: DiskHealth::Stalled,
+            disk_health: DiskHealth::Stalled,
             applied: Zxid(7),
             digest: 0xabc,
             mismatch: Some(Mismatch {

@@ -59,7 +59,11 @@ impl DiskMonitor {
             self.elapsed = Duration::ZERO;
         }
         let limit = (self.previous * TOLERANCE_FACTOR).clamp(self.threshold, memory);
-        let pending = if is_busy { self.elapsed } else { Duration::ZERO };
+        let pending = if is_busy {
+            self.elapsed
+        } else {
+            Duration::ZERO
+        };
         if pending > limit {
             DiskHealth::Stalled
         } else if pending.max(self.previous) > self.threshold {

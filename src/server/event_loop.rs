@@ -81,8 +81,8 @@ pub struct EventLoop<S> {
     /// recorded the inputs that caused them.
     pending_saves: Vec<Save<ZooKeeper>>,
     saves: Saves,
-disk: DiskMonitor,
-timers: Timers<Timer>,
+    disk: DiskMonitor,
+    timers: Timers<Timer>,
     /// The timers that were set without a delay. They fire at the end of this iteration.
     deferred: BTreeSet<Timer>,
     /// The clock readings that the actor received last.
@@ -93,8 +93,9 @@ timers: Timers<Timer>,
     silence: SilenceMonitor,
     /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
-    /// The zxids of the snapshot and of the last reconfiguration from which `servers` was computed.
-    members_version: Option<(Zxid, Zxid)>,
+    /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from which
+    /// `servers` was computed.
+    members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
 }
 
 impl<S: Io> EventLoop<S> {
@@ -109,7 +110,7 @@ impl<S: Io> EventLoop<S> {
     ) -> Self {
         let me = replica.config().sid;
         let mut server = Self {
-disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
+            disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
             io,
             link_layer: LinkLayer::new(transport),
             me,
@@ -182,7 +183,7 @@ disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
     /// Updates the clock first, so that the resulting commits see the current time.
     pub fn on_saved(&mut self, count: usize) {
         self.disk.on_saved(self.io.now());
-self.update_clock();
+        self.update_clock();
         self.step(Input::Saved(count));
     }
 
@@ -212,16 +213,22 @@ self.update_clock();
                 // These are inputs. The actor never sends them.
                 Command::Send(
                     _,
-                    Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Disk(_) | Msg::Transferring(_) | Msg::Congested(_) | Msg::Client(_),
+                    Msg::Saved(_)
+                    | Msg::Clock(_)
+                    | Msg::Links(_)
+                    | Msg::Disk(_)
+                    | Msg::Transferring(_)
+                    | Msg::Congested(_)
+                    | Msg::Client(_),
                 ) => {}
                 Command::SetTimer(timer, range) if range.end.is_zero() => {
-self.deferred.insert(timer);
-}
+                    self.deferred.insert(timer);
+                }
                 Command::SetTimer(timer, range) => self.timers.set(now(&self.io), timer, range),
                 Command::CancelTimer(timer) => {
-self.deferred.remove(&timer);
-self.timers.cancel(&timer);
-}
+                    self.deferred.remove(&timer);
+                    self.timers.cancel(&timer);
+                }
                 Command::Save(storage) => self.pending_saves.push(self.saves.next(storage)),
                 Command::ChooseRandom(..) => {} // The actor makes no random choices.
             }
@@ -229,15 +236,15 @@ self.timers.cancel(&timer);
     }
 
     fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg) {
-    if let Some(peer) = ServerId::from_actor(to) {
-    self.io.on_peer_message_sent(peer, message);
-    self.link_layer.send(now, peer, message);
-    }
+        if let Some(peer) = ServerId::from_actor(to) {
+            self.io.on_peer_message_sent(peer, message);
+            self.link_layer.send(now, peer, message);
+        }
     }
 
     /// Sends a large message that another thread has finished encoding.
     pub fn on_encoded(&mut self, encoded: Encoded) {
-    self.link_layer.on_encoded(self.io.now(), encoded);
+        self.link_layer.on_encoded(self.io.now(), encoded);
     }
 
     /// Passes the received peer messages to the actor. Call this after giving datagrams to the peer
@@ -245,21 +252,20 @@ self.timers.cancel(&timer);
     pub fn process_peer_messages(&mut self) {
         let mut clock_updated = false;
         while let Some(state) = &self.state
-            && let Some(arrival) =
-                self.link_layer
-                    .next_arrival(self.replica.zab(), state.zab())
+            && let Some(arrival) = self
+                .link_layer
+                .next_arrival(self.replica.zab(), state.zab())
         {
             if !std::mem::replace(&mut clock_updated, true) {
                 self.update_clock();
             }
             match arrival {
                 Arrival::Message(peer, message) => self.step(Input::Peer(peer, message)),
-                
+
                 Arrival::Links(links) => self.step(Input::Links(links)),
             }
         }
     }
-
 
     /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
     pub fn on_timers(&mut self) {
@@ -274,30 +280,30 @@ self.timers.cancel(&timer);
     }
 
     /// Reports the health of the disk, the transfers and the congested links, if they have changed.
-fn report_progress(&mut self) {
-let (now, is_busy) = (self.io.now(), self.state().zab().pending_saves() > 0);
-let health = self.disk.update(now, is_busy);
-if health != self.state().zab().disk_health {
-self.step(Input::Disk(health));
-}
-let peers = self.link_layer.transferring(now);
-if peers != self.state().zab().transferring {
-self.step(Input::Transferring(peers));
-}
-// Messages that arrive with the last acknowledgement of a transfer predate its effect. The
-// actor has already handled them here, so they do not make it send the same data again.
-let congested = self.link_layer.congested();
-if congested != self.state().zab().congested {
-self.step(Input::Congested(congested));
-}
-}
+    fn report_progress(&mut self) {
+        let (now, is_busy) = (self.io.now(), self.state().zab().pending_saves() > 0);
+        let health = self.disk.update(now, is_busy);
+        if health != self.state().zab().disk_health {
+            self.step(Input::Disk(health));
+        }
+        let peers = self.link_layer.transferring(now);
+        if peers != self.state().zab().transferring {
+            self.step(Input::Transferring(peers));
+        }
+        // Messages that arrive with the last acknowledgement of a transfer predate its effect. The
+        // actor has already handled them here, so they do not make it send the same data again.
+        let congested = self.link_layer.congested();
+        if congested != self.state().zab().congested {
+            self.step(Input::Congested(congested));
+        }
+    }
 
     /// Ends an iteration: writes the journal, sends the datagrams, and queues the saves.
     pub fn end_iteration(&mut self) {
-self.report_progress();
-while let Some(timer) = self.deferred.pop_first() {
-self.step(Input::Timeout(timer));
-}
+        self.report_progress();
+        while let Some(timer) = self.deferred.pop_first() {
+            self.step(Input::Timeout(timer));
+        }
         if let Some(journal) = &mut self.journal {
             journal.flush();
         }
@@ -361,22 +367,46 @@ self.step(Input::Timeout(timer));
         self.io.flush();
     }
 
+    /// Returns the servers whose addresses must not change now, because they work.
+    ///
+    /// A server that is catching up passes through old member lists. If it switched to their
+    /// addresses, it would lose its leader before it received the current list.
+    fn pinned_servers(&self) -> ServerSet {
+        match self.state().zab().links() {
+            Some(links) if !links.is_empty() && !self.state().serving() => {
+                links.union(&ServerSet::of(self.me))
+            }
+            Some(_) | None => ServerSet::EMPTY,
+        }
+    }
+
     /// Updates the set of peers to the current and the proposed members.
     fn update_peers(&mut self) {
         let history = &self.state().zab().storage().history;
         let last_change = history.changes().last();
         let last_change = last_change.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let members_version = Some((history.snapshot().zxid, last_change));
+        let moves = self.state().service().moves().as_slice().len();
+        let pinned = self.pinned_servers();
+        let members_version = Some((history.snapshot().zxid, last_change, moves, pinned));
         if self.members_version == members_version {
             return;
         }
         let is_first = self.members_version.is_none();
         self.members_version = members_version;
-        let servers = self.replica.servers(self.state());
+        let mut servers = self.replica.servers(self.state());
+        let configured = self.replica.config().members.as_ref();
+        for (id, line) in servers.iter_mut().filter(|(id, _)| pinned.contains(**id)) {
+            if let Some(used) = self
+                .servers
+                .get(id)
+                .or_else(|| configured?.servers().get(id))
+            {
+                line.clone_from(used);
+            }
+        }
         if servers == self.servers {
             return;
         }
-        let configured = self.replica.config().members.as_ref();
         if !is_first || configured.is_some_and(|members| *members.servers() != servers) {
             let line = |(id, server)| format!("server.{id}={server}");
             let members: Vec<String> = servers.iter().map(line).collect();

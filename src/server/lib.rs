@@ -17,6 +17,7 @@ mod disk_monitor;
 pub mod event_loop;
 mod fsync;
 pub mod journal;
+mod member_files;
 pub mod rng;
 pub mod runtime;
 mod signals;

@@ -11,9 +11,10 @@ use crate::clock::Clock;
 use crate::event_loop::{EventLoop, Io};
 use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
+use crate::member_files::MemberFiles;
 use crate::signals::{SignalAction, Signals};
 use crate::systemd;
-use config::Config;
+use config::{Config, ConfigFile};
 use members::PeerAddress;
 use metrics::ProtocolTracker;
 use peer::channel::{Channels, Identity, IdentityError, Random, system_random};
@@ -28,7 +29,7 @@ use service::Input;
 use service::clock::Time;
 use service::replica::State;
 use service::sessions::secret::SECRET_BYTES;
-use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper};
+use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper, reconfig};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -84,13 +85,18 @@ pub enum RunError {
 
 /// Runs a server until SIGTERM or SIGINT stops it cleanly.
 ///
-/// If `journal` names a directory, the server records the actor's inputs there. SIGHUP calls
-/// `on_hangup`.
+/// `file` is the source of `config`, which the server rewrites after a reconfiguration. If `journal`
+/// names a directory, the server records the actor's inputs there. SIGHUP calls `on_hangup`.
 ///
 /// # Errors
 ///
 /// Returns an error if the data directory, a socket or a key is unusable, or if the disk fails.
-pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Result<(), RunError> {
+pub fn run(
+    mut config: Config,
+    file: ConfigFile,
+    journal: Option<&Path>,
+    on_hangup: impl Fn(),
+) -> Result<(), RunError> {
     for warning in &config.warnings {
         tracing::warn!(%warning, "configuration warning");
     }
@@ -106,11 +112,20 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
         tracing::warn!(%note, "recovery warning");
     }
     bootstrap::resolve_disk_state(&config, &mut dir)?;
+    let files = MemberFiles::open(&mut config, file, &dir.storage().history);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let traces = Traces::from_environment(config.my_id);
-    let serving = serve(config, dir, opened, journal, on_hangup, traces.clone());
+    let serving = serve(
+        config,
+        files,
+        dir,
+        opened,
+        journal,
+        on_hangup,
+        traces.clone(),
+    );
     let result = LocalSet::new().block_on(&runtime, serving);
     // A pending DNS lookup must not delay the shutdown.
     runtime.shutdown_background();
@@ -123,6 +138,7 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
 
 async fn serve(
     config: Config,
+    files: Option<MemberFiles>,
     mut dir: DataDir<ZooKeeper, ZooKeeperCodec>,
     opened: Duration,
     journal: Option<&Path>,
@@ -137,7 +153,13 @@ async fn serve(
     let (peer_sender, peer_events) = mpsc::unbounded_channel();
     forward(status_requests, sender.clone(), Event::Status);
     forward(peer_events, sender.clone(), Event::Peer);
-    let sockets = PeerSockets::open(&config, peer_sender).await?;
+    let moves = files
+        .as_ref()
+        .map(MemberFiles::moves)
+        .cloned()
+        .unwrap_or_default();
+    let stored = reconfig::servers(None, &dir.storage().history, &moves).remove(&config.my_id);
+    let sockets = PeerSockets::open(&config, stored.as_ref(), peer_sender).await?;
     // A journal must record every request before its response is sent, so no read may bypass the
     // actor.
     let has_views = journal.is_none();
@@ -153,7 +175,14 @@ async fn serve(
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let clock = Clock::since_boot();
     let boot_id = clock.boot_id;
-    let replica = Replica::new(Zab::new(zab), service::Config { boot_id, ..service });
+    let replica = Replica::new(
+        Zab::new(zab),
+        service::Config {
+            boot_id,
+            moves,
+            ..service
+        },
+    );
     let journal = journal.map(|dir| {
         Journal::create(dir, &replica).map_err(|error| RunError::Journal(dir.to_owned(), error))
     });
@@ -186,6 +215,7 @@ async fn serve(
     }
     let machine = Machine {
         sockets,
+        files,
         port: Arc::clone(&port),
         output: OutputBuffer::default(),
         has_views,
@@ -372,10 +402,12 @@ pub fn actor_configs(
         heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
         peer_timeout: config.tick_time * config.sync_limit,
         establish_timeout: config.tick_time * config.init_limit,
-disk_timeout: config.disk_stall_threshold,
-// With short ticks, syncLimit would turn every brief stall of all disks into an election.
-commit_timeout: (config.tick_time * config.sync_limit).max(10 * config.disk_stall_threshold),
+        disk_timeout: config.disk_stall_threshold,
+        // With short ticks, syncLimit would turn every brief stall of all disks into an election.
+        commit_timeout: (config.tick_time * config.sync_limit)
+            .max(10 * config.disk_stall_threshold),
         flow_control: Some(zab::FlowControl::default()),
+        strict_reconfig: true,
         ..zab::Config::new(config.membership())
     };
     let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
@@ -421,6 +453,7 @@ pub fn transport(
 /// The real implementation of [`Io`].
 struct Machine {
     sockets: PeerSockets,
+    files: Option<MemberFiles>,
     port: Arc<ClientPort>,
     output: OutputBuffer,
     /// Whether connections may serve reads from a published view, without the actor.
@@ -487,6 +520,9 @@ impl Io for Machine {
     }
 
     fn on_iteration_end(&mut self, replica: &Replica, state: &State) {
+        if let Some(files) = &mut self.files {
+            files.on_iteration(state);
+        }
         let has_views = self.has_views;
         let view = || has_views.then(|| state.service().view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);

@@ -23,7 +23,7 @@ pub struct StateLogger {
     /// The digest mismatch between this server's tree and the ensemble's, if there is one.
     mismatch: Option<Mismatch>,
     read_only: bool,
-disk_is_stalled: bool,
+    disk_is_stalled: bool,
 }
 
 /// The part of the protocol state whose changes are logged.
@@ -88,7 +88,7 @@ impl StateLogger {
         self.log_ensemble(state);
         self.log_mismatch(state);
         self.log_divergence(state);
-self.log_disk(state);
+        self.log_disk(state);
         let was_read_only = std::mem::replace(&mut self.read_only, state.service().is_read_only());
         if self.read_only && !was_read_only {
             // Scripts search for this line, which is ZooKeeper's.
@@ -137,19 +137,22 @@ self.log_disk(state);
     }
 
     /// Logs when the disk stalls and when it recovers.
-fn log_disk(&mut self, state: &State) {
-let is_stalled = state.zab().disk_health == zab::DiskHealth::Stalled;
-match (std::mem::replace(&mut self.disk_is_stalled, is_stalled), is_stalled) {
-(false, true) => tracing::warn!(
-hint = "check the devices of dataDir and dataLogDir, or raise diskStallThresholdMs",
-"disk is stalled; reporting this server as not ready"
-),
-(true, false) => tracing::info!("disk is no longer stalled"),
-(false, false) | (true, true) => {}
-}
-}
+    fn log_disk(&mut self, state: &State) {
+        let is_stalled = state.zab().disk_health == zab::DiskHealth::Stalled;
+        match (
+            std::mem::replace(&mut self.disk_is_stalled, is_stalled),
+            is_stalled,
+        ) {
+            (false, true) => tracing::warn!(
+                hint = "check the devices of dataDir and dataLogDir, or raise diskStallThresholdMs",
+                "disk is stalled; reporting this server as not ready"
+            ),
+            (true, false) => tracing::info!("disk is no longer stalled"),
+            (false, false) | (true, true) => {}
+        }
+    }
 
-/// Logs each divergence of a peer's history once.
+    /// Logs each divergence of a peer's history once.
     fn log_divergence(&mut self, state: &State) {
         for (peer, diverged) in state.zab().diverged() {
             let divergence = diverged.divergence;

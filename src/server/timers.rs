@@ -34,8 +34,6 @@ impl<T: Ord + Clone> Timers<T> {
         self.deadlines.remove(timer);
     }
 
-    
-
     /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Instant> {
         self.deadlines.values().min().copied()

@@ -102,7 +102,7 @@ impl Digests {
 
 impl Service {
     /// Returns whether this server must decline leadership. That is the case while it has a tree
-/// that most servers rejected when it led.
+    /// that most servers rejected when it led.
     pub fn must_not_lead(&self) -> bool {
         self.digests.outvoted
     }

@@ -35,6 +35,7 @@ pub mod requests;
 pub mod sessions;
 pub mod stats;
 
+mod addresses;
 mod keeper;
 mod payload;
 
@@ -59,7 +60,7 @@ use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::secret;
 use jute::Reply;
-use members::Members;
+use members::{Members, Moves};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::fmt::Display;
@@ -126,6 +127,8 @@ pub struct Config {
     pub leader_serves: bool,
     /// The configured members of the ensemble, or `None` for a standalone server.
     pub members: Option<Members>,
+    /// The stored addresses that an operator has replaced in the configuration file.
+    pub moves: Moves,
     /// Whether clients may change the membership (`reconfigEnabled`).
     pub reconfig: bool,
     /// Whether a single voter means standalone mode. If so, a reconfiguration must keep at least
@@ -177,6 +180,7 @@ impl Config {
             local_sessions_upgrading: false,
             leader_serves: true,
             members: None,
+            moves: Moves::default(),
             reconfig: false,
             standalone: true,
             digests: true,
@@ -258,6 +262,8 @@ pub struct Service {
     handshakes: i32,
     clock: Clock,
     digests: Digests,
+    /// The address changes that the member list does not contain yet.
+    moves: Moves,
     /// The sessions with client activity since the last session tick, and during the tick before
     /// it. Each is reported twice, because a Touch message can be lost.
     touched: OrdSet<SessionId>,
@@ -266,7 +272,7 @@ pub struct Service {
     /// stays 0 if that mode is disabled.
     leaderless: u8,
     /// The epoch of a leadership transfer in which this server yields to another one.
-yielding: Option<Epoch>,
+    yielding: Option<Epoch>,
 }
 
 /// The role in which a server serves clients. A *serving period* is an uninterrupted time in which
@@ -367,6 +373,7 @@ impl Service {
         self.begin_period(env, epoch);
         let outbox = Outbox::new(self.stream, epoch);
         self.role = ServingRole::Learner { leader, outbox };
+        self.review_addresses(env);
     }
 
     /// Starts a serving period as the leader. `epoch` is the current epoch, and `in_flight` holds
@@ -391,6 +398,7 @@ impl Service {
         }
         mutant!(env.config.hooks, leader_started(&mut leading));
         self.role = ServingRole::Leader(Box::new(leading));
+        self.review_addresses(env);
     }
 
     /// Ends the previous serving period and starts a new stream.
@@ -447,7 +455,8 @@ impl Service {
         let config = env.config;
         mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
         leading.waiting.on_committed(self.applied);
-        let txn = leading.next_proposal(env, zxid, ensemble, &self.tree, &self.clock)?;
+        let txn =
+            leading.next_proposal(env, zxid, ensemble, &self.tree, &self.clock, &self.moves)?;
         self.announce_transfer(env, zxid);
         Some(txn)
     }
@@ -504,6 +513,9 @@ impl Service {
                     sessions,
                     ticks_ago,
                 } => self.on_touch(sessions, ticks_ago),
+                PeerMsg::LeaderAddress { shown, used } => {
+                    self.on_leader_address(env.config, shown, used)
+                }
                 _ => {} // The other messages are for learners.
             },
             ServingRole::Learner { leader, outbox } if *leader == from => match message {
@@ -560,8 +572,9 @@ impl Service {
     /// sessions to the leader.
     pub fn on_session_timeout(&mut self, env: &mut Env) {
         self.on_local_tick(env);
-        
+
         self.report_mismatch(env);
+        self.review_addresses(env);
         let touched = std::mem::take(&mut self.touched);
         let before = std::mem::replace(&mut self.touched_before, touched.clone());
         match &mut self.role {

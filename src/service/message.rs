@@ -9,6 +9,7 @@ use crate::payload::ZooKeeper;
 use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response, WatchEvent};
+use members::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
@@ -28,10 +29,10 @@ pub enum Msg {
     Clock(Time),
     /// From the runtime: the servers to which this server has a working link in both directions.
     Links(ServerSet),
-/// From the runtime: how quickly the disk completes saves.
-Disk(zab::DiskHealth),
-/// From the runtime: the servers with which a large message is making progress.
-Transferring(ServerSet),
+    /// From the runtime: how quickly the disk completes saves.
+    Disk(zab::DiskHealth),
+    /// From the runtime: the servers with which a large message is making progress.
+    Transferring(ServerSet),
     /// From the runtime: the servers to which it is still sending a large amount of earlier data.
     Congested(ServerSet),
     /// From a client connection. The sender's actor id is the connection's.
@@ -96,6 +97,13 @@ pub enum PeerMsg {
         /// The epoch of the leader that steps down.
         epoch: Epoch,
     },
+    /// To the leader: the sender reaches it at an address that the member list does not have.
+    LeaderAddress {
+        /// The leader's peer address in `/zookeeper/config`.
+        shown: Address,
+        /// The address that the sender uses.
+        used: Address,
+    },
 }
 
 impl Display for PeerMsg {
@@ -110,6 +118,7 @@ impl Display for PeerMsg {
             Self::StreamRejected { .. } => f.write_str("StreamRejected"),
             Self::DigestMismatch { zxid } => write!(f, "DigestMismatch(since {zxid})"),
             Self::Touch { sessions, .. } => write!(f, "Touch({} sessions)", sessions.len()),
+            Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
             Self::DeclineLeadership { epoch } => {
                 write!(f, "DeclineLeadership(after epoch {epoch})")
             }

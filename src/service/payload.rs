@@ -33,11 +33,11 @@ impl Payload for ZooKeeper {
 
     fn weight(txn: &Arc<Txn>) -> usize {
         txn.body.weight() + TXN_OVERHEAD_BYTES
-        }
+    }
 
-        fn snapshot_weight(tree: &Tree) -> usize {
+    fn snapshot_weight(tree: &Tree) -> usize {
         usize::try_from(tree.approximate_data_size()).unwrap_or(usize::MAX)
-        }
+    }
 
     fn change(txn: &Arc<Txn>) -> Option<Change> {
         reconfig::change(&txn.body)

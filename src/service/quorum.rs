@@ -33,8 +33,8 @@ pub struct QuorumStatus {
     pub diverged: BTreeMap<ServerId, Divergence>,
     /// Whether this server's disk is intact. If not, the server does not count toward a quorum yet.
     pub disk_state: DiskState,
-/// How quickly the disk completes saves.
-pub disk_health: DiskHealth,
+    /// How quickly the disk completes saves.
+    pub disk_health: DiskHealth,
     /// The last transaction that is applied to the tree.
     pub applied: Zxid,
     /// The digest of the tree.
@@ -119,7 +119,7 @@ impl Replica {
             committed: zab.committed(),
             diverged: diverged.collect(),
             disk_state: zab.storage().disk_state,
-disk_health: zab.disk_health,
+            disk_health: zab.disk_health,
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
             mismatch: state.service().mismatch(),

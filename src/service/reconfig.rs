@@ -1,20 +1,20 @@
 //! Validates reconfiguration requests, and reads the membership from a tree or a history.
 //!
 //! The checks and their order follow ZooKeeper. A new membership is accepted only if it is valid
-//! and a quorum of its voters is already synchronized with the leader.
+//! and its voters are [ready](zab::Readiness).
 //!
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
-use crate::Env;
 use crate::payload::ZooKeeper;
 use crate::requests::prepare::{self, Requester};
+use crate::{Config, Env};
 use jute::Reconfiguration;
-use members::{Members, MembersError, PeerAddress};
+use members::{Members, MembersError, Moves, PeerAddress};
 use std::collections::BTreeMap;
-use types::quorum::ServerSet;
+use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
-use zab::{Change, History};
+use zab::{Change, History, Readiness};
 use znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 
 /// The status of the ensemble according to the leader's replication layer.
@@ -24,6 +24,15 @@ pub struct EnsembleStatus {
     pub is_changing: bool,
     /// The leader and the servers that are synchronized with it.
     pub synchronized: ServerSet,
+    /// The servers that could not yet help to elect another leader, but are expected to soon.
+    pub catching_up: ServerSet,
+}
+
+impl EnsembleStatus {
+    /// Returns whether `leader`, which has this status, may propose the membership `next`.
+    pub(crate) fn readiness(self, leader: ServerId, next: &Membership) -> Readiness {
+        Readiness::of(next, leader, self.synchronized, self.catching_up)
+    }
 }
 
 /// Validates a reconfiguration and returns the transaction that proposes it at `zxid`. `tree`
@@ -34,30 +43,26 @@ pub(crate) fn prepare(
     zxid: Zxid,
     requester: Requester,
     ensemble: EnsembleStatus,
-    requested: &Reconfiguration,
+    moves: &Moves,
+    request: &Reconfiguration,
 ) -> Result<TxnBody, ErrorCode> {
     if !requester.config.reconfig {
         return Err(ErrorCode::ReconfigDisabled);
     }
-    let Some(configured) = &requester.config.members else {
+    let Some(now) = current(requester.config, tree, moves) else {
         return Err(ErrorCode::Unimplemented); // The server is standalone.
     };
     if ensemble.is_changing {
         return Err(ErrorCode::ReconfigInProgress);
     }
-    let now = agreed(tree).unwrap_or_else(|| configured.clone());
     let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
     // A membership from the configuration file has no version. It uses the zxid of the transaction
     // that wrote it to the znode.
     let version = now.version().unwrap_or(node.mzxid);
-    if requested.version != -1 && Zxid(requested.version as u64) != version {
+    if request.version != -1 && Zxid(request.version as u64) != version {
         return Err(ErrorCode::BadVersion);
     }
-    let next = if requested.members.is_empty() {
-        now.change(&list(&requested.leaving), &list(&requested.joining))
-    } else {
-        Members::parse(&requested.members)
-    };
+    let next = requested(&now, request);
     if next.as_ref().is_err_and(|error| error.is_bound) {
         // ZooKeeper would accept this membership, so its next check is the permission.
         prepare::permit(&node, Perms::WRITE, requester)?;
@@ -74,12 +79,42 @@ pub(crate) fn prepare(
         let hint = "keep two participants, or set standaloneEnabled=false";
         return Err(reject(MembersError::new(problem, hint)));
     }
-    if !next.membership().is_quorum(&ensemble.synchronized) {
+    next.ensure_no_wildcard().map_err(&mut reject)?;
+    let readiness = ensemble.readiness(requester.config.sid, next.membership());
+    if readiness != Readiness::Ready {
+        let behind = voters.intersection(&ensemble.catching_up);
+        let absent = voters.difference(&ensemble.synchronized.union(&behind));
+        let problem = format!(
+            "too few of the new voters are up to date (catching up: {behind:?}, down or stalled: \
+             {absent:?}); repeat the request when they serve clients"
+        );
+        env.warn("rejected reconfiguration", problem);
         return Err(ErrorCode::NewConfigNoQuorum);
     }
     prepare::permit(&node, Perms::WRITE, requester)?;
+    Ok(proposal(next, zxid))
+}
+
+/// Returns the member list that applies to `tree`, with the new addresses in `moves`. Returns `None`
+/// for a standalone server.
+pub(crate) fn current(config: &Config, tree: &Tree, moves: &Moves) -> Option<Members> {
+    let configured = config.members.as_ref()?;
+    Some(moves.apply_public(agreed(tree).as_ref().unwrap_or(configured)))
+}
+
+/// Returns the member list that a request makes of the list `now`.
+pub(crate) fn requested(now: &Members, request: &Reconfiguration) -> Result<Members, MembersError> {
+    if request.members.is_empty() {
+        now.change(&list(&request.leaving), &list(&request.joining))
+    } else {
+        Members::parse(&request.members)
+    }
+}
+
+/// Returns the transaction that proposes `next` at `zxid`.
+pub(crate) fn proposal(next: Members, zxid: Zxid) -> TxnBody {
     let data = next.proposed_at(zxid).to_string().into_bytes().into();
-    Ok(TxnBody::Reconfigure { data })
+    TxnBody::Reconfigure { data }
 }
 
 /// Returns the membership that a reconfiguration has stored in the tree, or `None` if the
@@ -96,10 +131,12 @@ pub fn change(body: &TxnBody) -> Option<Change> {
     }
 }
 
-/// Returns the addresses of the active members and of any proposed members, according to `history`.
+/// Returns the addresses of the active members and of any proposed members, according to `history`
+/// and `moves`.
 pub fn servers(
     configured: Option<&Members>,
     history: &History<ZooKeeper>,
+    moves: &Moves,
 ) -> BTreeMap<ServerId, PeerAddress> {
     let mut now = agreed(&history.snapshot().state).or_else(|| configured.cloned());
     let mut next = None;
@@ -113,7 +150,8 @@ pub fn servers(
         }
     }
     let both = [now, next].into_iter().flatten();
-    both.flat_map(|members| members.servers().clone()).collect()
+    both.flat_map(|members| moves.apply(&members).servers().clone())
+        .collect()
 }
 
 /// Returns the membership that a transaction proposes.

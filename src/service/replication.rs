@@ -17,7 +17,8 @@ const MIN_SNAPSHOT_INTERVAL_BYTES: u64 = 32 << 20;
 
 /// One server's copy of a replicated log of transactions.
 pub trait Replication {
-    /// Returns the last committed zxid. The service may apply all transactions up to it.
+    /// Returns the last committed zxid that the service may apply. A reconfiguration counts as
+    /// committed only together with its activation.
     fn committed(&self) -> Zxid;
     /// Returns the leader under which this server may serve clients, which can be itself. Returns
     /// `None` while it must not serve.

@@ -408,7 +408,11 @@ fn assemble<P: Payload>(
     } else if reaches {
         // The oldest retained entry is dropped too. Only its zxid is kept, as the start of the
         // history.
-        let kept = retained::<P>(entries[..before].iter().rev(), RETAINED_TXNS, zab::Config::RETAIN_BYTES);
+        let kept = retained::<P>(
+            entries[..before].iter().rev(),
+            RETAINED_TXNS,
+            zab::Config::RETAIN_BYTES,
+        );
         let drop = (before - kept).saturating_sub(1);
         let start = entries[drop].zxid;
         entries.drain(..=drop);

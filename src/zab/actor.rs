@@ -46,11 +46,11 @@ pub struct Config {
     pub establish_timeout: Duration,
     /// The time for which a server waits for a better vote once a quorum supports its vote.
     pub finalize_wait: Duration,
-/// The time after which a pending save shows that the disk is slow. An established leader waits
-/// for the same time again before it steps down.
-pub disk_timeout: Duration,
-/// The time for which a leader waits for the next commit before it steps down.
-pub commit_timeout: Duration,
+    /// The time after which a pending save shows that the disk is slow. An established leader waits
+    /// for the same time again before it steps down.
+    pub disk_timeout: Duration,
+    /// The time for which a leader waits for the next commit before it steps down.
+    pub commit_timeout: Duration,
     /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch
     /// without an election.
     pub max_counter: u32,
@@ -71,6 +71,10 @@ pub commit_timeout: Duration,
     /// active learner as healthy, and only heartbeats repair a loss. The large models use that
     /// simpler protocol, because flow control only withholds, delays and repeats its messages.
     pub flow_control: Option<FlowControl>,
+    /// Whether the leader proposes a membership only if its servers are
+    /// [ready](crate::extensions::readiness). A server enables this. Most models do not, because
+    /// the protocol must be safe for any proposal.
+    pub strict_reconfig: bool,
     /// Whether the servers elect their leader themselves.
     pub elections: Elections,
 }
@@ -87,8 +91,8 @@ impl Config {
             peer_timeout: Duration::from_secs(10),
             establish_timeout: Duration::from_secs(20),
             finalize_wait: Duration::from_millis(200),
-disk_timeout: Duration::from_millis(500),
-commit_timeout: Duration::from_secs(10),
+            disk_timeout: Duration::from_millis(500),
+            commit_timeout: Duration::from_secs(10),
             max_counter: u32::MAX,
             retain: 500,
             remembered_epochs: 64,
@@ -96,6 +100,7 @@ commit_timeout: Duration::from_secs(10),
             learner_log_bytes: 64 << 20,
             repeat_window: 64,
             flow_control: None,
+            strict_reconfig: false,
             elections: Elections::Held,
         }
     }
@@ -106,40 +111,40 @@ commit_timeout: Duration::from_secs(10),
 /// [`Payload::weight`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct FlowControl {
-/// The time for which a learner may lack transactions without acknowledging any. After this time it
-/// counts as stalled.
-pub stall_timeout: Duration,
-/// The time after its last broadcast message at which a server repeats its status. The loss of a
-/// message is normally revealed by the next one, but the last one of a burst has none.
-pub probe_delay: Duration,
-/// The interval at which a learner checks a gap. A gap that closes sooner is not requested.
-pub fetch_tick: Duration,
-/// The longest time for which a learner waits for a response before it requests again, in ticks.
-pub max_fetch_ticks: u32,
-/// The smallest window of a request, in bytes. It also limits the transactions that a heartbeat
-/// repeats.
-pub min_window_bytes: usize,
-/// The largest window of a request, in bytes.
-pub max_window_bytes: usize,
-/// The maximum size of the transactions that a learner keeps after a gap, in bytes.
-pub early_bytes: usize,
-/// The size in bytes of the data that waits for the disk at which a learner accepts no more.
-pub unsaved_bytes: usize,
+    /// The time for which a learner may lack transactions without acknowledging any. After this time it
+    /// counts as stalled.
+    pub stall_timeout: Duration,
+    /// The time after its last broadcast message at which a server repeats its status. The loss of a
+    /// message is normally revealed by the next one, but the last one of a burst has none.
+    pub probe_delay: Duration,
+    /// The interval at which a learner checks a gap. A gap that closes sooner is not requested.
+    pub fetch_tick: Duration,
+    /// The longest time for which a learner waits for a response before it requests again, in ticks.
+    pub max_fetch_ticks: u32,
+    /// The smallest window of a request, in bytes. It also limits the transactions that a heartbeat
+    /// repeats.
+    pub min_window_bytes: usize,
+    /// The largest window of a request, in bytes.
+    pub max_window_bytes: usize,
+    /// The maximum size of the transactions that a learner keeps after a gap, in bytes.
+    pub early_bytes: usize,
+    /// The size in bytes of the data that waits for the disk at which a learner accepts no more.
+    pub unsaved_bytes: usize,
 }
 
 impl Default for FlowControl {
-fn default() -> Self {
-Self {
-stall_timeout: Duration::from_secs(1),
-probe_delay: Duration::from_millis(10),
-fetch_tick: Duration::from_millis(5),
-max_fetch_ticks: 200,
-min_window_bytes: 128 << 10, // This fits in a socket buffer.
-max_window_bytes: 1 << 20,
-early_bytes: 32 << 20,
-unsaved_bytes: 64 << 20,
-}
-}
+    fn default() -> Self {
+        Self {
+            stall_timeout: Duration::from_secs(1),
+            probe_delay: Duration::from_millis(10),
+            fetch_tick: Duration::from_millis(5),
+            max_fetch_ticks: 200,
+            min_window_bytes: 128 << 10, // This fits in a socket buffer.
+            max_window_bytes: 1 << 20,
+            early_bytes: 32 << 20,
+            unsaved_bytes: 64 << 20,
+        }
+    }
 }
 /// The way in which leaders are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,12 +169,12 @@ pub enum Timer {
     Establish,
     /// Fires when this peer has sent nothing for [`Config::peer_timeout`].
     Peer(ServerId),
-/// Fires immediately after a message has shown that the server's role cannot succeed.
-Abandon,
-/// Fires every [`Config::disk_timeout`] while a leader's disk is stalled.
-Disk,
-/// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
-Commit,
+    /// Fires immediately after a message has shown that the server's role cannot succeed.
+    Abandon,
+    /// Fires every [`Config::disk_timeout`] while a leader's disk is stalled.
+    Disk,
+    /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
+    Commit,
     /// Fires [`FlowControl::probe_delay`] after the last broadcast message of a burst.
     Probe,
     /// Fires every [`FlowControl::fetch_tick`] while a learner has a gap.

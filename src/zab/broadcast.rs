@@ -35,8 +35,8 @@ impl<P: Payload> Step<'_, '_, P> {
             // The transaction is dropped. The service checks `next_zxid` before it submits one.
             return StepOutcome::Ignored(Ignored::CannotPropose);
         }
-        if self.conflicts_with_reconfiguration(&txn) {
-            return StepOutcome::Ignored(Ignored::MembershipChanging);
+        if let Err(reason) = self.check_membership_change(&txn) {
+            return StepOutcome::Ignored(reason);
         }
         self.propose(txn);
         mutant!(self.hooks, transaction_proposed(self));
@@ -55,9 +55,9 @@ impl<P: Payload> Step<'_, '_, P> {
         self.storage_mut().history.append(zxid, txn.clone());
         // The leader does not wait for this save. It counts itself once the save is durable.
         self.save();
-if after <= self.state.committed {
-self.expect_commit();
-}
+        if after <= self.state.committed {
+            self.expect_commit();
+        }
 
         // If this transaction turns an observer into a follower, that server lacks the earlier
         // uncommitted proposals. The next heartbeat resends them.
@@ -75,9 +75,9 @@ self.expect_commit();
             };
             self.send(peer, Message::Propose(proposal));
         }
-if !followers.is_empty() {
-self.schedule_probe();
-}
+        if !followers.is_empty() {
+            self.schedule_probe();
+        }
 
         if zxid.counter() >= self.zab.config.max_counter {
             // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
@@ -91,7 +91,8 @@ self.schedule_probe();
     /// quorum now has. A learner's first Ack completes its synchronization.
     ///
     /// Departs from ZooKeeper: D01, D16 in `spec/deviations.toml`.
-    pub(crate) fn on_ack(&mut self, peer: ServerId, Ack { epoch, zxid }: Ack) -> StepOutcome {
+    pub(crate) fn on_ack(&mut self, peer: ServerId, ack: Ack) -> StepOutcome {
+        let Ack { epoch, zxid, .. } = ack;
         let Some(broadcast) = self.state.broadcast() else {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
@@ -108,41 +109,42 @@ self.schedule_probe();
         }
         let previous = broadcast.acked.get(&peer).copied();
         self.set_timer(Timer::Peer(peer));
+        self.note_recovery(peer, zxid, ack.recovering);
 
         let is_new = previous < Some(zxid);
         if !is_new && self.leader().active.contains(peer) {
-        self.on_duplicate_ack(peer, zxid);
-        return StepOutcome::Handled;
+            self.on_duplicate_ack(peer, zxid);
+            return StepOutcome::Handled;
         }
         let was_streaming = self.state.streaming().contains(peer);
         self.leader_mut().active.insert(peer);
         if is_new {
-        self.broadcast_mut().acked.insert(peer, zxid);
-        self.record_advance(peer, zxid);
+            self.broadcast_mut().acked.insert(peer, zxid);
+            self.record_advance(peer, zxid);
         }
         if !was_streaming {
-        self.bring_up_to_date(peer);
+            self.bring_up_to_date(peer);
         }
         if zxid >= self.state.committed {
-        self.on_caught_up(peer);
+            self.on_caught_up(peer);
         }
         self.advance_commit()
-        }
+    }
 
-        /// Step l.3.4: if a learner has just become a streaming one, sends it the proposals and the
-        /// commit that it missed. From now on it receives every new proposal.
-        pub(crate) fn bring_up_to_date(&mut self, peer: ServerId) {
+    /// Step l.3.4: if a learner has just become a streaming one, sends it the proposals and the
+    /// commit that it missed. From now on it receives every new proposal.
+    pub(crate) fn bring_up_to_date(&mut self, peer: ServerId) {
         if !self.state.streaming().contains(peer) {
-        return;
+            return;
         }
         self.send_missed_proposals(peer);
         if self.broadcast().established {
-        let committed = self.state.committed;
-        mutant!(self.hooks, committed = first_commit(self.broadcast()));
-        self.send_commit(peer, committed);
+            let committed = self.state.committed;
+            mutant!(self.hooks, committed = first_commit(self.broadcast()));
+            self.send_commit(peer, committed);
         }
         self.schedule_probe();
-        }
+    }
 
     /// Commits everything that is durable on a quorum, and notifies the learners. The first commit
     /// covers the initial history and *establishes* the leader.
@@ -170,19 +172,19 @@ self.schedule_probe();
             self.out.cancel_timer(Timer::Establish);
         }
         self.expect_commit();
-self.readmit_recovered();
+        self.readmit_recovered();
 
         let observers = self.voter_config().observers();
         let learners = self.state.streaming();
         for peer in learners.iter() {
-        if was_established && observers.contains(peer) {
-        self.send_entries(peer, previous, Window::ALL);
-        } else {
-        self.send_commit(peer, self.state.committed);
-        }
+            if was_established && observers.contains(peer) {
+                self.send_entries(peer, previous, Window::ALL);
+            } else {
+                self.send_commit(peer, self.state.committed);
+            }
         }
         if !learners.is_empty() {
-        self.schedule_probe();
+            self.schedule_probe();
         }
         let outcome = self.advance_reconfiguration();
         self.propose_noop_if_needed();
@@ -266,7 +268,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let is_next = after == last;
         mutant!(self.hooks, is_next = proposal_is_next());
         if !is_next || self.is_disk_behind() {
-        return self.postpone(after, Entry { zxid, txn }, Zxid::ZERO);
+            return self.postpone(after, Entry { zxid, txn }, Zxid::ZERO);
         }
         mutant!(self.hooks, zxid = logged_zxid(last));
         self.log(Entry { zxid, txn });
@@ -281,7 +283,13 @@ impl<P: Payload> Step<'_, '_, P> {
         let zxid = (durable.current_epoch == epoch).then_some(durable.last_zxid);
         mutant!(self.hooks, zxid = acknowledged_zxid(self.state));
         if let Some(zxid) = zxid {
-            self.send(self.follower().leader, Message::Ack(Ack { epoch, zxid }));
+            let recovering = self.zab.config.strict_reconfig && durable.is_wiped;
+            let ack = Ack {
+                epoch,
+                zxid,
+                recovering,
+            };
+            self.send(self.follower().leader, Message::Ack(ack));
         }
     }
 
@@ -300,7 +308,7 @@ impl<P: Payload> Step<'_, '_, P> {
         // A Commit may overtake the proposals that it covers, or they may have been lost.
         let last = self.state.storage.history.last_zxid();
         if commit.zxid > last {
-        self.on_commit_beyond_history(commit.zxid);
+            self.on_commit_beyond_history(commit.zxid);
         }
         let committed = commit.zxid.min(last);
         mutant!(
@@ -339,7 +347,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let committed = entry.zxid;
         if after != last || self.is_disk_behind() {
-        return self.postpone(after, entry, committed);
+            return self.postpone(after, entry, committed);
         }
         self.state.to_mut().committed = committed;
         self.begin_serving();

@@ -119,7 +119,7 @@ impl<P: Payload> Step<'_, '_, P> {
         // In the paper, every learner sends its whole history. Here, only a learner that is ahead
         let is_ahead = summary > follower.leader_summary;
         if is_ahead && self.state.congested.contains(follower.leader) {
-        return; // The previous copy of the history is still in transit.
+            return; // The previous copy of the history is still in transit.
         }
         // of the leader sends data, and usually only the transactions that the leader lacks.
         let newer = is_ahead.then(|| {
@@ -156,9 +156,9 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Becomes a prospective leader, which waits for the accepted epochs of a quorum.
     pub(crate) fn lead(&mut self, round: Round) {
         // No voter of this round had accepted an epoch above the round's. An epoch that one of them
-// cannot promise would make the leader depend on the others, whose disks may hang.
-let highest = self.state.storage.accepted_epoch.max(round.epoch);
-mutant!(self.hooks, highest = highest_known_epoch(self.state));
+        // cannot promise would make the leader depend on the others, whose disks may hang.
+        let highest = self.state.storage.accepted_epoch.max(round.epoch);
+        mutant!(self.hooks, highest = highest_known_epoch(self.state));
         self.state.to_mut().role = Role::Leading(Leader {
             round,
             active: ServerSet::EMPTY,
@@ -209,9 +209,9 @@ mutant!(self.hooks, highest = highest_known_epoch(self.state));
         }
         // The learner is late: an epoch has already been proposed.
         if is_ahead {
-        self.propose_epoch(info.accepted_epoch);
+            self.propose_epoch(info.accepted_epoch);
         } else {
-        self.announce_epoch(ServerSet::of(peer));
+            self.announce_epoch(ServerSet::of(peer));
         }
         self.activate(peer);
         StepOutcome::Handled

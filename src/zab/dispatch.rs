@@ -70,9 +70,9 @@ impl<P: Payload> Zab<P> {
             Msg::Snapshot(snapshot) => step.on_snapshot(snapshot),
             Msg::Elected(leader) => step.on_elected(leader),
             Msg::Links(links) => step.on_links(links),
-Msg::Disk(health) => step.on_disk(health),
-Msg::Transferring(peers) => step.on_transferring(peers),
-Msg::Yield(yields) => step.on_yield(yields),
+            Msg::Disk(health) => step.on_disk(health),
+            Msg::Transferring(peers) => step.on_transferring(peers),
+            Msg::Yield(yields) => step.on_yield(yields),
             Msg::Congested(peers) => step.on_congested(peers),
         }
     }
@@ -94,9 +94,9 @@ Msg::Yield(yields) => step.on_yield(yields),
             Timer::Finalize => step.on_finalize_timeout(),
             Timer::Establish => step.on_establish_timeout(),
             Timer::Peer(peer) => step.on_peer_timeout(peer),
-Timer::Abandon => step.on_abandon_timeout(),
-Timer::Disk => step.on_disk_timeout(),
-Timer::Commit => step.on_commit_timeout(),
+            Timer::Abandon => step.on_abandon_timeout(),
+            Timer::Disk => step.on_disk_timeout(),
+            Timer::Commit => step.on_commit_timeout(),
             Timer::Probe => step.on_probe_timeout(),
             Timer::Fetch => step.on_fetch_timeout(),
         }
@@ -106,7 +106,7 @@ Timer::Commit => step.on_commit_timeout(),
 impl<P: Payload> Step<'_, '_, P> {
     fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
         self.notify_stray_learner(peer, &message);
-match message {
+        match message {
             // Phase 0: election.
             Message::Notification(notification) => self.on_notification(peer, notification),
             // Phase 1: discovery.
@@ -124,8 +124,8 @@ match message {
             Message::Fetch(fetch) => self.on_fetch(peer, fetch),
             // Extension: diverged histories.
             Message::Reject(rejection) => self.on_rejection(peer, rejection),
-// Extension: futile roles.
-Message::Notice(notice) => self.on_notice(peer, notice),
+            // Extension: futile roles.
+            Message::Notice(notice) => self.on_notice(peer, notice),
         }
     }
 
@@ -164,12 +164,12 @@ Message::Notice(notice) => self.on_notice(peer, notice),
     /// Starts a new election if discovery and synchronization have not finished in time.
     fn on_establish_timeout(&mut self) -> StepOutcome {
         if !self.is_establishing() {
-return StepOutcome::Ignored(Ignored::Obsolete);
-}
-if self.needs_more_time() {
-self.set_timer(Timer::Establish);
-return StepOutcome::Handled;
-}
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        if self.needs_more_time() {
+            self.set_timer(Timer::Establish);
+            return StepOutcome::Handled;
+        }
         self.step_down(match self.blocking_empty_disks() {
             Some(servers) => ElectionReason::EmptyDisks(servers),
             None => ElectionReason::NotEstablished,

@@ -19,7 +19,7 @@ impl<P: Payload> Display for Message<P> {
         match self {
             Self::Notification(m) => write!(f, "Notification({m})"),
             Self::Notice(m) => write!(f, "Notice({m})"),
-Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
+            Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
             Self::NewEpoch(m) => {
                 let (epoch, current, last) = (m.epoch, m.current_epoch, m.last_zxid);
                 write!(f, "NewEpoch({epoch}, leader has {current}/{last})")
@@ -45,7 +45,10 @@ Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch
                 let entry = entries::<P>([&m.entry]);
                 write!(f, "Propose(epoch {}, {entry} after {})", m.epoch, m.after)
             }
-            Self::Ack(m) => write!(f, "Ack(epoch {}, up to {})", m.epoch, m.zxid),
+            Self::Ack(m) => {
+                let note = if m.recovering { ", recovering" } else { "" };
+                write!(f, "Ack(epoch {}, up to {}{note})", m.epoch, m.zxid)
+            }
             Self::Commit(m) => {
                 let note = counted(m.counts);
                 write!(f, "Commit(epoch {}, up to {}{note})", m.epoch, m.zxid)
@@ -54,31 +57,35 @@ Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch
                 let entry = entries::<P>([&m.entry]);
                 write!(f, "Inform(epoch {}, {entry} after {})", m.epoch, m.after)
             }
-        Self::Fetch(m) => write!(f, "Fetch(epoch {}, after {} up to {})", m.epoch, m.after, m.through),
+            Self::Fetch(m) => write!(
+                f,
+                "Fetch(epoch {}, after {} up to {})",
+                m.epoch, m.after, m.through
+            ),
         }
     }
 }
 
 impl Display for Notice {
-fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-match *self {
-Self::NotLeading(None) => f.write_str("does not lead"),
-Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),
-Self::Leading { round, established } => {
-let peer_state = PeerState::Leading { established };
-Notification { round, peer_state }.fmt(f)
-}
-}
-}
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::NotLeading(None) => f.write_str("does not lead"),
+            Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),
+            Self::Leading { round, established } => {
+                let peer_state = PeerState::Leading { established };
+                Notification { round, peer_state }.fmt(f)
+            }
+        }
+    }
 }
 
 /// Formats each reason with a leading comma, and nothing for [`Penalty::NONE`].
 impl Display for Penalty {
-fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-let slow_disk = if self.slow_disk { ", slow disk" } else { "" };
-let yields = if self.yields { ", yields" } else { "" };
-write!(f, "{slow_disk}{yields}")
-}
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let slow_disk = if self.slow_disk { ", slow disk" } else { "" };
+        let yields = if self.yields { ", yields" } else { "" };
+        write!(f, "{slow_disk}{yields}")
+    }
 }
 
 impl Display for Notification {
@@ -87,7 +94,8 @@ impl Display for Notification {
         match self.peer_state {
             PeerState::Looking(vote) => write!(
                 f,
-                "round {round}, votes for {} with {}/{}{}", vote.leader, vote.current_epoch, vote.last_zxid, vote.penalty
+                "round {round}, votes for {} with {}/{}{}",
+                vote.leader, vote.current_epoch, vote.last_zxid, vote.penalty
             ),
             PeerState::Asking => f.write_str("who leads?"),
             PeerState::Following(leader) => write!(f, "round {round}, follows {leader}"),

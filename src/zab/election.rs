@@ -61,8 +61,8 @@ impl<P: Payload> Step<'_, '_, P> {
             }
         }
         self.out.cancel_timer(Timer::Establish);
-self.out.cancel_timer(Timer::Abandon);
-mutant!(self.hooks, stepping_down(self));
+        self.out.cancel_timer(Timer::Abandon);
+        mutant!(self.hooks, stepping_down(self));
         self.look_for_leader(self.state.role.round());
         StepOutcome::StartedElection(reason)
     }
@@ -83,7 +83,7 @@ mutant!(self.hooks, stepping_down(self));
             (Role::Looking(_), _) => self.on_notification_while_looking(peer, notification),
             // This server has a leader, and the peer is looking for one.
             (_, PeerState::Looking(_) | PeerState::Asking) => {
-self.check_role_against_vote(peer, &notification);
+                self.check_role_against_vote(peer, &notification);
                 self.send(peer, self.notification());
                 StepOutcome::Handled
             }
@@ -252,7 +252,10 @@ self.check_role_against_vote(peer, &notification);
         if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
         }
-        let missing = self.zab.reachable_voters(self.state).difference(&supporters);
+        let missing = self
+            .zab
+            .reachable_voters(self.state)
+            .difference(&supporters);
         // If the candidate has a different membership, this server may not know all voters.
         let knows_all_voters = vote.change == self.state.storage.history.last_change();
         if missing.is_empty() && knows_all_voters {
@@ -342,18 +345,23 @@ self.check_role_against_vote(peer, &notification);
             StateSummary::default()
         };
         let history = &self.state.storage.history;
-        let vote = Vote::for_self(self.me, summary, history.last_change(), history.has_membership());
-let penalty = self.penalty();
-Vote { penalty, ..vote }
-}
+        let vote = Vote::for_self(
+            self.me,
+            summary,
+            history.last_change(),
+            history.has_membership(),
+        );
+        let penalty = self.penalty();
+        Vote { penalty, ..vote }
+    }
 
-/// Returns the reasons for which other candidates should beat this server.
-pub(crate) fn penalty(&self) -> Penalty {
-Penalty {
-slow_disk: self.state.disk_health != DiskHealth::Healthy,
-yields: self.state.yields,
-}
-}
+    /// Returns the reasons for which other candidates should beat this server.
+    pub(crate) fn penalty(&self) -> Penalty {
+        Penalty {
+            slow_disk: self.state.disk_health != DiskHealth::Healthy,
+            yields: self.state.yields,
+        }
+    }
 
     /// Returns false if this LOOKING server's vote is only a placeholder, because it names this
     /// server although this server is not eligible to lead.

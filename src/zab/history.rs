@@ -31,12 +31,12 @@ pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
     /// Returns the approximate size of a transaction in bytes, including its overhead in memory. It
     /// must not be zero, because all limits on transactions are limits on this size.
     fn weight(_: &Self::Txn) -> usize {
-    1
+        1
     }
 
     /// Returns the approximate size of a snapshot in bytes.
     fn snapshot_weight(_: &Self::Snapshot) -> usize {
-    0
+        0
     }
 
     /// Returns the membership change that a transaction makes, if any.
@@ -106,9 +106,9 @@ pub struct History<P: Payload> {
 /// Returns the number of transactions to retain from before a snapshot: at most `limit`, with at
 /// most `max_bytes` in total. `latest` yields those transactions, newest first.
 pub fn retained<'a, P: Payload>(
-latest: impl Iterator<Item = &'a Entry<P::Txn>>,
-limit: usize,
-max_bytes: usize,
+    latest: impl Iterator<Item = &'a Entry<P::Txn>>,
+    limit: usize,
+    max_bytes: usize,
 ) -> usize {
     let sizes = latest.take(limit).map(|entry| P::weight(&entry.txn));
     let sums = sizes.scan(0, |sum: &mut usize, size| {
@@ -215,8 +215,8 @@ impl<P: Payload> History<P> {
 
     /// Returns the transactions up to `zxid`, newest first.
     pub fn newest_first(&self, zxid: Zxid) -> impl Iterator<Item = &Entry<P::Txn>> {
-    let count = self.index_after(zxid);
-    (0..count).rev().map(|index| &self.entries[index])
+        let count = self.index_after(zxid);
+        (0..count).rev().map(|index| &self.entries[index])
     }
     /// Appends a transaction.
     ///

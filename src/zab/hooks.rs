@@ -148,8 +148,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn delivered_zxid(&self, real: Zxid, state: &State<P>, committed: Zxid) -> Zxid;
     /// Runs after a Commit has changed a learner's state.
     fn commit_received(&self, step: &mut Step<'_, '_, P>, was_serving: bool);
-/// Decides how many bytes of transactions before a snapshot a leader keeps for its learners.
-fn learner_log_limit(&self, real: usize) -> usize;
+    /// Decides how many bytes of transactions before a snapshot a leader keeps for its learners.
+    fn learner_log_limit(&self, real: usize) -> usize;
 
     // Extensions
 
@@ -174,20 +174,24 @@ fn learner_log_limit(&self, real: usize) -> usize;
         real: VoterConfig<'a>,
         configured: &'a Membership,
     ) -> VoterConfig<'a>;
+    /// Decides which servers a reconfiguration may have to wait for.
+    fn catching_up_servers(&self, real: ServerSet) -> ServerSet;
+    /// Decides up to which zxid the service may apply transactions.
+    fn deliverable(&self, real: Zxid, committed: Zxid) -> Zxid;
     /// Decides whether a server notices that it has no links to a quorum.
     fn is_isolated(&self, real: bool) -> bool;
     /// Decides whether a server notices that it has no link to a candidate.
     fn is_unreachable(&self, real: bool) -> bool;
     /// May handle a change of links in place of the server.
     fn links_changed(&self, step: &mut Step<'_, '_, P>) -> Option<StepOutcome>;
-/// Decides whether a server with a stalled disk leaves leadership to the others.
-fn stands_aside_for_disk(&self, real: bool) -> bool;
-/// Decides whether a prospective leader gives way to a voter that cannot join it.
-fn gives_way(&self, real: bool) -> bool;
-/// Decides whether a server declines leadership.
-fn declines_leadership(&self, real: bool, state: &State<P>) -> bool;
-/// Decides which accepted epoch a prospective leader assumes before any learner has reported.
-fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch;
+    /// Decides whether a server with a stalled disk leaves leadership to the others.
+    fn stands_aside_for_disk(&self, real: bool) -> bool;
+    /// Decides whether a prospective leader gives way to a voter that cannot join it.
+    fn gives_way(&self, real: bool) -> bool;
+    /// Decides whether a server declines leadership.
+    fn declines_leadership(&self, real: bool, state: &State<P>) -> bool;
+    /// Decides which accepted epoch a prospective leader assumes before any learner has reported.
+    fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch;
 }
 
 /// Marks a place where the model checker may inject a deliberate bug. A reader of the protocol can

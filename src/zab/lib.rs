@@ -152,8 +152,8 @@ pub mod synchronization;
 
 // Flow control.
 pub mod catch_up;
-pub mod progress;
 pub mod extensions;
+pub mod progress;
 
 // The actor and the code that all phases share.
 mod actor;
@@ -179,10 +179,11 @@ pub use actor::{Config, Elections, FlowControl, Out, Timer, Zab};
 pub use extensions::disk_health::DiskHealth;
 pub use extensions::lineage::{self, Divergence, EnsembleId, EpochRecord, Lineage};
 pub use extensions::membership::{Change, VoterConfig};
+pub use extensions::readiness::Readiness;
 pub use history::{Difference, Entry, History, Payload, Snapshot, retained};
 pub use message::{
-    Ack, AckEpoch, Commit, Fetch, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice, Proposal,
-    Rejection, SyncStep,
+    Ack, AckEpoch, Commit, Fetch, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice,
+    Proposal, Rejection, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{Broadcast, Diverged, Follower, Leader, Report, Role, Stage, State};

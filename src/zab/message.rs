@@ -27,8 +27,8 @@ pub enum Msg<P: Payload> {
     /// Reports that this number of pending saves, counted from the oldest, are now durable.
     Saved(usize),
     /// Asks the leader to propose a transaction. The actor drops it if
-    /// [`State::next_zxid`](crate::State::next_zxid) is `None`, or if it would start a second
-    /// reconfiguration while one is in flight.
+    /// [`State::next_zxid`](crate::State::next_zxid) is `None`, or if it would start a
+    /// reconfiguration while one is in flight or before the new voters are ready.
     Propose(P::Txn),
     /// Provides the state of the service at a committed transaction, so that the actor can drop
     /// older transactions.
@@ -39,12 +39,12 @@ pub enum Msg<P: Payload> {
     Elected(ServerId),
     /// Lists the peers to which the runtime currently has a working link in both directions.
     Links(ServerSet),
-/// Reports how quickly the disk completes saves.
-Disk(DiskHealth),
-/// Lists the peers with which a large message is making progress, in either direction.
-Transferring(ServerSet),
-/// Starts (`true`) or ends a leadership transfer in which another server should be elected.
-Yield(bool),
+    /// Reports how quickly the disk completes saves.
+    Disk(DiskHealth),
+    /// Lists the peers with which a large message is making progress, in either direction.
+    Transferring(ServerSet),
+    /// Starts (`true`) or ends a leadership transfer in which another server should be elected.
+    Yield(bool),
     /// Lists the peers to which the runtime is still sending a large amount of earlier data. The
     /// actor repeats no transactions and no histories to them.
     Congested(ServerSet),
@@ -81,24 +81,24 @@ pub enum Message<P: Payload> {
     Inform(Inform<P>),
     /// Broadcast, learner to leader: requests missing transactions.
     Fetch(Fetch),
-/// Between any two servers: shows the receiver that its role may be futile.
-Notice(Notice),
+    /// Between any two servers: shows the receiver that its role may be futile.
+    Notice(Notice),
 }
 
 /// A server's statement about its own role. At most, it makes a timer of the receiver fire early;
 /// see [`notices`](crate::extensions::notices).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Notice {
-/// The sender does not lead the receiver. The value is the epoch in which the receiver follows
-/// it, or `None` if the receiver is still waiting for an epoch.
-NotLeading(Option<Epoch>),
-/// The sender is LEADING, and the receiver has not joined it.
-Leading {
-/// The election round that the sender won.
-round: Round,
-/// Whether a quorum has synchronized with the sender.
-established: bool,
-},
+    /// The sender does not lead the receiver. The value is the epoch in which the receiver follows
+    /// it, or `None` if the receiver is still waiting for an epoch.
+    NotLeading(Option<Epoch>),
+    /// The sender is LEADING, and the receiver has not joined it.
+    Leading {
+        /// The election round that the sender won.
+        round: Round,
+        /// Whether a quorum has synchronized with the sender.
+        established: bool,
+    },
 }
 
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
@@ -228,6 +228,20 @@ pub struct Ack {
     pub epoch: Epoch,
     /// All transactions up to this zxid are durable on the learner.
     pub zxid: Zxid,
+    /// Whether the learner would still be a recovering voter after a restart. It is reported only
+    /// with [`Config::strict_reconfig`](crate::Config::strict_reconfig).
+    pub recovering: bool,
+}
+
+impl Ack {
+    /// Creates the acknowledgement of a learner that is not recovering.
+    pub fn new(epoch: Epoch, zxid: Zxid) -> Self {
+        Self {
+            epoch,
+            zxid,
+            recovering: false,
+        }
+    }
 }
 
 /// A cumulative commit. The first one in an epoch is the paper's COMMIT-LD and ZooKeeper's
@@ -261,14 +275,14 @@ pub struct Inform<P: Payload> {
 /// responds with its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Fetch {
-/// The epoch that the learner has adopted.
-pub epoch: Epoch,
-/// The last zxid of the learner's history, which may not be durable yet.
-pub after: Zxid,
-/// The last zxid that the learner knows to be missing.
-pub through: Zxid,
-/// The size in bytes at which the response ends. The last transaction may exceed it.
-pub window_bytes: usize,
+    /// The epoch that the learner has adopted.
+    pub epoch: Epoch,
+    /// The last zxid of the learner's history, which may not be durable yet.
+    pub after: Zxid,
+    /// The last zxid that the learner knows to be missing.
+    pub through: Zxid,
+    /// The size in bytes at which the response ends. The last transaction may exceed it.
+    pub window_bytes: usize,
 }
 impl<P: Payload> Message<P> {
     /// Returns the epoch that the message belongs to, or `None` for the messages that are sent
@@ -276,7 +290,9 @@ impl<P: Payload> Message<P> {
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Notice(Notice::NotLeading(epoch)) => *epoch,
-Self::Notification(_) | Self::FollowerInfo(_) | Self::Notice(Notice::Leading { .. }) => None,
+            Self::Notification(_)
+            | Self::FollowerInfo(_)
+            | Self::Notice(Notice::Leading { .. }) => None,
             Self::NewEpoch(NewEpoch { epoch, .. })
             | Self::AckEpoch(AckEpoch { epoch, .. })
             | Self::Reject(Rejection { epoch, .. })

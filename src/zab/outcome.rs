@@ -59,6 +59,8 @@ pub enum Ignored {
     CannotPropose,
     /// A reconfiguration is already in flight.
     MembershipChanging,
+    /// Too few voters of the proposed membership are up to date.
+    VotersNotReady,
 }
 
 /// The reason why a server left its role and started an election.
@@ -84,16 +86,16 @@ pub enum ElectionReason {
     Isolated,
     /// A reconfiguration has removed the server from the voters.
     Removed,
-/// This server's leader has stepped down or restarted, or it follows another server.
-LeaderSteppedDown(ServerId),
-/// The prospective leader has found a voter that is in a later round or leads too.
-GaveWay,
-/// The leader's disk is stalled, and the other voters can continue without it.
-DiskStalled,
-/// The leader has committed nothing in time. These voters have not saved its oldest proposal.
-CannotCommit(ServerSet),
-/// An operator has asked for a different leader.
-LeadershipTransfer,
+    /// This server's leader has stepped down or restarted, or it follows another server.
+    LeaderSteppedDown(ServerId),
+    /// The prospective leader has found a voter that is in a later round or leads too.
+    GaveWay,
+    /// The leader's disk is stalled, and the other voters can continue without it.
+    DiskStalled,
+    /// The leader has committed nothing in time. These voters have not saved its oldest proposal.
+    CannotCommit(ServerSet),
+    /// An operator has asked for a different leader.
+    LeadershipTransfer,
 }
 
 impl Display for StepOutcome {
@@ -125,6 +127,7 @@ impl Display for Ignored {
             Self::Malformed => "malformed message",
             Self::CannotPropose => "this server cannot propose now",
             Self::MembershipChanging => "a reconfiguration is in flight",
+            Self::VotersNotReady => "too few of the new voters are up to date",
         })
     }
 }
@@ -151,19 +154,22 @@ impl Display for ElectionReason {
             Self::DeclinedLeadership => f.write_str("the service declines leadership"),
             Self::Isolated => f.write_str("no links to a quorum"),
             Self::Removed => f.write_str("this server is no longer a voter"),
-Self::LeaderSteppedDown(leader) => write!(f, "server {leader} is no longer the leader"),
-Self::GaveWay => f.write_str("another voter cannot join this attempt to lead"),
-Self::DiskStalled => f.write_str("the disk of this server is stalled"),
-Self::CannotCommit(servers) => {
-let servers = list(servers);
-write!(f, "cannot commit: servers {servers} have not saved a proposal in time")
-}
-Self::LeadershipTransfer => f.write_str("leadership is being transferred"),
-}
-}
+            Self::LeaderSteppedDown(leader) => write!(f, "server {leader} is no longer the leader"),
+            Self::GaveWay => f.write_str("another voter cannot join this attempt to lead"),
+            Self::DiskStalled => f.write_str("the disk of this server is stalled"),
+            Self::CannotCommit(servers) => {
+                let servers = list(servers);
+                write!(
+                    f,
+                    "cannot commit: servers {servers} have not saved a proposal in time"
+                )
+            }
+            Self::LeadershipTransfer => f.write_str("leadership is being transferred"),
+        }
+    }
 }
 
 fn list(servers: &ServerSet) -> String {
-let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
-ids.join(", ")
+    let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
+    ids.join(", ")
 }

@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::extensions::disk_health::DiskHealth;
 use crate::catch_up::Inflow;
+use crate::extensions::disk_health::DiskHealth;
 use crate::extensions::lineage::{Divergence, HistoryId, Lineage};
 use crate::history::{Difference, Payload};
 use crate::message::AckEpoch;
@@ -45,12 +45,12 @@ pub struct State<P: Payload> {
     pub service_declines: bool,
     /// The peers with a working link in both directions, or `None` before the first report.
     pub links: Option<ServerSet>,
-/// The latest measurement of this server's disk.
-pub disk_health: DiskHealth,
-/// The peers with which a large message is making progress.
-pub transferring: ServerSet,
-/// Whether this server should lose the next election, because of a leadership transfer.
-pub yields: bool,
+    /// The latest measurement of this server's disk.
+    pub disk_health: DiskHealth,
+    /// The peers with which a large message is making progress.
+    pub transferring: ServerSet,
+    /// Whether this server should lose the next election, because of a leadership transfer.
+    pub yields: bool,
     /// The peers to which the runtime is still sending a large amount of earlier data.
     pub congested: ServerSet,
     /// The transactions in flight from the leader to this server's disk.
@@ -152,6 +152,9 @@ pub struct Broadcast {
     /// The incarnation id of each learner that joined with an empty disk. The leader uses it to
     /// recognize a duplicate AckEpoch.
     pub incarnations: BTreeMap<ServerId, u64>,
+    /// The learners whose latest Ack reports that they are recovering. The leader may already count
+    /// them, but a later leader would not.
+    pub unconfirmed: ServerSet,
     /// Whether a quorum has acknowledged the initial history.
     pub established: bool,
 }
@@ -203,9 +206,9 @@ impl<P: Payload> State<P> {
             diverged: BTreeMap::new(),
             service_declines: false,
             links: None,
-disk_health: DiskHealth::Healthy,
-transferring: ServerSet::EMPTY,
-yields: false,
+            disk_health: DiskHealth::Healthy,
+            transferring: ServerSet::EMPTY,
+            yields: false,
             congested: ServerSet::EMPTY,
             inflow: Inflow::default(),
             storage,

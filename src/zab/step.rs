@@ -65,15 +65,19 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
     /// Starts a timer with its configured duration, or restarts it if it is running.
     pub(crate) fn set_timer(&mut self, timer: Timer) {
         let config = &self.zab.config;
-        let flow = || config.flow_control.expect("only flow control uses this timer");
+        let flow = || {
+            config
+                .flow_control
+                .expect("only flow control uses this timer")
+        };
         let duration = match timer {
             Timer::Heartbeat => config.heartbeat,
             Timer::Finalize => self.finalize_wait(),
             Timer::Establish => config.establish_timeout,
             Timer::Peer(_) => config.peer_timeout,
-Timer::Abandon => Duration::ZERO,
-Timer::Disk => config.disk_timeout,
-Timer::Commit => config.commit_timeout,
+            Timer::Abandon => Duration::ZERO,
+            Timer::Disk => config.disk_timeout,
+            Timer::Commit => config.commit_timeout,
             Timer::Probe => flow().probe_delay,
             Timer::Fetch => flow().fetch_tick,
         };

@@ -142,6 +142,8 @@ pub struct DurableMark {
     pub last_zxid: Zxid,
     /// Whether the history contains a membership.
     pub has_membership: bool,
+    /// Whether the disk is marked as [`DiskState::Wiped`].
+    pub is_wiped: bool,
 }
 
 impl<P: Payload> From<&Storage<P>> for DurableMark {
@@ -151,6 +153,7 @@ impl<P: Payload> From<&Storage<P>> for DurableMark {
             current_epoch: storage.current_epoch,
             last_zxid: storage.history.last_zxid(),
             has_membership: storage.history.has_membership(),
+            is_wiped: storage.disk_state == DiskState::Wiped,
         }
     }
 }

@@ -59,6 +59,7 @@ impl<P: Payload> Step<'_, '_, P> {
             progress: BTreeMap::new(),
             recovering: recovering.iter().map(|id| (id, NOT_CAUGHT_UP)).collect(),
             incarnations,
+            unconfirmed: ServerSet::EMPTY,
             established: false,
         });
         let is_recovering = recovering.contains(self.me);
@@ -115,12 +116,12 @@ impl<P: Payload> Step<'_, '_, P> {
                 lineage: lineage.clone(),
             };
             if !is_congested {
-            self.send(peer, Message::Sync(sync));
+                self.send(peer, Message::Sync(sync));
             }
-            }
-            if !is_congested {
+        }
+        if !is_congested {
             self.record_sync(peer, last_zxid);
-            }
+        }
         let new_leader = NewLeader {
             epoch,
             last_zxid,
@@ -156,7 +157,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.set_timer(Timer::Peer(peer));
         if current_epoch == epoch && self.is_disk_behind() {
-        return StepOutcome::Ignored(Ignored::DiskBehind);
+            return StepOutcome::Ignored(Ignored::DiskBehind);
         }
         if let Err(divergence) = self.check_truncation(&lineage) {
             return self.reject_leader(peer, epoch, divergence);
@@ -187,7 +188,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let follower = self.follower_mut();
         follower.leader_summary = follower.leader_summary.max(summary);
         if current_epoch == epoch {
-        self.on_snapshot_received();
+            self.on_snapshot_received();
         }
         self.send_status();
         StepOutcome::Handled
@@ -223,9 +224,9 @@ impl<P: Payload> Step<'_, '_, P> {
             is_complete = history_is_complete(self.state, last_zxid)
         );
         if !is_complete {
-// The leader may need longer than initLimit to prepare a large snapshot.
-self.set_timer(Timer::Establish);
-return StepOutcome::Ignored(Ignored::Gap);
+            // The leader may need longer than initLimit to prepare a large snapshot.
+            self.set_timer(Timer::Establish);
+            return StepOutcome::Ignored(Ignored::Gap);
         }
         if let Err(divergence) = self.check_truncation(&lineage) {
             return self.reject_leader(peer, epoch, divergence);

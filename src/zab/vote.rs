@@ -23,23 +23,26 @@ pub struct Vote {
     pub change: Zxid,
     /// Whether the candidate's history contains a membership.
     pub has_membership: bool,
-/// The reasons to prefer another candidate.
-pub penalty: Penalty,
+    /// The reasons to prefer another candidate.
+    pub penalty: Penalty,
 }
 
 /// The reasons why a candidate should lead only if there is no other. The smaller penalty wins, and
 /// the fields are compared in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Penalty {
-/// Whether the candidate's disk is slow or stalled.
-pub slow_disk: bool,
-/// Whether the candidate yields to another server in a leadership transfer.
-pub yields: bool,
+    /// Whether the candidate's disk is slow or stalled.
+    pub slow_disk: bool,
+    /// Whether the candidate yields to another server in a leadership transfer.
+    pub yields: bool,
 }
 
 impl Penalty {
-/// The penalty of an ordinary candidate.
-pub const NONE: Self = Self { slow_disk: false, yields: false };
+    /// The penalty of an ordinary candidate.
+    pub const NONE: Self = Self {
+        slow_disk: false,
+        yields: false,
+    };
 }
 
 impl Vote {
@@ -53,18 +56,21 @@ impl Vote {
             leader: me,
             current_epoch: summary.current_epoch,
             last_zxid: summary.last_zxid,
-            change, has_membership, penalty: Penalty::NONE, }
+            change,
+            has_membership,
+            penalty: Penalty::NONE,
+        }
     }
 
     /// Compares two votes by penalty, then current epoch, then last zxid, then server id. The
-/// greater vote wins.
+    /// greater vote wins.
     ///
     /// The epoch precedes the zxid because a longer history from an earlier epoch may contain
-/// uncommitted transactions and lack committed ones.
+    /// uncommitted transactions and lack committed ones.
     pub fn order(&self, other: &Self) -> Ordering {
         let key = |vote: &Self| (vote.current_epoch, vote.last_zxid, vote.leader);
         let by_penalty = other.penalty.cmp(&self.penalty);
-by_penalty.then_with(|| key(self).cmp(&key(other)))
+        by_penalty.then_with(|| key(self).cmp(&key(other)))
     }
 }
 

@@ -2,10 +2,15 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use super::client::Client;
 use super::ensemble::Ensemble;
-use super::{Server, create};
-use jute::{Reconfiguration, Request};
-use std::net::TcpStream;
+use super::{PROGRAM, Server, create, spawn};
+use jute::{Reconfiguration, Request, Response};
+use nix::sys::signal::Signal;
+use std::fs;
+use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use support::free_port;
 
 /// Returns the addresses of three servers as they appear in the configuration of server `own`.
@@ -104,11 +109,127 @@ fn changing_only_the_client_host_moves_the_listener() {
     }
 }
 
+#[test]
+fn moved_member_starts_at_its_new_ports_with_any_version_of_its_file() {
+    let mut ensemble = ensemble_to_reconfigure();
+    let file = ensemble.servers[1].dir.path().join("zoo.cfg");
+    let original = fs::read_to_string(&file).unwrap();
+    let (peer_port, client_port) = (free_port(), free_port());
+    let line =
+        format!("server.2=127.0.0.1:{peer_port}:{peer_port}:participant;127.0.0.1:{client_port}");
+    reconfigure(&mut ensemble, line.clone());
+    for server in &mut ensemble.servers {
+        server.wait_until(|server| dynamic_file(server).contains(&line));
+    }
+
+    // Another program takes the old ports.
+    let server = &mut ensemble.servers[1];
+    let old_client = std::mem::replace(&mut server.port, client_port);
+    let old_line = original.lines().find(|line| line.starts_with("server.2="));
+    let old_peer: u16 = old_line
+        .unwrap()
+        .split(':')
+        .nth(1)
+        .unwrap()
+        .parse()
+        .unwrap();
+    stop(server);
+    let _taken = (
+        TcpListener::bind(("127.0.0.1", old_client)).unwrap(),
+        UdpSocket::bind(("127.0.0.1", old_peer)).unwrap(),
+    );
+    for (text, mode) in [
+        (None, 0o644),
+        (Some(&original), 0o644),
+        (Some(&original), 0o444),
+    ] {
+        if let Some(text) = text {
+            fs::write(&file, text).unwrap();
+        }
+        fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
+        server.process = spawn(Command::new(PROGRAM), &server.dir);
+        assert_done(
+            server,
+            &[&Request::Sync {
+                path: Some("/".to_owned()),
+            }],
+        );
+        stop(server);
+    }
+    assert_eq!(fs::read_to_string(&file).unwrap(), original);
+    let warnings = server.log().matches("cannot write the member list").count();
+    assert_eq!(warnings, 1, "{}", server.log());
+}
+
+#[test]
+fn reconfigured_ensemble_moves_to_the_addresses_in_its_files() {
+    // Each server lists itself as 0.0.0.0, so the leader must learn its own address.
+    let lines = |own: usize, ports: &[u16; 3]| -> String {
+        let host = |id| if id == own { "0.0.0.0" } else { "127.0.0.1" };
+        let line = |(id, port)| format!("server.{id}={}:{port}:{port}\n", host(id));
+        (1..).zip(ports).map(line).collect::<String>() + RECONFIGURABLE
+    };
+    let lists_all = |server: &Server, ports: &[u16; 3]| {
+        let (file, mut ports) = (dynamic_file(server), (1..).zip(ports));
+        ports.all(|(id, port)| file.contains(&format!("server.{id}=127.0.0.1:{port}:")))
+    };
+    let [old, new] = [(); 2].map(|()| [(); 3].map(|()| free_port()));
+    let mut ensemble = Ensemble::start_with("", |own, _| lines(own, &old));
+    ensemble.all_serve();
+    let observer = format!("server.4=127.0.0.1:{0}:{0}:observer;{0}", free_port());
+    reconfigure(&mut ensemble, observer);
+    for server in &mut ensemble.servers {
+        server.wait_until(|server| lists_all(server, &old));
+    }
+    ensemble.servers.iter_mut().for_each(stop);
+
+    for (own, server) in (1..).zip(&mut ensemble.servers) {
+        let first = fs::read_to_string(server.dir.path().join("zoo.cfg.bak")).unwrap();
+        let edited = first.replace(&lines(own, &old), &lines(own, &new));
+        fs::write(server.dir.path().join("zoo.cfg"), edited).unwrap();
+        server.process = spawn(Command::new(PROGRAM), &server.dir);
+    }
+    let shows = Request::GetData {
+        path: "/zookeeper/config".to_owned(),
+        watch: false,
+    };
+    for server in &mut ensemble.servers {
+        server.wait_until(|server| lists_all(server, &new));
+        assert!(
+            dynamic_file(server).contains("server.4="),
+            "the history decides who is a member"
+        );
+        server.wait_until(|server| {
+            let client = server.connect().and_then(Client::try_to_connect);
+            let reply = client.and_then(|mut client| client.call(&shows));
+            let Ok(Ok(Response::Data(data, _))) = reply.map(|reply| reply.result) else {
+                return false;
+            };
+            String::from_utf8_lossy(&data).starts_with(&dynamic_file(server))
+        });
+    }
+}
+
+/// Returns the dynamic configuration file that the server's `zoo.cfg` names, or an empty string.
+fn dynamic_file(server: &Server) -> String {
+    let text = fs::read_to_string(server.dir.path().join("zoo.cfg")).unwrap();
+    let path = text
+        .lines()
+        .find_map(|line| line.strip_prefix("dynamicConfigFile="));
+    path.map_or(String::new(), |path| fs::read_to_string(path).unwrap())
+}
+
+fn stop(server: &mut Server) {
+    server.signal(Signal::SIGTERM);
+    assert!(server.process.wait().unwrap().success(), "{}", server.log());
+}
+
+/// The keys that let the superuser `super:test` reconfigure an ensemble.
+const RECONFIGURABLE: &str = "reconfigEnabled=true\nDigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
+
 /// Starts three servers with reconfiguration enabled, and waits until they serve.
 fn ensemble_to_reconfigure() -> Ensemble {
-    let digest = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
-    let more = format!("reconfigEnabled=true\n{digest}\n");
-    let mut ensemble = Ensemble::start(|_, _| more.clone());
+    let mut ensemble = Ensemble::start(|_, _| RECONFIGURABLE.to_owned());
     ensemble.all_serve();
     ensemble
 }

@@ -95,7 +95,7 @@ impl Settings {
         compresses: false,
         max_counter: u32::MAX,
         retain: None,
-memory_limit: None,
+        memory_limit: None,
         variant: Mutant::Unmodified,
     };
 
@@ -113,7 +113,7 @@ memory_limit: None,
             logs_apart: rng.below(3) == 0,
             compresses: false,
             retain: None,
-memory_limit: None,
+            memory_limit: None,
             loopback: false,
             variant: options.variant,
         };

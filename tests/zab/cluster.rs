@@ -63,6 +63,8 @@ impl Payload for Numbers {
 pub const RECONFIG_WITNESSES: [&str; 2] = ["reconfiguration_delivered", "membership_activated"];
 /// The witness that requires a standalone server. Only `lineage.rs` reaches it.
 pub const STANDALONE_WITNESS: &str = "peer_rejected";
+/// The witness that only the model `joining` records.
+pub const JOINING_WITNESS: &str = "leader_dispensable";
 
 /// The transaction that activates the proposed membership.
 pub const ACTIVATE: u32 = 1 << 31;

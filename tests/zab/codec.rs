@@ -199,6 +199,7 @@ impl Forger<'_> {
             7 => Message::Ack(zab::Ack {
                 epoch: self.epoch(),
                 zxid: self.zxid(),
+                recovering: false,
             }),
             9 => Message::Reject(zab::Rejection {
                 epoch: self.epoch(),

@@ -105,10 +105,16 @@ fn leader_that_cannot_commit_steps_down_and_names_the_late_voters() {
     let mut cluster = established();
     assert!(!cluster.fire(s(3), Timer::Commit).changed, "it is idle");
     assert!(starts(&cluster.input(s(3), Msg::Propose(1)), Timer::Commit));
-    assert!(!starts(&cluster.input(s(3), Msg::Propose(2)), Timer::Commit));
+    assert!(!starts(
+        &cluster.input(s(3), Msg::Propose(2)),
+        Timer::Commit
+    ));
     cluster.flush(s(3), 2);
     let outcome = cluster.fire(s(3), Timer::Commit).outcome;
-    assert_eq!(outcome, election(ElectionReason::CannotCommit(set(&[1, 2]))));
+    assert_eq!(
+        outcome,
+        election(ElectionReason::CannotCommit(set(&[1, 2])))
+    );
 }
 
 #[test]
@@ -131,7 +137,8 @@ fn follower_leaves_only_for_a_vote_from_after_the_election() {
         (established(), Round::first(Epoch(1))),
         (elected(), Round::first(Epoch(0)).next(Epoch(0))),
     ] {
-        let mut leaves = |from, round| starts(&send(&mut cluster, from, 1, asking(round)), Timer::Abandon);
+        let mut leaves =
+            |from, round| starts(&send(&mut cluster, from, 1, asking(round)), Timer::Abandon);
         assert!(!leaves(3, Round::first(Epoch(0))) && !leaves(2, later));
         assert!(leaves(3, later));
         let outcome = cluster.fire(s(1), Timer::Abandon).outcome;
@@ -153,15 +160,22 @@ fn server_that_no_longer_leads_notifies_its_learners() {
     let info = cluster.fire(s(1), Timer::Heartbeat).sent.remove(0).message;
     let notice = send(&mut cluster, 1, 2, info).sent.remove(0).message;
     assert_eq!(notice, Message::Notice(Notice::NotLeading(None)));
-    assert!(!starts(&send(&mut cluster, 2, 1, notice.clone()), Timer::Abandon));
-    assert!(!starts(&send(&mut established(), 3, 1, notice.clone()), Timer::Abandon));
+    assert!(!starts(
+        &send(&mut cluster, 2, 1, notice.clone()),
+        Timer::Abandon
+    ));
+    assert!(!starts(
+        &send(&mut established(), 3, 1, notice.clone()),
+        Timer::Abandon
+    ));
     assert!(starts(&send(&mut cluster, 3, 1, notice), Timer::Abandon));
 }
 
 #[test]
 fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
     let (first, later) = (Round::first(Epoch(0)), Round::first(Epoch(5)));
-    let gives_way = |cluster: &mut Cluster, round| starts(&send(cluster, 1, 3, asking(round)), Timer::Abandon);
+    let gives_way =
+        |cluster: &mut Cluster, round| starts(&send(cluster, 1, 3, asking(round)), Timer::Abandon);
     assert!(!gives_way(&mut established(), later));
     let mut cluster = elected();
     assert!(!gives_way(&mut cluster, first));
@@ -178,9 +192,15 @@ fn init_limit_is_extended_during_and_after_a_transfer_that_matters() {
     for (id, peer, unrelated) in [(1, 3, 2), (3, 1, 9)] {
         let mut cluster = elected();
         cluster.input(s(id), Msg::Transferring(set(&[peer])));
-        assert!(starts(&cluster.fire(s(id), Timer::Establish), Timer::Establish));
+        assert!(starts(
+            &cluster.fire(s(id), Timer::Establish),
+            Timer::Establish
+        ));
         let ended = Msg::Transferring(set(&[unrelated]));
-        assert!(starts(&cluster.input(s(id), ended.clone()), Timer::Establish));
+        assert!(starts(
+            &cluster.input(s(id), ended.clone()),
+            Timer::Establish
+        ));
         assert!(!cluster.input(s(id), ended).changed);
         cluster.fire(s(id), Timer::Establish);
         assert!(matches!(cluster.state(s(id)).role(), Role::Looking(_)));

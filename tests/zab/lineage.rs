@@ -240,7 +240,7 @@ fn promoted_observer_keeps_its_earlier_promise() {
     let early = sim.sent.iter().filter(|(_, envelope)| {
         let gives = voters(&[1, 2, 3, 4]);
         let has_vote = has(&sim, 4).contains(&gives);
-        let of_old = matches!(envelope.message, Message::Ack(zab::Ack { epoch, zxid })
+        let of_old = matches!(envelope.message, Message::Ack(zab::Ack { epoch, zxid, .. })
             if epoch < Epoch(9) && zxid >= z(1, 3));
         has_vote && envelope.src == s(4) && of_old
     });

@@ -346,6 +346,7 @@ fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
         let ack = Message::Ack(zab::Ack {
             epoch: Epoch(1),
             zxid: acknowledged,
+            recovering: false,
         });
         let zab = &sim.cluster.zab;
         let found = zab.is_obsolete(learner, &peer(leader), &ack, FaultModel::default());

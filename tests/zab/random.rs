@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::cluster::{Numbers, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
+use crate::cluster::{JOINING_WITNESS, Numbers, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
 use crate::sim::{Faults, Random, Sim, one_seed, with_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -226,7 +226,8 @@ fn random_schedules_are_safe_and_every_run_recovers() {
     });
     let all = invariants::all::<Numbers>();
     let mut others = all.iter().filter(|i| {
-        !RECONFIG_WITNESSES.contains(&i.witness_id) && i.witness_id != STANDALONE_WITNESS
+        !RECONFIG_WITNESSES.contains(&i.witness_id)
+            && ![STANDALONE_WITNESS, JOINING_WITNESS].contains(&i.witness_id)
     });
     let missing = others.find(|i| !witnessed.contains(i.witness_id));
     if let Some(missing) = missing.filter(|_| !one_seed()) {

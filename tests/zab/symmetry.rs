@@ -49,7 +49,14 @@ fn effects(out: Out<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Vec<Stri
 fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
     match timer {
         Timer::Peer(peer) => Timer::Peer(names(peer)),
-        Timer::Heartbeat | Timer::Finalize | Timer::Establish | Timer::Abandon | Timer::Disk | Timer::Commit | Timer::Probe | Timer::Fetch => timer,
+        Timer::Heartbeat
+        | Timer::Finalize
+        | Timer::Establish
+        | Timer::Abandon
+        | Timer::Disk
+        | Timer::Commit
+        | Timer::Probe
+        | Timer::Fetch => timer,
     }
 }
 
@@ -60,7 +67,9 @@ fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Ms
         Msg::Congested(peers) => Msg::Congested(peers.renamed(names)),
         Msg::Links(links) => Msg::Links(links.renamed(names)),
         Msg::Transferring(peers) => Msg::Transferring(peers.renamed(names)),
-Msg::Disk(_) | Msg::Yield(_) | Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => msg.clone(),
+        Msg::Disk(_) | Msg::Yield(_) | Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => {
+            msg.clone()
+        }
     }
 }
 

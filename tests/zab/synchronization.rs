@@ -398,6 +398,7 @@ fn history_then_current_epoch_are_durable_before_ack() {
     let ack = Message::Ack(zab::Ack {
         epoch: Epoch(2),
         zxid: z(1, 1),
+        recovering: false,
     });
     assert_eq!(effects.sent.len(), 1);
     assert_eq!(effects.sent[0].message, ack);

@@ -6,7 +6,9 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, STANDALONE_WITNESS, config, voters};
+use crate::cluster::{
+    Cluster, Effects, Envelope, JOINING_WITNESS, Numbers, STANDALONE_WITNESS, config, voters,
+};
 use crate::sim::Random;
 use std::collections::BTreeSet;
 use std::collections::HashSet;
@@ -272,7 +274,7 @@ fn walks_reach_every_witness_and_violate_no_invariant() {
     let all: BTreeSet<_> = verification::invariants::all::<Numbers>()
         .iter()
         .map(|invariant| invariant.witness_id)
-        .filter(|witness| *witness != STANDALONE_WITNESS)
+        .filter(|witness| ![STANDALONE_WITNESS, JOINING_WITNESS].contains(witness))
         .collect();
     if !crate::sim::one_seed() {
         assert_eq!(witnessed, all);
@@ -322,10 +324,10 @@ const UNDETECTABLE: [Mutant; 29] = [
     Mutant::IsolatedCandidate,
     Mutant::VotesForUnreachable,
     Mutant::LinkChangeStepsDown,
-Mutant::StalledDiskLeads,
-Mutant::LateVoterIgnored,
-Mutant::TransferWaitsForSuccessor,
-Mutant::EpochBelowRound,
+    Mutant::StalledDiskLeads,
+    Mutant::LateVoterIgnored,
+    Mutant::TransferWaitsForSuccessor,
+    Mutant::EpochBelowRound,
     Mutant::RemovedGivesNoSupport,
     Mutant::LaterPromiseIgnored,
     Mutant::LateJoinerNotCaughtUp,

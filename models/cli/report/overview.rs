@@ -19,6 +19,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("zab", "discovery, synchronization and broadcast"),
     ("ensemble", "all four phases together"),
     ("replaced", "voters whose disks are replaced"),
+    ("joining", "new servers that become voters"),
     ("alone", "a server that was run standalone"),
     ("links", "partial network partitions"),
     ("progress", "stalled learners and gap repair"),

@@ -265,6 +265,10 @@ fn message_kind(message: &Message<Writes>) -> u8 {
         Message::Commit(_) => 7,
         // This check has no diverged histories, observers or flow control, so only votes use this
         // class.
-        Message::Reject(_) | Message::Notice(_) | Message::Notification(_) | Message::Inform(_) | Message::Fetch(_) => 8,
+        Message::Reject(_)
+        | Message::Notice(_)
+        | Message::Notification(_)
+        | Message::Inform(_)
+        | Message::Fetch(_) => 8,
     }
 }

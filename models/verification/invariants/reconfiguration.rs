@@ -5,7 +5,7 @@
 use super::{Ensemble, Recorded, Verdict, entry, servers, whole};
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
-use zab::{Change, Entry};
+use zab::{Change, DiskState, Entry};
 
 /// A delivered proposal of the membership `next`, while the membership `before` was active.
 struct Delivered<'a, T> {
@@ -95,6 +95,68 @@ pub fn activated_after_commit<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// Witness: a server has a transaction that activates a membership.
 pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     activations(e).next().is_some()
+}
+
+/// Invariant: once a reconfiguration is acknowledged, the new voters do not need its leader.
+///
+/// A quorum of the new membership has the activation on disk, so no election needs the old
+/// membership. If the leader's learners were a quorum of the new membership, so are those of them
+/// that count in a discovery.
+pub fn reconfiguration_survives_leader<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for proposal in acknowledged(e) {
+        let (name, next) = (entry::<P>(proposal.entry), &proposal.next);
+        let mut later = e
+            .record
+            .delivered
+            .iter()
+            .filter(|t| t.zxid > proposal.entry.zxid);
+        let activation = later.find(|t| P::change(&t.txn) == Some(Change::Activate));
+        let holders = activation.map_or(ServerSet::EMPTY, |entry| holders(e, entry));
+        ensure!(
+            next.is_quorum(&holders),
+            "{name} has been acknowledged, but its committed activation is on the disk of {}",
+            servers(holders)
+        );
+        let Some(learners) = survivors(e, &proposal) else {
+            continue;
+        };
+        let wiped = e
+            .servers
+            .iter()
+            .filter(|s| s.disk.disk_state == DiskState::Wiped);
+        let wiped = learners.intersection(&wiped.map(|s| s.id).collect());
+        ensure!(
+            next.is_quorum(&learners.difference(&wiped)),
+            "{name} has been acknowledged, but without the leader a quorum needs {}, which is \
+             still recovering according to its disk",
+            servers(wiped)
+        );
+    }
+    Ok(())
+}
+
+/// Witness: a reconfiguration is acknowledged whose new voters are a quorum without the leader.
+pub fn leader_dispensable<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    acknowledged(e).any(|proposal| survivors(e, &proposal).is_some())
+}
+
+/// Returns the proposals of memberships that a running server may acknowledge to a client.
+fn acknowledged<'a, P: Recorded>(
+    e: &Ensemble<'a, P>,
+) -> impl Iterator<Item = Delivered<'a, P::Txn>> {
+    let last = e.running().map(|(_, state)| e.zab.deliverable(state)).max();
+    let all = proposals(e).into_iter();
+    all.filter(move |proposal| Some(proposal.entry.zxid) <= last)
+}
+
+/// Returns the learners of the leader that made `proposal`, if they were a quorum of it.
+fn survivors<P: Recorded>(
+    e: &Ensemble<'_, P>,
+    proposal: &Delivered<'_, P::Txn>,
+) -> Option<ServerSet> {
+    let mut all = e.record.learners_at_proposal.iter();
+    let (_, learners) = all.find(|(zxid, _)| *zxid == proposal.entry.zxid)?;
+    proposal.next.is_quorum(learners).then_some(*learners)
 }
 
 /// Returns each server that has activated a membership, with the zxid of the proposal.

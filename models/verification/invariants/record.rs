@@ -5,7 +5,7 @@ use super::{delivered, is_excluded, serves_too_early};
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Broadcast, Election, Entry, Payload, Role, Stage, State, StateSummary};
+use zab::{Broadcast, Change, Election, Entry, Payload, Role, Stage, State, StateSummary};
 
 /// The history variables of a run: facts about earlier steps that only the invariants read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -29,6 +29,9 @@ pub struct Record<T> {
     pub alone: Vec<(ServerId, Entry<T>)>,
     /// Whether a server has won an election although one of its supporters had a better vote.
     pub lower_vote_won: bool,
+    /// The zxid of each proposed membership, with the leader's synchronized learners at that time.
+    /// See [`Self::observe_reconfiguration`].
+    pub learners_at_proposal: Vec<(Zxid, ServerSet)>,
 }
 
 impl<T> Default for Record<T> {
@@ -43,6 +46,7 @@ impl<T> Default for Record<T> {
             left_behind: false,
             alone: Vec::new(),
             lower_vote_won: false,
+            learners_at_proposal: Vec::new(),
         }
     }
 }
@@ -80,6 +84,18 @@ impl<T: Clone + PartialEq> Record<T> {
         let delivered = delivered(after);
         if delivered.len() > self.delivered.len() {
             self.delivered = delivered.into_iter().cloned().collect();
+        }
+    }
+
+    /// Records the learners of a leader that proposes a membership in this step. Only the models
+    /// with `strict_reconfig` call this, because the record would multiply the states of the others.
+    pub fn observe_reconfiguration<P: Payload>(&mut self, before: &State<P>, after: &State<P>) {
+        let Some(next) = before.next_zxid() else {
+            return;
+        };
+        let mut changes = after.storage().history.changes().iter();
+        if changes.any(|(zxid, change)| *zxid == next && *change != Change::Activate) {
+            self.learners_at_proposal.push((next, before.learners()));
         }
     }
 
@@ -140,13 +156,15 @@ pub(super) fn better_supporter<'a, P: Payload>(
         others(*sid).is_some_and(|other| match other.role() {
             // A server is not a candidate if its own history excludes it or if it declines
             // leadership. A server that knows its links may decline because of them, and a penalty
-// outweighs the history, so such servers are not compared either.
+            // outweighs the history, so such servers are not compared either.
             Role::Looking(theirs)
                 if theirs.round == election.round && theirs.vote == election.vote =>
             {
                 let is_candidate = !is_excluded(&other.storage().history, *sid)
                     && !other.service_declines
-                    && other.links.is_none() && other.disk_health == zab::DiskHealth::Healthy && !other.yields;
+                    && other.links.is_none()
+                    && other.disk_health == zab::DiskHealth::Healthy
+                    && !other.yields;
                 is_candidate && rank(*sid, other) >= rank(winner, state)
             }
             Role::Looking(_) | Role::Following(_) | Role::Leading(_) => false,

@@ -242,7 +242,7 @@ pub(super) fn left_behind<P: Payload>(
     let votes = |peer| zab.voter_config(before).votes(peer) && zab.voter_config(after).votes(peer);
     let mut voters = acked.filter(|(peer, _)| votes(**peer) && after.streaming().contains(**peer));
     voters.find_map(|(peer, zxid)| {
-    let known = before.streaming().contains(*peer);
+        let known = before.streaming().contains(*peer);
         let from = if known {
             before.storage().history.last_zxid()
         } else {
@@ -252,7 +252,11 @@ pub(super) fn left_behind<P: Payload>(
         let last = after.storage().history.last_zxid();
         let may_fetch = !known && zab.config.flow_control.is_some();
         let is_required = |zxid| !may_fetch || (zxid == last && zxid > after.committed());
-        let mut required = after.storage().history.after(from).filter(|t| is_required(t.zxid));
+        let mut required = after
+            .storage()
+            .history
+            .after(from)
+            .filter(|t| is_required(t.zxid));
         let unsent = required.find(|t| {
             !to_peer().any(|(_, message)| match message {
                 Message::Propose(proposal) => proposal.entry.zxid == t.zxid,

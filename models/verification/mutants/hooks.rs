@@ -286,7 +286,7 @@ impl<P: Payload> Hooks<P> for Mutant {
     fn epoch_adopted(&self, step: &mut Step<'_, '_, P>, leader: ServerId, zxid: Zxid) {
         if *self == Self::AckNewLeaderBeforeSaved {
             let epoch = step.state.storage.current_epoch;
-            step.send(leader, Message::Ack(Ack { epoch, zxid }));
+            step.send(leader, Message::Ack(Ack::new(epoch, zxid)));
         }
     }
 
@@ -468,30 +468,44 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
+    fn catching_up_servers(&self, real: ServerSet) -> ServerSet {
+        match self {
+            Self::JoinerNotAwaited => ServerSet::EMPTY,
+            _ => real,
+        }
+    }
+
+    fn deliverable(&self, real: Zxid, committed: Zxid) -> Zxid {
+        match self {
+            Self::AcknowledgedWhileJoint => committed,
+            _ => real,
+        }
+    }
+
     fn is_isolated(&self, real: bool) -> bool {
         real && *self != Self::IsolatedCandidate
     }
 
     fn stands_aside_for_disk(&self, real: bool) -> bool {
-real && *self != Self::StalledDiskLeads
-}
+        real && *self != Self::StalledDiskLeads
+    }
 
-fn gives_way(&self, real: bool) -> bool {
-real && *self != Self::LateVoterIgnored
-}
+    fn gives_way(&self, real: bool) -> bool {
+        real && *self != Self::LateVoterIgnored
+    }
 
-fn declines_leadership(&self, real: bool, state: &State<P>) -> bool {
-real || (*self == Self::TransferWaitsForSuccessor && state.yields)
-}
+    fn declines_leadership(&self, real: bool, state: &State<P>) -> bool {
+        real || (*self == Self::TransferWaitsForSuccessor && state.yields)
+    }
 
-fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch {
-match self {
-Self::EpochBelowRound => state.storage.accepted_epoch,
-_ => real,
-}
-}
+    fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch {
+        match self {
+            Self::EpochBelowRound => state.storage.accepted_epoch,
+            _ => real,
+        }
+    }
 
-fn is_unreachable(&self, real: bool) -> bool {
+    fn is_unreachable(&self, real: bool) -> bool {
         real && *self != Self::VotesForUnreachable
     }
 

@@ -12,7 +12,6 @@
 #[cfg(test)]
 mod tests;
 
-
 use crate::encoding::{self, Encoded, Encoder, Encoding};
 use crate::transport::Transport;
 use crate::transport::links::Links;
@@ -37,7 +36,7 @@ const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
 pub enum Arrival {
     /// A message from another server.
     Message(ServerId, PeerMsg),
-    
+
     /// The peers to which this server has a working link in both directions.
     Links(ServerSet),
 }
@@ -46,11 +45,11 @@ pub enum Arrival {
 pub struct LinkLayer {
     /// The underlying message transport.
     pub transport: Transport,
-/// Received messages that are not yet processed, each with its sender.
-arrived: VecDeque<(ServerId, PeerMsg)>,
+    /// Received messages that are not yet processed, each with its sender.
+    arrived: VecDeque<(ServerId, PeerMsg)>,
     /// The number of messages that could not be decoded.
     undecodable: u64,
-    
+
     /// The peers for which a message is being encoded in the background.
     waiting: ServerSet,
     /// The encoding jobs that no thread has taken yet.
@@ -65,7 +64,7 @@ impl LinkLayer {
             transport,
             arrived: VecDeque::new(),
             undecodable: 0,
-            
+
             waiting: ServerSet::EMPTY,
             to_encode: Vec::new(),
             encoder: Encoder::default(),
@@ -84,7 +83,7 @@ impl LinkLayer {
         if !may_be_long {
             let tag = tag(message);
             if tag.is_some_and(|tag| self.transport.is_in_flight(to, tag)) {
-            return;
+                return;
             }
             return match self.encoder.encode(message) {
                 Ok(bytes) => self.transport.send(now, to, tag, bytes),
@@ -110,8 +109,8 @@ impl LinkLayer {
 
     /// Sends a message that was encoded in the background.
     pub fn on_encoded(&mut self, now: Instant, Encoded { to, bytes }: Encoded) {
-    self.waiting.remove(to);
-    self.send_encoded(now, to, bytes);
+        self.waiting.remove(to);
+        self.send_encoded(now, to, bytes);
     }
 
     fn send_encoded(&mut self, now: Instant, to: ServerId, bytes: postcard::Result<Vec<u8>>) {
@@ -123,7 +122,8 @@ impl LinkLayer {
 
     /// Returns the peers for which a large amount of data is being encoded or is not yet delivered.
     pub fn congested(&self) -> ServerSet {
-    self.waiting.union(&self.transport.backlogged(CONGESTED_BYTES))
+        self.waiting
+            .union(&self.transport.backlogged(CONGESTED_BYTES))
     }
 
     /// Processes a received datagram.
@@ -146,15 +146,14 @@ impl LinkLayer {
         zab: &Zab<ZooKeeper>,
         state: &State<ZooKeeper>,
     ) -> Option<Arrival> {
-        
         if let Some(links) = self.changed_links(zab, state) {
             return Some(Arrival::Links(links));
         }
-let (peer, message) = self.arrived.pop_front()?;
-Some(Arrival::Message(peer, message))
-}
+        let (peer, message) = self.arrived.pop_front()?;
+        Some(Arrival::Message(peer, message))
+    }
 
-/// Returns the working links if they differ from the actor's view.
+    /// Returns the working links if they differ from the actor's view.
     ///
     /// The first report waits until all voters are reachable or had time to send a heartbeat. A
     /// link that was down only briefly is reported as down once.
@@ -176,23 +175,25 @@ Some(Arrival::Message(peer, message))
     }
 
     /// Returns the peers with which a large message is making progress: it is being encoded, or a
-/// part of it has recently been sent or received.
-pub fn transferring(&self, now: Instant) -> ServerSet {
-let is_recent = |at: Instant| now.saturating_duration_since(at) < TRANSFER_WINDOW;
-let links = self.transport.links.up();
-let peers = links.iter().filter(|peer| self.transport.progress(*peer).is_some_and(is_recent));
-self.waiting.union(&peers.collect())
-}
+    /// part of it has recently been sent or received.
+    pub fn transferring(&self, now: Instant) -> ServerSet {
+        let is_recent = |at: Instant| now.saturating_duration_since(at) < TRANSFER_WINDOW;
+        let links = self.transport.links.up();
+        let peers = links
+            .iter()
+            .filter(|peer| self.transport.progress(*peer).is_some_and(is_recent));
+        self.waiting.union(&peers.collect())
+    }
 
     /// Emits all datagrams that are due. Call it after each loop iteration and at
     /// [`Self::deadline`]. The large messages for any server that is not in `partners` are dropped.
     pub fn transmit(
-    &mut self,
-    now: Instant,
-    partners: ServerSet,
-    emit: impl FnMut(SocketAddr, &[u8]),
+        &mut self,
+        now: Instant,
+        partners: ServerSet,
+        emit: impl FnMut(SocketAddr, &[u8]),
     ) {
-    self.transport.discard(|peer| !partners.contains(peer));
+        self.transport.discard(|peer| !partners.contains(peer));
         self.transport.transmit(now, emit);
     }
 
@@ -212,13 +213,13 @@ self.waiting.union(&peers.collect())
 
 /// Returns the tag that identifies a message in the transport's queue: the zxid of its transaction.
 fn tag(message: &PeerMsg) -> Option<u64> {
-match message {
-PeerMsg::Zab(
-Message::Propose(zab::Proposal { entry, .. })
-| Message::Inform(zab::Inform { entry, .. }),
-) => Some(entry.zxid.0),
-_ => None,
-}
+    match message {
+        PeerMsg::Zab(
+            Message::Propose(zab::Proposal { entry, .. })
+            | Message::Inform(zab::Inform { entry, .. }),
+        ) => Some(entry.zxid.0),
+        _ => None,
+    }
 }
 
 fn cannot_encode(to: ServerId, error: &postcard::Error) {

@@ -39,10 +39,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
-use types::quorum::ServerSet;
 use types::ServerId;
-use wire::{Datagram, FRAGMENT_HEADER_BYTES, MESSAGE_OVERHEAD_BYTES};
+use types::quorum::ServerSet;
 pub use wire::PROTOCOL;
+use wire::{Datagram, FRAGMENT_HEADER_BYTES, MESSAGE_OVERHEAD_BYTES};
 
 /// The maximum size of a datagram before encryption, on a network and on loopback.
 const MAX_DATAGRAM_BYTES: usize = 1400;
@@ -236,9 +236,9 @@ impl Transport {
 
     /// Returns the peers for which more than `bytes` of large messages are queued.
     pub fn backlogged(&self, bytes: usize) -> ServerSet {
-    let peers = self.peers.iter();
-    let peers = peers.filter(|(_, peer)| peer.outgoing.queued() > bytes);
-    peers.map(|(id, _)| *id).collect()
+        let peers = self.peers.iter();
+        let peers = peers.filter(|(_, peer)| peer.outgoing.queued() > bytes);
+        peers.map(|(id, _)| *id).collect()
     }
 
     /// Returns the last time at which a large message to or from this peer made progress.
@@ -280,7 +280,6 @@ impl Transport {
             }
         }
     }
-
 
     /// Processes a datagram, and calls `deliver` for each message that it completes.
     pub fn on_datagram(

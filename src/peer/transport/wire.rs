@@ -17,8 +17,8 @@
 //! Spec: `spec/6-server.md`.
 
 use super::links::LinkHeartbeat;
-use types::quorum::ServerSet;
 use types::ServerId;
+use types::quorum::ServerSet;
 
 const MAGIC: u8 = b'K';
 const VERSION: u8 = 9;
@@ -142,7 +142,6 @@ pub(super) fn write_ack(datagram: &mut Vec<u8>, sender: ServerId, ack: &Ack) {
     datagram.extend(&ack.bits);
     seal(datagram);
 }
-
 
 /// Encodes a link heartbeat into `datagram`.
 pub(super) fn write_heartbeat(datagram: &mut Vec<u8>, sender: ServerId, heartbeat: LinkHeartbeat) {

@@ -9,6 +9,7 @@
 //! `spec/deviations.toml`.
 
 mod cleanup;
+mod membership;
 mod queue;
 pub(crate) mod transfer;
 
@@ -18,6 +19,7 @@ use crate::clock::Clock;
 use crate::digest::Differing;
 use crate::hooks::condition::Condition::{ConnectionOwnsSession, SessionIsOpen, StreamIsStale};
 use crate::leader::cleanup::CheckpointTimes;
+use crate::leader::membership::Delayed;
 use crate::leader::queue::Queue;
 use crate::leader::transfer::Transfer;
 use crate::payload::internal_txn;
@@ -28,13 +30,14 @@ use crate::requests::prepare::{self, Requester, new_txn};
 use crate::sessions::secret::{self, Secret};
 use crate::sessions::tracker::{self, Expiry};
 use crate::{Config, Env, PeerMsg};
+use members::Moves;
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::mutant;
 use znode::quota::Growth;
-use znode::{CONFIG, Data, ErrorCode, SessionId, Tree, Txn, TxnBody};
+use znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 
 /// The state that the service has only while it leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -50,6 +53,8 @@ pub struct LeaderState {
     inboxes: OrdMap<ServerId, Inbox>,
     /// The writes and other items that wait for a zxid.
     pub(crate) waiting: Queue<Queued>,
+    /// The reconfiguration request that waits for new voters, if any.
+    delayed: Option<Delayed>,
     /// The connection that owns each session that was created or resumed under this leader.
     owners: OrdMap<SessionId, Owner>,
     /// The time that each session has left.
@@ -82,7 +87,7 @@ pub(crate) enum Queued {
     },
     /// The session has timed out.
     Expired { session: SessionId },
-    /// The leadership has begun, so `/zookeeper/config` may need an update.
+    /// The leadership has begun or a server has moved, so `/zookeeper/config` may need an update.
     Members,
     /// A learner needs a transaction from this leader in order to compare digests.
     Comparison,
@@ -111,6 +116,7 @@ impl LeaderState {
             proposed,
             inboxes: OrdMap::new(),
             waiting,
+            delayed: None,
             owners: OrdMap::new(),
             expiry: Expiry::default(),
             swept_ms: clock.now_ms(),
@@ -179,6 +185,7 @@ impl LeaderState {
     /// Counts a session tick. Queues the closing of expired sessions, and sweeps for unused znodes
     /// and records their idle times when that is due.
     pub fn on_tick(&mut self, config: &Config, clock: &Clock, committed: &Tree) {
+        self.delayed.iter_mut().for_each(Delayed::on_tick);
         for session in self.expiry.tick() {
             self.waiting.push(Queued::Expired { session });
         }
@@ -239,17 +246,24 @@ impl LeaderState {
         ensemble: &dyn Fn() -> EnsembleStatus,
         committed: &Tree,
         clock: &Clock,
+        moves: &Moves,
     ) -> Option<Txn> {
         let (config, time) = (env.config, clock.stamp_ms());
         let internal = |body| internal_txn(time, body);
         let mut next = self.secret(config);
         // Skip the items that need no transaction, and the writes that must be dropped.
         while next.is_none() {
-            next = match self.waiting.next()? {
+            next = match self.next_item(config, ensemble, moves)? {
                 Queued::Submitted { owner, write } => {
                     let (session, cxid) = (write.session, write.cxid);
-                    let body =
-                        self.prepare(env, zxid, ensemble, owner, Arc::unwrap_or_clone(write));
+                    let body = self.prepare(
+                        env,
+                        zxid,
+                        ensemble,
+                        moves,
+                        owner,
+                        Arc::unwrap_or_clone(write),
+                    );
                     body.map(|body| new_txn(session, cxid, time, body))
                 }
                 Queued::Expired { session } => {
@@ -262,7 +276,9 @@ impl LeaderState {
                         .then(|| internal(TxnBody::Delete { path }))
                 }
                 Queued::Checkpoint => clock.write_checkpoint(config, &self.tree).map(internal),
-                Queued::Members => self.members(config, zxid).map(internal),
+                Queued::Members => self
+                    .update_members(config, zxid, ensemble, moves)
+                    .map(internal),
                 Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),
             };
         }
@@ -304,6 +320,7 @@ impl LeaderState {
         env: &mut Env,
         zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
+        moves: &Moves,
         owner: Owner,
         submission: Submission,
     ) -> Option<TxnBody> {
@@ -352,9 +369,15 @@ impl LeaderState {
                     self.pending_transfer = Some(Transfer { at: zxid, others });
                     TxnBody::Error(None)
                 }),
-            Write::Reconfigure(requested) => {
-                reconfig::prepare(env, &self.tree, zxid, requester, ensemble(), &requested)
-            }
+            Write::Reconfigure(requested) => reconfig::prepare(
+                env,
+                &self.tree,
+                zxid,
+                requester,
+                ensemble(),
+                moves,
+                &requested,
+            ),
         };
         Some(prepared.unwrap_or_else(|error| TxnBody::Error(Some(error))))
     }
@@ -378,24 +401,6 @@ impl LeaderState {
         for violation in self.tree.excess(path, Growth { count, bytes }) {
             env.warn("quota exceeded", violation);
         }
-    }
-
-    /// Returns the transaction that writes the configured membership to
-    /// `/zookeeper/config`, from which clients read it. Returns `None` if the znode is
-    /// up to date or a reconfiguration has replaced that membership.
-    fn members(&self, config: &Config, zxid: Zxid) -> Option<TxnBody> {
-        if reconfig::agreed(&self.tree).is_some() {
-            return None;
-        }
-        let members = config.members.as_ref()?;
-        let text = |zxid| Data::from(members.shown_at(zxid).into_bytes());
-        let shown = self.tree.node(CONFIG)?;
-        (shown.data != (&text(shown.mzxid)).into()).then(|| TxnBody::SetData {
-            path: CONFIG.to_owned(),
-            data: text(zxid),
-            // ZooKeeper gives this znode the version -1.
-            version: -1,
-        })
     }
 
     /// Returns the transaction that closes a session, or `None` if nothing of it is

@@ -69,6 +69,13 @@ impl<T: Clone> Queue<T> {
         self.small.push_back((session, weight, write));
     }
 
+    /// Returns removed writes to the front of the queue, in the given order.
+    pub(crate) fn put_back(&mut self, writes: impl Iterator<Item = T>) {
+        let later = std::mem::take(&mut self.small);
+        let writes = writes.map(|write| (SessionId::default(), 0, write));
+        self.small = writes.chain(later.iter().cloned()).collect();
+    }
+
     /// Removes the next write that may be proposed now. A large write is returned only when no
     /// small write is queued, so it cannot overtake an earlier write of its session.
     pub(crate) fn next(&mut self) -> Option<T> {

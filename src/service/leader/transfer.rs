@@ -14,18 +14,14 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use znode::{CONFIG, ErrorCode, Perms, Tree};
 
-
-
 /// A leadership transfer that has been proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     /// The leader steps down when this transaction is committed.
     pub at: Zxid,
     /// The voters, other than the leader, that must yield.
-pub others: ServerSet,
+    pub others: ServerSet,
 }
-
-
 
 /// Validates a transfer to the server `to`, or to any synchronized voter. Returns the other voters
 /// that must yield. The request needs the same permission as a reconfiguration.
@@ -80,12 +76,12 @@ impl Service {
     }
 
     /// Stops yielding if `epoch`, the epoch of the current leader, is newer than the transfer.
-pub(crate) fn stop_yielding_before(&mut self, epoch: Epoch) {
-self.yielding = self.yielding.filter(|since| epoch <= *since);
-}
+    pub(crate) fn stop_yielding_before(&mut self, epoch: Epoch) {
+        self.yielding = self.yielding.filter(|since| epoch <= *since);
+    }
 
-/// Returns whether this server should lose the next election because of a transfer.
-pub fn yields_leadership(&self) -> bool {
-self.yielding.is_some()
-}
+    /// Returns whether this server should lose the next election because of a transfer.
+    pub fn yields_leadership(&self) -> bool {
+        self.yielding.is_some()
+    }
 }

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::{DiskHealth, Storage};
 use zab::Timer::{Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, Peer, Probe};
+use zab::{DiskHealth, Storage};
 
 /// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,10 +32,10 @@ pub enum Input {
     Clock(Time),
     /// The set of servers to which this server has a working link in both directions.
     Links(ServerSet),
-/// A new measurement of the disk.
-Disk(DiskHealth),
-/// The set of servers with which a large message is making progress.
-Transferring(ServerSet),
+    /// A new measurement of the disk.
+    Disk(DiskHealth),
+    /// The set of servers with which a large message is making progress.
+    Transferring(ServerSet),
     /// The set of servers to which this server is still sending a large amount of earlier data.
     Congested(ServerSet),
 }
@@ -59,8 +59,8 @@ impl Input {
             Self::Saved(count) => (id, Msg::Saved(count)),
             Self::Clock(time) => (id, Msg::Clock(time)),
             Self::Links(links) => (id, Msg::Links(links)),
-Self::Disk(health) => (id, Msg::Disk(health)),
-Self::Transferring(peers) => (id, Msg::Transferring(peers)),
+            Self::Disk(health) => (id, Msg::Disk(health)),
+            Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -94,11 +94,15 @@ Self::Transferring(peers) => (id, Msg::Transferring(peers)),
                 format!("server {server} has working links to: {}", ids.join(", "))
             }
             Self::Disk(health) => format!("server {server} measures its disk: {health:?}"),
-Self::Transferring(peers) => format!("server {server} transfers large messages with {peers:?}"),
-            Self::Congested(peers) if peers.is_empty() => format!("server {server} has no congested links"),
+            Self::Transferring(peers) => {
+                format!("server {server} transfers large messages with {peers:?}")
+            }
+            Self::Congested(peers) if peers.is_empty() => {
+                format!("server {server} has no congested links")
+            }
             Self::Congested(peers) => {
-            let ids: Vec<_> = peers.iter().map(|sid| sid.to_string()).collect();
-            format!("server {server} has congested links to: {}", ids.join(", "))
+                let ids: Vec<_> = peers.iter().map(|sid| sid.to_string()).collect();
+                format!("server {server} has congested links to: {}", ids.join(", "))
             }
             Self::Timeout(timer) => match timer {
                 Timer::Session => format!("server {server}: session tick"),
@@ -110,9 +114,9 @@ Self::Transferring(peers) => format!("server {server} transfers large messages w
                 Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),
                 Timer::Zab(Establish) => format!("server {server} is not established in time"),
                 Timer::Zab(Abandon) => format!("server {server} abandons its role"),
-Timer::Zab(Disk) => format!("server {server} has waited for its disk"),
-Timer::Zab(Commit) => format!("server {server} has waited for a commit"),
-Timer::Zab(Peer(peer)) => {
+                Timer::Zab(Disk) => format!("server {server} has waited for its disk"),
+                Timer::Zab(Commit) => format!("server {server} has waited for a commit"),
+                Timer::Zab(Peer(peer)) => {
                     format!("server {server} times out waiting for server {peer}")
                 }
             },

@@ -47,11 +47,11 @@ pub struct State {
     /// The tree at the end of the recovered history. It is kept until that history is committed.
     end: Option<Snapshot<Tree>>,
     forwarding: Forwarding,
-    }
+}
 
-    /// The timing of forwarded writes and of their acknowledgements.
-    #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-    struct Forwarding {
+/// The timing of forwarded writes and of their acknowledgements.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Forwarding {
     /// The latest reading of the monotonic clock.
     now: Duration,
     /// On a learner, the schedule of retransmissions.
@@ -148,7 +148,7 @@ impl Replica {
     /// for a standalone server.
     pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
         let history = &state.zab().storage().history;
-        reconfig::servers(self.config.members.as_ref(), history)
+        reconfig::servers(self.config.members.as_ref(), history, state.service.moves())
     }
 }
 
@@ -165,7 +165,8 @@ impl Actor for Replica {
         translate(commands, o);
         let tick = self.config.session_tick;
         o.set_timer(Timer::Session, tick..tick);
-        let service = Service::recover(&zab.storage().history);
+        let mut service = Service::recover(&zab.storage().history);
+        service.moves = self.config.moves.clone();
         let mut state = State {
             zab: Cow::Owned(zab),
             service,
@@ -209,13 +210,13 @@ impl Replica {
                 step.replication.on_msg(id, zab::Msg::Links(links));
             }
             Msg::Disk(health) => {
-step.replication.on_msg(id, zab::Msg::Disk(health));
-}
-Msg::Transferring(peers) => {
-step.replication.on_msg(id, zab::Msg::Transferring(peers));
-}
+                step.replication.on_msg(id, zab::Msg::Disk(health));
+            }
+            Msg::Transferring(peers) => {
+                step.replication.on_msg(id, zab::Msg::Transferring(peers));
+            }
             Msg::Congested(peers) => {
-            step.replication.on_msg(id, zab::Msg::Congested(peers));
+                step.replication.on_msg(id, zab::Msg::Congested(peers));
             }
             Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
             Msg::Clock(_) => unreachable!("handled above"),
@@ -235,15 +236,15 @@ step.replication.on_msg(id, zab::Msg::Transferring(peers));
             Timer::Session => {
                 let tick = self.config.session_tick;
                 step.replication.out.set_timer(Timer::Session, tick..tick);
-                let committed = step.replication.committed();
+                let committed = step.replication.state.committed();
                 step.replication.lag.on_tick(committed, self.lag_limit());
                 step.service.on_session_timeout(&mut step.env);
             }
             Timer::Retransmit => step.on_retransmit_timeout(),
             Timer::Accept => {
-            for (origin, message) in std::mem::take(&mut step.forwarding.accepted) {
-            step.replication.out.send(origin.into(), Msg::Peer(message));
-            }
+                for (origin, message) in std::mem::take(&mut step.forwarding.accepted) {
+                    step.replication.out.send(origin.into(), Msg::Peer(message));
+                }
             }
         }
         step.finish();
@@ -272,7 +273,7 @@ struct ZabLayer<'a> {
 
 impl Replication for ZabLayer<'_> {
     fn committed(&self) -> Zxid {
-        self.state.committed()
+        self.actor.deliverable(self.state)
     }
 
     fn leader(&self) -> Option<ServerId> {
@@ -301,6 +302,7 @@ impl Replication for ZabLayer<'_> {
         EnsembleStatus {
             is_changing: self.actor.voter_config(self.state).next.is_some(),
             synchronized: self.actor.up_to_date_servers(self.state, self.me),
+            catching_up: self.actor.catching_up_servers(self.state, self.me),
         }
     }
 
@@ -383,36 +385,36 @@ impl<'a> ActorStep<'a> {
                 }
             }
             message => {
-            let is_accepted = matches!(message, PeerMsg::Accepted { .. });
-            self.service.on_peer(&mut self.env, from, message);
-            let Forwarding { now, resend, .. } = self.forwarding;
-            if is_accepted && resend.on_ack(*now, Unaccepted::of(self.service)) {
-            self.retransmit();
+                let is_accepted = matches!(message, PeerMsg::Accepted { .. });
+                self.service.on_peer(&mut self.env, from, message);
+                let Forwarding { now, resend, .. } = self.forwarding;
+                if is_accepted && resend.on_ack(*now, Unaccepted::of(self.service)) {
+                    self.retransmit();
+                }
             }
-            }
-            }
-            }
+        }
+    }
 
-            /// Retransmits forwarded writes if the leader has accepted none since the timer was
-            /// set.
-            fn on_retransmit_timeout(&mut self) {
-            if self.forwarding.resend.on_due(Unaccepted::of(self.service)) {
+    /// Retransmits forwarded writes if the leader has accepted none since the timer was
+    /// set.
+    fn on_retransmit_timeout(&mut self) {
+        if self.forwarding.resend.on_due(Unaccepted::of(self.service)) {
             self.retransmit();
-            } else {
+        } else {
             self.env.out.push(Effect::SetRetransmitTimer);
-            }
-            }
+        }
+    }
 
-            /// Retransmits the oldest unacknowledged writes, unless they are probably still in
-            /// transit.
-            fn retransmit(&mut self) {
-            let zab = &self.replication.state;
-            if zab.following().is_some_and(|it| zab.congested.contains(it)) {
+    /// Retransmits the oldest unacknowledged writes, unless they are probably still in
+    /// transit.
+    fn retransmit(&mut self) {
+        let zab = &self.replication.state;
+        if zab.following().is_some_and(|it| zab.congested.contains(it)) {
             self.env.out.push(Effect::SetRetransmitTimer);
-            } else {
+        } else {
             self.service.on_retransmit_timeout(&mut self.env);
-            }
-            }
+        }
+    }
 
     /// Lets the service and Zab exchange commits and proposals, and then emits the service's
     /// effects.
@@ -429,9 +431,9 @@ impl<'a> ActorStep<'a> {
         }
         replication::settle(service, env, replication, since_snapshot);
         replication.decline_leadership(service.must_not_lead());
-if replication.state.yields != service.yields_leadership() {
-replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()));
-}
+        if replication.state.yields != service.yields_leadership() {
+            replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()));
+        }
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
         let (out, forwarding) = (&mut *replication.out, self.forwarding);
@@ -439,33 +441,35 @@ replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()))
             match effect {
                 Effect::ToClient(id, output) => out.send(id, Msg::ToClient(output)),
                 Effect::ToPeer(peer, message @ PeerMsg::Accepted { .. }) => {
-                forwarding.acknowledge(peer, message, out);
+                    forwarding.acknowledge(peer, message, out);
                 }
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
                 Effect::Warn(warning) => out.send(replication.id, Msg::Warning(warning)),
                 Effect::SetRetransmitTimer => {
-                let wait = forwarding.resend.on_set(forwarding.now, Unaccepted::of(service));
-                out.set_timer(Timer::Retransmit, wait..wait);
+                    let wait = forwarding
+                        .resend
+                        .on_set(forwarding.now, Unaccepted::of(service));
+                    out.set_timer(Timer::Retransmit, wait..wait);
                 }
-                }
-                }
-                }
-                }
+            }
+        }
+    }
+}
 
-                impl Forwarding {
-                /// Holds an acknowledgement until [`Timer::Accept`], because a later one replaces
-                /// it. Sends a duplicate immediately, because it signals that a write is missing.
-                fn acknowledge(&mut self, origin: ServerId, message: PeerMsg, out: &mut Out<Replica>) {
-                if self.accepted.is_empty() {
-                out.set_timer(Timer::Accept, Duration::ZERO..Duration::ZERO);
-                }
-                if self.accepted.get(&origin) == Some(&message) {
-                out.send(origin.into(), Msg::Peer(message));
-                } else {
-                self.accepted.insert(origin, message);
-                }
-                }
-                }
+impl Forwarding {
+    /// Holds an acknowledgement until [`Timer::Accept`], because a later one replaces
+    /// it. Sends a duplicate immediately, because it signals that a write is missing.
+    fn acknowledge(&mut self, origin: ServerId, message: PeerMsg, out: &mut Out<Replica>) {
+        if self.accepted.is_empty() {
+            out.set_timer(Timer::Accept, Duration::ZERO..Duration::ZERO);
+        }
+        if self.accepted.get(&origin) == Some(&message) {
+            out.send(origin.into(), Msg::Peer(message));
+        } else {
+            self.accepted.insert(origin, message);
+        }
+    }
+}
 
 /// Converts Zab's commands to commands of the replica.
 fn translate(commands: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {

@@ -53,6 +53,7 @@ impl Service {
         mutant!(hooks, return before_events(self, env, txn, &applied));
         self.fire_watches(env, &applied.events);
         self.complete(env, txn, applied.outcome);
+        self.review_addresses_after(env, &txn.body);
     }
 
     /// Performs the last step of [`Self::apply`]: updates session tracking and sends the

@@ -3,6 +3,7 @@
 use super::super::reconfig::{agreed, change};
 use super::*;
 use jute::Reconfiguration;
+use members::{Address, Move, Moves};
 use types::quorum::ServerSet;
 use znode::{CONFIG, TxnBody};
 
@@ -18,14 +19,19 @@ fn harness() -> (Harness, Client) {
     }
     harness.ensemble.synchronized = ids(&[1, 2, 3]);
     lead(&mut harness);
-    let client = harness.connect(2, 1);
+    let client = superuser(&mut harness, 2, 1);
+    (harness, client)
+}
+
+fn superuser(harness: &mut Harness, sid: u8, connection: usize) -> Client {
+    let client = harness.connect(sid, connection);
     harness.send_auth_result(
         client.id,
         vec![AuthId::new("super", "")],
         Ok(Response::Empty),
     );
     harness.receive(client.id);
-    (harness, client)
+    client
 }
 
 fn ids(ids: &[u8]) -> ServerSet {
@@ -169,6 +175,95 @@ fn invalid_reconfig_fails_with_zookeepers_error_codes() {
 }
 
 #[test]
+fn reconfig_waits_for_a_new_voter_and_keeps_the_order_of_its_session() {
+    for catches_up in [true, false] {
+        let (mut harness, client) = harness();
+        let other = harness.connect(2, 2);
+        harness.ensemble.catching_up = ids(&[4]);
+        harness.send(client.id, 1, Request::Reconfig(joining(JOINING)));
+        harness.send(client.id, 2, create("/a", CreateMode::Persistent));
+        assert!(
+            harness
+                .call(&other, 1, create("/b", CreateMode::Persistent))
+                .is_ok()
+        );
+        for _ in 0..2 {
+            harness.settle();
+            assert_eq!(harness.receive(client.id), []);
+            harness.at(LEADER, Service::on_session_timeout);
+            if catches_up {
+                harness.ensemble.synchronized = ids(&[1, 2, 3, 4]);
+                harness.ensemble.catching_up = ServerSet::EMPTY;
+                break;
+            }
+        }
+        harness.settle();
+        let error = |output| match output {
+            ClientOutput::Reply { reply, .. } => (reply.xid, reply.result.err()),
+            other => panic!("{other:?}"),
+        };
+        let errors: Vec<_> = harness.receive(client.id).into_iter().map(error).collect();
+        let expected = (!catches_up).then_some(ErrorCode::NewConfigNoQuorum);
+        assert_eq!(errors, [(1, expected), (2, None)]);
+    }
+}
+
+#[test]
+fn wildcard_address_is_replaced_or_rejected() {
+    for learner_knows_it in [true, false] {
+        let (mut harness, _) = harness();
+        let wildcard = Members::parse(&THREE.replace("=a:", "=0.0.0.0:")).ok();
+        for (sid, (config, _)) in &mut harness.servers {
+            if *sid == LEADER || !learner_knows_it {
+                config.members = wildcard.clone();
+            }
+        }
+        lead(&mut harness);
+        let client = superuser(&mut harness, 1, 2);
+        let mut call = |line| {
+            harness
+                .call(&client, 1, Request::Reconfig(joining(line)))
+                .err()
+        };
+        assert_eq!(call("server.4=[::]:1:2;9"), Some(ErrorCode::BadArguments));
+        assert_eq!(
+            call(JOINING),
+            (!learner_knows_it).then_some(ErrorCode::BadArguments)
+        );
+        assert_eq!(call("server.1=a:1:2;9"), None);
+        assert!(shown(&harness, 2).starts_with("server.1=a:1:2:"));
+    }
+}
+
+#[test]
+fn leader_stores_a_move_once() {
+    let (mut harness, client) = harness();
+    assert!(
+        harness
+            .call(&client, 1, Request::Reconfig(joining(JOINING)))
+            .is_ok()
+    );
+    let address = |line: &str| Address::all_of(&line.parse().unwrap()).next().unwrap();
+    let (server, from, to) = (ServerId(3), vec![address("c:1:2")], address("x:1:2"));
+    harness.at(LEADER, |service, _| {
+        service.moves.insert(Move { server, from, to })
+    });
+    harness.ensemble.is_changing = true;
+    lead(&mut harness);
+    assert!(shown(&harness, 2).contains("server.3=c:"));
+    harness.ensemble.is_changing = false;
+    harness.at(LEADER, Service::on_session_timeout);
+    harness.settle();
+    assert!(shown(&harness, 2).contains("server.3=x:1:2:participant;0.0.0.0:9"));
+
+    let client = superuser(&mut harness, 2, 2);
+    let back = Request::Reconfig(joining("server.3=c:1:2;9"));
+    assert!(harness.call(&client, 2, back).is_ok());
+    lead(&mut harness);
+    assert!(shown(&harness, 2).contains("server.3=c:"));
+}
+
+#[test]
 fn single_voter_is_allowed_if_standalone_is_disabled() {
     let (mut harness, client) = harness();
     harness.servers.get_mut(&LEADER).unwrap().0.standalone = false;
@@ -273,7 +368,8 @@ fn history_provides_addresses_of_active_and_proposed_members() {
             };
             history.append(*zxid, txn.into());
         }
-        let servers = super::super::reconfig::servers(Some(&configured), &history);
+        let servers =
+            super::super::reconfig::servers(Some(&configured), &history, &Moves::default());
         servers.keys().map(|server| server.0).collect::<Vec<_>>()
     };
     let activation = |counter| (Zxid::new(Epoch(1), counter), TxnBody::Activate);

@@ -64,6 +64,7 @@ impl crate::replication::Replication for StubReplication {
     fn ensemble(&self) -> EnsembleStatus {
         EnsembleStatus {
             is_changing: false,
+            catching_up: Default::default(),
             synchronized: [1, 2, 3].map(ServerId).into_iter().collect(),
         }
     }

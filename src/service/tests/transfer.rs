@@ -65,7 +65,6 @@ fn yielding_ends_with_a_new_epoch() {
         service.begin_following(env, ServerId(2), Epoch(2));
     });
     assert_eq!(yielding_servers(&harness), [1]);
-    
 }
 
 #[test]

@@ -23,7 +23,7 @@ use types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
     /// Sets whether the service forbids this server to lead, because its data is wrong. A
-/// server that declines leadership still votes, and the next leader can still adopt its history.
+    /// server that declines leadership still votes, and the next leader can still adopt its history.
     pub fn decline_leadership(
         &self,
         me: ServerId,
@@ -35,27 +35,29 @@ impl<P: Payload> Zab<P> {
             return StepOutcome::Handled;
         }
         let mut step = Step::new(self, me, state, out);
-let before = step.candidacy();
-step.state.to_mut().service_declines = declines;
-step.reconsider_candidacy(before, ElectionReason::DeclinedLeadership)
+        let before = step.candidacy();
+        step.state.to_mut().service_declines = declines;
+        step.reconsider_candidacy(before, ElectionReason::DeclinedLeadership)
     }
 
     /// Returns whether a server declines to be a candidate.
-pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
-let declines = self.must_not_lead(me, state) || self.stands_aside_for_disk(me, state);
-mutant!(self.hooks, declines = declines_leadership(state));
-declines
-}
+    pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
+        let declines = self.must_not_lead(me, state) || self.stands_aside_for_disk(me, state);
+        mutant!(self.hooks, declines = declines_leadership(state));
+        declines
+    }
 
-/// Returns the voters whose votes can still arrive.
-pub(crate) fn reachable_voters(&self, state: &State<P>) -> ServerSet {
-let voters = self.voter_config(state).voters();
-state.links.map_or(voters, |links| voters.intersection(&links))
-}
+    /// Returns the voters whose votes can still arrive.
+    pub(crate) fn reachable_voters(&self, state: &State<P>) -> ServerSet {
+        let voters = self.voter_config(state).voters();
+        state
+            .links
+            .map_or(voters, |links| voters.intersection(&links))
+    }
 
-/// Returns whether a server must not lead, because its service forbids it or because it has no
-/// links to a quorum.
-fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
+    /// Returns whether a server must not lead, because its service forbids it or because it has no
+    /// links to a quorum.
+    fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
         let is_isolated = state.links.is_some_and(|links| {
             !self.is_quorum(self.voter_config(state), &links.union(&ServerSet::of(me)))
         });
@@ -87,16 +89,22 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Returns the penalty with which this server is a candidate, or `None` if it declines
-/// leadership.
-pub(crate) fn candidacy(&self) -> Option<Penalty> {
-(!self.zab.declines_leadership(self.me, self.state)).then(|| self.penalty())
-}
+    /// leadership.
+    pub(crate) fn candidacy(&self) -> Option<Penalty> {
+        (!self.zab.declines_leadership(self.me, self.state)).then(|| self.penalty())
+    }
 
-/// Reacts to a change of this server's links or of its [candidacy](Self::candidacy).
-pub(crate) fn reconsider_candidacy(&mut self, before: Option<Penalty>, reason: ElectionReason) -> StepOutcome {
-match &self.state.role {
-Role::Leading(_) if self.zab.must_not_lead(self.me, self.state) => return self.step_down(reason),
-Role::Leading(_) => return self.check_own_disk(),
+    /// Reacts to a change of this server's links or of its [candidacy](Self::candidacy).
+    pub(crate) fn reconsider_candidacy(
+        &mut self,
+        before: Option<Penalty>,
+        reason: ElectionReason,
+    ) -> StepOutcome {
+        match &self.state.role {
+            Role::Leading(_) if self.zab.must_not_lead(self.me, self.state) => {
+                return self.step_down(reason);
+            }
+            Role::Leading(_) => return self.check_own_disk(),
             // The votes of this round are outdated: this server's candidacy has changed, or it
             // can no longer reach its candidate.
             Role::Looking(election)
@@ -132,5 +140,5 @@ Role::Leading(_) => return self.check_own_disk(),
             server != self.me && links.is_some_and(|links| !links.contains(server));
         mutant!(self.hooks, is_unreachable = is_unreachable());
         is_unreachable
-}
+    }
 }

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | Two servers have different transactions with the same zxid. | [`lineage`], [`divergence`] |
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
-//! | Servers are added or removed. | [`membership`], [`reconfiguration`] |
+//! | Servers are added or removed. | [`membership`], [`reconfiguration`], [`readiness`] |
 //! | The best candidate cannot reach a quorum, or must not lead. | [`links`] |
 //! | A disk is slow or hangs. | [`disk_health`] |
 //! | An operator wants a different leader. | [`leadership_transfer`] |
@@ -22,6 +22,7 @@ pub mod lineage;
 pub mod links;
 pub mod membership;
 pub mod notices;
+pub mod readiness;
 pub mod reconfiguration;
 pub mod recovering;
 pub mod state_transfer;

@@ -7,6 +7,9 @@
 //! 2. When that transaction is committed, the leader proposes [`Change::Activate`]. From then on,
 //!    the new membership decides alone.
 //!
+//! The service learns of the change only when both transactions are committed
+//! ([`Zab::deliverable`]).
+//!
 //! A server always uses the membership at the end of its own history, whether that is committed or
 //! not. The configured membership applies only until the history contains one.
 //!
@@ -16,11 +19,11 @@ use super::membership::{Change, VoterConfig};
 use crate::actor::Zab;
 use crate::history::{History, Payload};
 use crate::mutant;
-use crate::outcome::{ElectionReason, StepOutcome};
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use types::ServerId;
 use types::quorum::ServerSet;
+use types::{ServerId, Zxid};
 
 impl<P: Payload> Zab<P> {
     /// Returns the voter configuration that a server uses in this state.
@@ -33,6 +36,21 @@ impl<P: Payload> Zab<P> {
         let voters = history.voter_config(&self.config.membership);
         mutant!(self.hooks, voters = voter_config());
         voters
+    }
+
+    /// Returns the last zxid that the service may apply and acknowledge. This is the commit point,
+    /// except that a proposed membership is held back until its activation is committed.
+    ///
+    /// Until then, an election may still need a quorum of the old membership. An operator who
+    /// stopped the old servers after an earlier acknowledgement could leave the ensemble without a
+    /// leader. The activation follows the commit of the proposal at once, so the delay is short.
+    pub fn deliverable(&self, state: &State<P>) -> Zxid {
+        let (history, committed) = (&state.storage.history, state.committed);
+        let voters = history.voter_config_at(&self.config.membership, committed);
+        let before_proposal = |(proposed, _): (Zxid, _)| history.floor(Zxid(proposed.0 - 1));
+        let zxid = voters.next.and_then(before_proposal).unwrap_or(committed);
+        mutant!(self.hooks, zxid = deliverable(committed));
+        zxid
     }
 
     /// Returns whether `servers` are a quorum of each membership in `voters`.
@@ -62,13 +80,17 @@ impl<P: Payload> Step<'_, '_, P> {
         self.is_quorum(&others.union(&ServerSet::of(self.me)))
     }
 
-    /// Returns whether the service must not submit `txn` now. Only one reconfiguration may be in
-    /// flight, and only the leader itself activates it.
-    pub(crate) fn conflicts_with_reconfiguration(&self, txn: &P::Txn) -> bool {
+    /// Returns the reason if the service must not submit `txn` now. Only one reconfiguration may be
+    /// in flight, and only the leader itself activates it.
+    pub(crate) fn check_membership_change(&self, txn: &P::Txn) -> Result<(), Ignored> {
+        let is_changing = || self.voter_config().next.is_some();
         match P::change(txn) {
-            None => false,
-            Some(Change::Propose(_)) => self.voter_config().next.is_some(),
-            Some(Change::Activate) => true,
+            Some(Change::Activate) => Err(Ignored::MembershipChanging),
+            Some(Change::Propose(_)) if is_changing() => Err(Ignored::MembershipChanging),
+            Some(Change::Propose(next)) if !self.is_ready_for(&next) => {
+                Err(Ignored::VotersNotReady)
+            }
+            Some(Change::Propose(_)) | None => Ok(()),
         }
     }
 

@@ -36,13 +36,14 @@ const UNBOUNDED_STATES: &str = "30000";
 
 /// The arguments of each run, longest run first. Each run uses one thread, because concurrent
 /// threads would lose counts.
-const RUNS: [&[&str]; 11] = [
+const RUNS: [&[&str]; 12] = [
     &["run", "zab"],
     &["run", "unbounded"],
     &["live", "zab"],
     &["run", "ensemble"],
     &["run", "election"],
     &["run", "replaced"],
+    &["run", "joining"],
     &["run", "alone"],
     &["live", "ensemble"],
     &["live", "election"],

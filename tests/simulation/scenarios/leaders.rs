@@ -170,13 +170,13 @@ fn lose_leader(world: &mut World, act: impl FnOnce(&mut World, u8)) {
     world.direct_clients(Workload::Writes, Some(follower));
     let since = world.now;
     act(world, leader);
-check_outage(world, since, OUTAGE);
+    check_outage(world, since, OUTAGE);
 }
 
 /// Checks that writes resume, and that no gap between acknowledgements after `since` exceeds
 /// `limit`.
 pub fn check_outage(world: &mut World, since: Instant, limit: Duration) {
-world.advance(2 * limit);
+    world.advance(2 * limit);
     world.await_responses("writes are acknowledged again");
     let latencies = world.clients.iter().flat_map(|client| &client.took);
     let mut moments: Vec<Instant> = latencies

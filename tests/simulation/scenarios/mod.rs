@@ -13,6 +13,7 @@ mod directories;
 mod health;
 mod histories;
 mod leaders;
+mod membership;
 mod slow_learners;
 #[cfg(test)]
 mod tests;
@@ -121,6 +122,9 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("leader-removed", RECONFIGURABLE, leaders::removed),
     scenario("leader-demoted", RECONFIGURABLE, leaders::demoted),
     scenario("leader-unknown", RECONFIGURABLE, leaders::unknown),
+    scenario("joiner-outlives-the-leader", RECONFIGURABLE, membership::joiner_outlives_the_leader),
+    scenario("leader-removal-acknowledged", RECONFIGURABLE, membership::removal_of_the_leader_is_acknowledged),
+    scenario("old-voters-stopped", RECONFIGURABLE, membership::old_voters_stopped),
     scenario("forged-datagram", ENCRYPTED, leaders::forged_datagram),
     scenario("hung-disk-loses-the-election", USUAL_TICKS, health::hung_disk_loses_the_election),
     scenario("hung-leader-is-replaced", USUAL_TICKS, health::hung_leader_is_replaced),

@@ -28,7 +28,9 @@ pub fn hung_disk(world: &mut World) {
     }
     let unsaved = zab(world, sid).summary().last_zxid.0 - zab(world, sid).durable().last_zxid.0;
     if unsaved > 2000 {
-        world.fail(format!("server {sid} has {unsaved} transactions that are not durable"));
+        world.fail(format!(
+            "server {sid} has {unsaved} transactions that are not durable"
+        ));
     }
     if zab(world, leader).learners().contains(ServerId(sid)) {
         world.fail(format!("server {sid} counts as synchronized"));

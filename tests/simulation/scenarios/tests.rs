@@ -126,16 +126,18 @@ fn run(seeds: Range<u64>, servers: u8, network: fn() -> Network, crashes: Crashe
 
 #[test]
 fn health_scenarios_detect_their_mutants() {
-for (name, mutant) in [
-("first-save-hangs", Mutant::StalledDiskLeads),
-("hung-leader-is-replaced", Mutant::StalledDiskLeads),
-("successor-hangs", Mutant::TransferWaitsForSuccessor),
-("third-server-is-let-in", Mutant::LateVoterIgnored),
-] {
-let scenario = super::SCENARIOS.iter().find(|scenario| scenario.name == name);
-let result = scenario.expect("the scenario exists").run(1, mutant);
-assert!(result.is_err(), "{name}");
-}
+    for (name, mutant) in [
+        ("first-save-hangs", Mutant::StalledDiskLeads),
+        ("hung-leader-is-replaced", Mutant::StalledDiskLeads),
+        ("successor-hangs", Mutant::TransferWaitsForSuccessor),
+        ("third-server-is-let-in", Mutant::LateVoterIgnored),
+    ] {
+        let scenario = super::SCENARIOS
+            .iter()
+            .find(|scenario| scenario.name == name);
+        let result = scenario.expect("the scenario exists").run(1, mutant);
+        assert!(result.is_err(), "{name}");
+    }
 }
 
 #[test]

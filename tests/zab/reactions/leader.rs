@@ -85,6 +85,7 @@ fn ack(epoch: u32, zxid: Zxid) -> Message<Numbers> {
     Message::Ack(zab::Ack {
         epoch: Epoch(epoch),
         zxid,
+        recovering: false,
     })
 }
 

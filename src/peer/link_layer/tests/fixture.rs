@@ -11,7 +11,8 @@ use std::time::Instant;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::{
-Broadcast, Difference, Entry, Follower, Leader, Lineage, Message, Role, Stage, State, StateSummary, Storage, Zab,
+    Broadcast, Difference, Entry, Follower, Leader, Lineage, Message, Role, Stage, State,
+    StateSummary, Storage, Zab,
 };
 use znode::{SessionId, Txn, TxnBody};
 
@@ -82,6 +83,7 @@ impl Fixture {
             progress: BTreeMap::new(),
             recovering: BTreeMap::new(),
             incarnations: BTreeMap::new(),
+            unconfirmed: Default::default(),
             established: false,
         });
         Self::new(Role::Leading(Leader {
@@ -103,9 +105,9 @@ impl Fixture {
 
     /// Builds the actor state.
     pub fn state(&self) -> State<ZooKeeper> {
-    let mut state = State::restored(self.storage.clone(), self.role.clone());
+        let mut state = State::restored(self.storage.clone(), self.role.clone());
         state.links = self.links;
-    state
+        state
     }
 
     /// Sends a message from the actor to `PEER`.
@@ -141,16 +143,13 @@ impl Fixture {
     }
 
     pub fn arrival(&mut self) -> Option<Arrival> {
-        self.link_layer
-            .next_arrival(&self.zab, &self.state())
+        self.link_layer.next_arrival(&self.zab, &self.state())
     }
 
     /// Returns whether the link layer needs another loop iteration immediately.
     pub fn is_ready(&self) -> bool {
         self.link_layer.deadline(self.now, &self.state()) == Some(self.now)
     }
-
-    
 }
 
 fn address(server: ServerId) -> SocketAddr {
@@ -195,11 +194,7 @@ pub fn sync(bytes: usize) -> PeerMsg {
     }))
 }
 
-
-
 pub fn ack(epoch: Epoch) -> PeerMsg {
     let zxid = zxid(1);
-    PeerMsg::Zab(Message::Ack(zab::Ack { epoch, zxid }))
+    PeerMsg::Zab(Message::Ack(zab::Ack::new(epoch, zxid)))
 }
-
-

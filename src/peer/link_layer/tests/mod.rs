@@ -13,12 +13,12 @@ const LONG: usize = 1 << 20;
 
 #[test]
 fn transaction_is_queued_once_and_a_long_queue_is_reported() {
-let mut fixture = Fixture::leading();
-fixture.send(&proposal(1, CONGESTED_BYTES / 2));
-fixture.send(&proposal(1, CONGESTED_BYTES / 2));
-assert_eq!(fixture.link_layer.congested(), ServerSet::EMPTY);
-fixture.send(&proposal(2, CONGESTED_BYTES / 2));
-assert_eq!(fixture.link_layer.congested(), ServerSet::of(PEER));
+    let mut fixture = Fixture::leading();
+    fixture.send(&proposal(1, CONGESTED_BYTES / 2));
+    fixture.send(&proposal(1, CONGESTED_BYTES / 2));
+    assert_eq!(fixture.link_layer.congested(), ServerSet::EMPTY);
+    fixture.send(&proposal(2, CONGESTED_BYTES / 2));
+    assert_eq!(fixture.link_layer.congested(), ServerSet::of(PEER));
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn lost_link_is_reported_immediately_if_the_actor_knows_its_links() {
     assert!(fixture.is_ready());
     assert!(matches!(fixture.arrival(), Some(Arrival::Links(up)) if up.is_empty()));
     fixture.links = Some(ServerSet::EMPTY);
-    
+
     assert!(!fixture.is_ready());
 }
 

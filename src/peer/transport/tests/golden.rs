@@ -208,8 +208,11 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
     });
     let others = [
         Message::Notice(zab::Notice::NotLeading(Some(EPOCH))),
-Message::Notice(zab::Notice::Leading { round, established: true }),
-Message::FollowerInfo(zab::FollowerInfo {
+        Message::Notice(zab::Notice::Leading {
+            round,
+            established: true,
+        }),
+        Message::FollowerInfo(zab::FollowerInfo {
             accepted_epoch: EPOCH,
         }),
         Message::NewEpoch(zab::NewEpoch {
@@ -241,6 +244,7 @@ Message::FollowerInfo(zab::FollowerInfo {
         Message::Ack(zab::Ack {
             epoch: EPOCH,
             zxid: ZXID,
+            recovering: false,
         }),
         Message::Commit(zab::Commit {
             epoch: EPOCH,
@@ -252,7 +256,12 @@ Message::FollowerInfo(zab::FollowerInfo {
             after: AFTER,
             entry: entry(TxnBody::Activate),
         }),
-        Message::Fetch(zab::Fetch { epoch: EPOCH, after: AFTER, through: ZXID, window_bytes: 1 << 20 }),
+        Message::Fetch(zab::Fetch {
+            epoch: EPOCH,
+            after: AFTER,
+            through: ZXID,
+            window_bytes: 1 << 20,
+        }),
     ];
     let all = notifications.into_iter().chain(syncs).chain(rejections);
     all.chain(others).chain(proposals).collect()

@@ -29,11 +29,11 @@ fn transmitted(transport: &mut Transport, now: Instant) -> Vec<Vec<u8>> {
 fn is_accepted(transport: &mut Transport, sender: ServerId, from: SocketAddr) -> bool {
     let mut datagram = Vec::new();
     wire::begin_messages(&mut datagram, sender);
-wire::push_message(&mut datagram, b"message");
-wire::seal(&mut datagram);
-let mut is_delivered = false;
-transport.on_datagram(Instant::now(), from, &datagram, |_, _| is_delivered = true);
-is_delivered
+    wire::push_message(&mut datagram, b"message");
+    wire::seal(&mut datagram);
+    let mut is_delivered = false;
+    transport.on_datagram(Instant::now(), from, &datagram, |_, _| is_delivered = true);
+    is_delivered
 }
 
 #[test]

@@ -169,9 +169,10 @@ fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
             epoch: Epoch(1),
             initial: Zxid::ZERO,
             acked: BTreeMap::new(),
-progress: BTreeMap::new(),
+            progress: BTreeMap::new(),
             recovering: BTreeMap::new(),
             incarnations: BTreeMap::new(),
+            unconfirmed: Default::default(),
             established,
         });
         exclude(&mut server, peer)

@@ -53,9 +53,10 @@ fn established(voter: u8, caught_up_at: Zxid) -> TestServer {
         epoch: Epoch(1),
         initial: Zxid::ZERO,
         acked: BTreeMap::new(),
-progress: BTreeMap::new(),
+        progress: BTreeMap::new(),
         recovering: BTreeMap::from([(ServerId(voter), caught_up_at)]),
         incarnations: BTreeMap::new(),
+        unconfirmed: Default::default(),
         established: true,
     }));
     let storage = &mut server.state.to_mut().storage;
@@ -167,7 +168,7 @@ fn noop_is_proposed_after_catching_up_and_after_a_commit() {
 fn recovering_voter_receives_the_noop_once() {
     let mut server = established(2, NOT_CAUGHT_UP);
     let (epoch, zxid) = (Epoch(1), at(1));
-    let _ = server.step().on_ack(ServerId(2), Ack { epoch, zxid });
+    let _ = server.step().on_ack(ServerId(2), Ack::new(epoch, zxid));
     let proposals = server
         .sent()
         .filter(|message| matches!(message, Message::Propose(_)));

@@ -81,8 +81,14 @@ fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
     for (ended, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
         ensemble.world.iterate(leader, |server| {
             let notice = PeerMsg::Zab(Message::Notice(Notice::NotLeading(Some(ended))));
-let (now, bytes) = (server.io.now, encode(&notice).expect("the message is small"));
-server.link_layer.transport.send(now, ServerId(follower), None, bytes);
+            let (now, bytes) = (
+                server.io.now,
+                encode(&notice).expect("the message is small"),
+            );
+            server
+                .link_layer
+                .transport
+                .send(now, ServerId(follower), None, bytes);
         });
         ensemble.run_ms(1);
         assert_eq!(ensemble.state(follower).serving(), still_serves, "{ended}");
@@ -124,18 +130,17 @@ fn prospective_leader_that_loses_its_last_follower_joins_the_next_election() {
 
 #[test]
 fn sole_voter_waits_for_its_disk_beyond_init_limit() {
-    
     let alone = Settings {
         servers: 1,
         ..LOOPBACK
     };
     let mut ensemble = Ensemble::start(alone, 1);
     ensemble.world.kill(1);
-ensemble.world.machine(1).flush = std::time::Duration::from_secs(25);
-ensemble.world.start(1);
-let epoch = ensemble.state(1).zab().epoch();
-// The server saves its promise, and then the epoch.
-ensemble.run_ms(60_000);
-assert_eq!(ensemble.leaders(), [1]);
-assert_eq!(ensemble.state(1).zab().epoch(), epoch);
+    ensemble.world.machine(1).flush = std::time::Duration::from_secs(25);
+    ensemble.world.start(1);
+    let epoch = ensemble.state(1).zab().epoch();
+    // The server saves its promise, and then the epoch.
+    ensemble.run_ms(60_000);
+    assert_eq!(ensemble.leaders(), [1]);
+    assert_eq!(ensemble.state(1).zab().epoch(), epoch);
 }

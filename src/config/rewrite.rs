@@ -1,0 +1,246 @@
+//! Writes a member list to the configuration files, in the layout that ZooKeeper uses.
+//!
+//! The list goes to `zoo.cfg.dynamic.VERSION`, and `zoo.cfg` refers to that file. Each file is
+//! replaced atomically, and `zoo.cfg` is replaced last. After a crash, the files therefore hold
+//! either the old list or the new one.
+//!
+//! Spec: `spec/9-reconfiguration.md`. Differs from ZooKeeper: D45 in `spec/deviations.toml`.
+
+use crate::keys::{self, DYNAMIC_FILE};
+use crate::properties;
+use members::{Draft, Endpoint, Members};
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use types::ServerId;
+
+/// The configuration file from which a server was started.
+#[derive(Clone, Debug)]
+pub struct ConfigFile {
+    path: PathBuf,
+    /// A command-line key that would conflict with a rewritten file at the next start.
+    conflict: Option<String>,
+}
+
+impl ConfigFile {
+    /// Takes the same arguments as [`Config::load_with`](crate::Config::load_with).
+    pub fn new(path: &Path, options: &[String]) -> Self {
+        let names = options.iter().filter_map(|option| option.split('=').next());
+        let mut names = names.map(keys::canonical);
+        let conflict = names.find(|key| Draft::knows(key) || key.starts_with("clientPort"));
+        Self {
+            path: path.to_owned(),
+            conflict: conflict.map(str::to_owned),
+        }
+    }
+
+    /// Returns the path of the static file.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Makes the files name `members`, unless they already do. The list must contain the server
+    /// `me`. `client` is the address at which that server accepts plaintext clients.
+    ///
+    /// The first rewrite copies the static file to `zoo.cfg.bak`.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be replaced, if the static file has no write permission, or if the
+    /// command line sets members or the client port. The files then still name the earlier list.
+    pub fn write_members(
+        &self,
+        members: &Members,
+        me: ServerId,
+        client: Option<&Endpoint>,
+    ) -> io::Result<()> {
+        if let Some(key) = &self.conflict {
+            return Err(io::Error::other(format!("the command line sets {key}")));
+        }
+        // A rename would succeed in a writable directory, against the wish of the operator.
+        let permissions = fs::metadata(&self.path)?.permissions();
+        if permissions.readonly() {
+            return Err(io::Error::other("the file is read-only"));
+        }
+        let version = members.version().unwrap_or_default().0;
+        let dynamic = with_suffix(&self.path, &format!(".dynamic.{version:x}"));
+        let dynamic = std::path::absolute(dynamic)?;
+        let list = members.lines();
+        let mut lines: Vec<&str> = list.lines().collect();
+        lines.sort_unstable();
+
+        let old = fs::read_to_string(&self.path)?;
+        let listed = members
+            .servers()
+            .get(&me)
+            .and_then(|own| own.client.as_ref());
+        let new = static_text(&old, &dynamic, listed, client);
+        let write = |path: &Path, text: &str| replace_file(path, text, Some(&permissions));
+        write(&dynamic, &lines.join("\n"))?;
+        if !properties::parse(&old)
+            .iter()
+            .any(|found| found.key == DYNAMIC_FILE)
+        {
+            write(&with_suffix(&self.path, ".bak"), &old)?;
+        }
+        write(&self.path, &new)
+    }
+}
+
+/// Returns the static file `old` without the keys that the file `dynamic` replaces. `listed` is the
+/// client address in this server's line, and `client` is the one that it uses.
+fn static_text(
+    old: &str,
+    dynamic: &Path,
+    listed: Option<&Endpoint>,
+    client: Option<&Endpoint>,
+) -> String {
+    let old = old.trim_start_matches('\u{feff}');
+    let old = old.replace("\r\n", "\n").replace('\r', "\n");
+    let found = properties::parse(&old);
+    let is_replaced = |key: &str| match key {
+        DYNAMIC_FILE | "peerType" => true,
+        "clientPort" => listed.is_some(),
+        // Without this key, a line that names no host would open the port on all addresses.
+        "clientPortAddress" => listed.is_some_and(|listed| !listed.host.is_empty()),
+        _ => Draft::knows(key),
+    };
+    let (mut text, mut is_kept, mut continues) = (String::new(), true, false);
+    for (number, line) in (1..).zip(old.lines()) {
+        let starts = found.iter().find(|property| property.line == number);
+        if !continues {
+            is_kept = starts.is_none_or(|property| !is_replaced(keys::canonical(&property.key)));
+        }
+        continues = (continues || starts.is_some()) && properties::is_continued(line);
+        if is_kept {
+            text.extend([line, "\n"]);
+        }
+    }
+    if continues && is_kept {
+        text.push('\n'); // The last value must not continue into the lines below.
+    }
+    // The client address may have come from this server's earlier line.
+    let has = |key| found.iter().any(|found| keys::canonical(&found.key) == key);
+    if let Some(Endpoint { host, port }) = client.filter(|_| listed.is_none() && !has("clientPort"))
+    {
+        text += &format!("clientPort={port}\n");
+        if !host.is_empty() && !has("clientPortAddress") {
+            text += &format!("clientPortAddress={host}\n");
+        }
+    }
+    let dynamic = dynamic.display().to_string().replace('\\', "\\\\");
+    format!("{text}{DYNAMIC_FILE}={dynamic}\n")
+}
+
+/// Replaces a file atomically and durably, unless it already contains `text`.
+///
+/// # Errors
+/// Fails if the file or its directory cannot be written. No temporary file remains.
+pub fn replace_file(path: &Path, text: &str, permissions: Option<&Permissions>) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|found| found == text.as_bytes()) {
+        return Ok(());
+    }
+    // Several servers may share one configuration file.
+    let temporary = with_suffix(path, &format!(".{}.tmp", std::process::id()));
+    let replace = || {
+        let mut file = File::create(&temporary)?;
+        // The text may contain passwords, so the permissions come first.
+        permissions.map_or(Ok(()), |wanted| file.set_permissions(wanted.clone()))?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    };
+    replace().inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Config;
+    use std::os::unix::fs::PermissionsExt;
+    use types::Zxid;
+
+    const ME: ServerId = ServerId(1);
+
+    fn list(own: &str, version: u64) -> Members {
+        let text = format!("server.1=a:1:2{own}\nserver.10=b:1:2:observer;3\nserver.2=c:1:2;3");
+        Members::parse(&text).unwrap().proposed_at(Zxid(version))
+    }
+
+    #[test]
+    fn rewritten_files_have_zookeepers_layout_and_load_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, shown) = (dir.path().join("zoo.cfg"), dir.path().display());
+        let kept = format!("# A comment \\\ndataDir={shown}\n");
+        let old = format!(
+            "{kept}clientPort=5\nserver.1=a:\\\n  1:2\r\nserver.2=c:1:2\npeerType=participant"
+        );
+        fs::write(&path, &old).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
+        let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
+        let load = || Config::load_with(&path, &["myid=1".to_owned()]).unwrap();
+        let (file, host) = (ConfigFile::new(&path, &[]), "a".to_owned());
+        let client = Endpoint { host, port: 6 };
+
+        file.write_members(&list(";a:6", 0x1_0000_000a), ME, Some(&client))
+            .unwrap();
+        let pointer = format!("dynamicConfigFile={shown}/zoo.cfg.dynamic.10000000a\n");
+        assert_eq!(read("zoo.cfg"), kept + &pointer);
+        assert_eq!(
+            read("zoo.cfg.dynamic.10000000a"),
+            "server.10=b:1:2:observer;0.0.0.0:3\nserver.1=a:1:2:participant;a:6\n\
+             server.2=c:1:2:participant;0.0.0.0:3"
+        );
+        assert_eq!(load().client_port, Some(6));
+
+        // The next list has no client port for this server, so the static file needs one again.
+        file.write_members(&list("", 0x2_0000_0001), ME, Some(&client))
+            .unwrap();
+        let config = load();
+        assert_eq!(
+            (config.client_address.as_deref(), config.client_port),
+            (Some("a"), Some(6))
+        );
+        assert_eq!(read("zoo.cfg.bak"), old);
+        for entry in fs::read_dir(dir.path()).unwrap() {
+            let mode = entry.unwrap().metadata().unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600);
+        }
+    }
+
+    #[test]
+    fn client_host_stays_if_the_line_names_none() {
+        let (host, old) = (String::new(), "clientPort=5\nclientPortAddress=a\\");
+        let text = static_text(
+            old,
+            Path::new("/d"),
+            Some(&Endpoint { host, port: 6 }),
+            None,
+        );
+        assert_eq!(text, "clientPortAddress=a\\\n\ndynamicConfigFile=/d\n");
+    }
+
+    #[test]
+    fn read_only_file_and_members_on_the_command_line_prevent_a_rewrite() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("zoo.cfg");
+        fs::write(&path, "").unwrap();
+        let write = |options: &[String]| {
+            let written = ConfigFile::new(&path, options).write_members(&list("", 1), ME, None);
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+            written.unwrap_err().to_string()
+        };
+        assert_eq!(
+            write(&["server.1=a:1:2".to_owned()]),
+            "the command line sets server.1"
+        );
+        fs::set_permissions(&path, Permissions::from_mode(0o444)).unwrap();
+        assert_eq!(write(&[]), "the file is read-only");
+    }
+}

@@ -1,0 +1,359 @@
+//! Keeps the configuration files and the member list in the history consistent.
+//!
+//! The history decides who votes, and it also holds the addresses. An address in the configuration
+//! files replaces the stored one only if an operator has *edited* it. The server recognizes an edit
+//! with a record in its data directory, which lists the addresses that it already knows. A file that
+//! is outdated, read-only or generated anew at each start contains only known addresses.
+//!
+//! After each reconfiguration, a background thread updates the record and then the files.
+//!
+//! Spec: `spec/9-reconfiguration.md`. Differs from ZooKeeper: D45 and D126 in
+//! `spec/deviations.toml`.
+
+use config::{Config, ConfigFile, replace_file};
+use members::{Address, Endpoint, Members, Move, Moves, PeerAddress};
+use serde::{Deserialize, Serialize};
+use service::replica::State;
+use service::{ZooKeeper, reconfig};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+use types::{ServerId, Zxid};
+use zab::History;
+
+/// The name of the record in `dataDir`, next to `myid`.
+const RECORD_FILE: &str = "addresses.json";
+/// The maximum number of addresses of one kind that the record keeps for a server.
+const MAX_KNOWN_ADDRESSES: usize = 16;
+
+type Servers = BTreeMap<ServerId, PeerAddress>;
+
+/// What a server remembers about the addresses in its configuration files.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Record {
+    /// For each server, the addresses that an operator last entered, and those that this server has
+    /// used since. They are in that order.
+    known: Vec<(ServerId, Address)>,
+    /// The edits that the history does not contain yet.
+    moves: Moves,
+}
+
+impl Record {
+    /// Reads the record. Without one, every address in the files counts as an edit.
+    fn read(path: &Path) -> Self {
+        let Ok(bytes) = std::fs::read(path) else {
+            return Self::default();
+        };
+        let record = serde_json::from_slice(&bytes).map_err(|error| error.to_string());
+        let is_empty = |one: &Move| one.to == Address::Peers(Vec::new());
+        let record =
+            record.and_then(
+                |record: Self| match record.moves.as_slice().iter().any(is_empty) {
+                    true => Err("a server has no peer address".to_owned()),
+                    false => Ok(record),
+                },
+            );
+        record.unwrap_or_else(|error| {
+            tracing::warn!(file = %path.display(), %error, "ignoring damaged address record; using the addresses in the configuration file");
+            Self::default()
+        })
+    }
+
+    fn write(&self, path: &Path) {
+        let text = serde_json::to_string_pretty(self).map_err(std::io::Error::from);
+        if let Err(error) = text.and_then(|text| replace_file(path, &text, None)) {
+            tracing::warn!(file = %path.display(), %error, "cannot write address record; keep the addresses in the configuration file up to date");
+        }
+    }
+
+    /// Turns the edited addresses in `configured` into moves. `used` has the addresses that the
+    /// server `me` would use without these edits.
+    fn on_files_read(&mut self, me: ServerId, configured: &Servers, used: &Servers) {
+        for (server, to) in addresses(configured) {
+            let is_known = self.known.contains(&(server, to.clone()));
+            if is_known || to.is_wildcard() && server != me {
+                continue;
+            }
+            let is_comparable =
+                |(id, old): &(ServerId, Address)| *id == server && old.is_same_kind(&to);
+            let current = addresses(used)
+                .find(is_comparable)
+                .map(|(_, address)| address);
+            if current.as_ref() != Some(&to) {
+                let earlier = self.known.extract_if(.., |entry| is_comparable(entry));
+                let from: Vec<_> = earlier.map(|(_, address)| address).chain(current).collect();
+                if !from.is_empty() {
+                    let to = to.clone();
+                    self.moves.insert(Move { server, from, to });
+                }
+            }
+            self.remember(server, to);
+        }
+    }
+
+    fn remember(&mut self, server: ServerId, address: Address) {
+        let is_comparable =
+            |(id, old): &(ServerId, Address)| *id == server && old.is_same_kind(&address);
+        let indexes = (0..self.known.len()).filter(|index| is_comparable(&self.known[*index]));
+        let indexes: Vec<usize> = indexes.collect();
+        if indexes.iter().all(|index| self.known[*index].1 != address) {
+            if indexes.len() >= MAX_KNOWN_ADDRESSES {
+                // The first one stays, because a generated file may contain it forever.
+                self.known.remove(indexes[1]);
+            }
+            self.known.push((server, address));
+        }
+    }
+}
+
+fn addresses(servers: &Servers) -> impl Iterator<Item = (ServerId, Address)> {
+    let of_line = |(&id, line)| Address::all_of(line).map(move |address| (id, address));
+    servers.iter().flat_map(of_line)
+}
+
+/// The configuration files of a running server, and its record of them.
+pub(crate) struct MemberFiles {
+    me: ServerId,
+    record: Record,
+    record_path: PathBuf,
+    /// The file to rewrite. As in ZooKeeper, there is none without `reconfigEnabled`.
+    file: Option<ConfigFile>,
+    /// The address at which this server accepts plaintext clients.
+    client: Option<Endpoint>,
+    /// The member list that was last handed to a writer.
+    written: Option<Members>,
+    /// The snapshot, the last membership change and the number of moves at the last check.
+    checked: Option<(Zxid, Zxid, usize)>,
+    /// The latest writer. It returns whether the server has warned about an unwritable file.
+    writer: Option<JoinHandle<bool>>,
+}
+
+impl MemberFiles {
+    /// Compares the files with the recovered history. Sets the addresses in `config` on which this
+    /// server listens to the result, so that it never binds a port that it has left. Returns
+    /// `None` for a standalone server.
+    pub(crate) fn open(
+        config: &mut Config,
+        file: ConfigFile,
+        history: &History<ZooKeeper>,
+    ) -> Option<Self> {
+        let listed = config.members.as_ref()?.servers().clone();
+        let record_path = config.data_dir.join(RECORD_FILE);
+        let mut record = Record::read(&record_path);
+        let mut configured = listed.clone();
+        let own = configured.get_mut(&config.my_id)?;
+        own.client = own.client.take().or(client_address(config));
+
+        let stored = |moves: &Moves| reconfig::servers(None, history, moves);
+        record.on_files_read(config.my_id, &configured, &stored(&record.moves));
+        let used = stored(&record.moves);
+        for (server, address) in addresses(&used) {
+            record.remember(server, address);
+        }
+        if config.service.reconfig || !used.is_empty() {
+            record.write(&record_path);
+        }
+        log_outdated(&listed, &used, &record_path);
+        if let Some(own) = used.get(&config.my_id) {
+            listen_at(config, own, &listed[&config.my_id], &record);
+        }
+        Some(Self {
+            me: config.my_id,
+            record,
+            record_path,
+            file: config.service.reconfig.then_some(file),
+            client: client_address(config),
+            written: None,
+            checked: None,
+            writer: None,
+        })
+    }
+
+    /// Returns the edits that the history does not contain yet.
+    pub(crate) fn moves(&self) -> &Moves {
+        &self.record.moves
+    }
+
+    /// Starts writing the member list if it has changed. The list must be active and durable here,
+    /// so that the files are never ahead of the history.
+    pub(crate) fn on_iteration(&mut self, state: &State) {
+        let (zab, service) = (state.zab(), state.service());
+        let history = &zab.storage().history;
+        let changed = history.changes().last();
+        let changed = changed.map_or(history.snapshot().zxid, |(zxid, _)| *zxid);
+        let key = Some((
+            history.snapshot().zxid,
+            changed,
+            service.moves().as_slice().len(),
+        ));
+        let is_settled =
+            || service.is_serving() && changed <= service.applied().min(zab.durable().last_zxid);
+        if self.checked == key || !is_settled() {
+            return;
+        }
+        self.checked = key;
+        let Some(agreed) = reconfig::agreed(service.tree()) else {
+            if self.record.moves != Moves::default() {
+                // The files still define the members, so no edit has anything to replace.
+                self.record.moves = Moves::default();
+                self.write(None);
+            }
+            return;
+        };
+        let members = service.moves().apply_public(&agreed);
+        if self.written.as_ref() == Some(&members) && self.record.moves == *service.moves() {
+            return;
+        }
+        self.record.moves = service.moves().clone();
+        for (server, address) in addresses(members.servers()) {
+            self.record.remember(server, address);
+        }
+        let own = members.servers().get(&self.me);
+        self.client = own
+            .and_then(|own| own.client.clone())
+            .or(self.client.take());
+        self.written = Some(members.clone());
+        // A server cannot start from a list that lacks its own line.
+        self.write(own.is_some().then(|| members.clone()));
+    }
+
+    /// Writes the record and then `members`, on a new thread that waits for the previous one.
+    fn write(&mut self, members: Option<Members>) {
+        let (record, path) = (self.record.clone(), self.record_path.clone());
+        let (me, client, previous) = (self.me, self.client.clone(), self.writer.take());
+        let job = self.file.clone().zip(members);
+        let write = move || {
+            let has_warned = previous.is_some_and(|writer| writer.join().unwrap_or_default());
+            record.write(&path);
+            let Some((file, members)) = job else {
+                return has_warned;
+            };
+            let result = file.write_members(&members, me, client.as_ref());
+            if let Some(error) = result.as_ref().err().filter(|_| !has_warned) {
+                tracing::warn!(
+                    file = %file.path().display(),
+                    %error,
+                    hint = "copy the server lines from /zookeeper/config into the file before this server starts with an empty disk",
+                    "cannot write the member list to the configuration file; using the list in the data directory"
+                );
+            }
+            has_warned || result.is_err()
+        };
+        match std::thread::Builder::new()
+            .name("config-writer".to_owned())
+            .spawn(write)
+        {
+            Ok(writer) => self.writer = Some(writer),
+            Err(error) => tracing::warn!(%error, "cannot start a thread to write the member list"),
+        }
+    }
+}
+
+impl Drop for MemberFiles {
+    /// Lets the last write finish before the process exits.
+    fn drop(&mut self) {
+        drop(self.writer.take().map(JoinHandle::join));
+    }
+}
+
+/// Logs each line in the files that the server does not use, and how to enforce it.
+fn log_outdated(listed: &Servers, used: &Servers, path: &Path) {
+    for (id, line) in used.iter().filter(|(id, _)| listed.contains_key(id)) {
+        let is_outdated =
+            |old: Address| !old.is_wildcard() && !Address::all_of(line).any(|new| new == old);
+        if Address::all_of(&listed[id]).any(is_outdated) {
+            tracing::info!(
+                server = id.0,
+                configured = %listed[id],
+                used = %line,
+                hint = format!("to use the configured address, remove {} and restart", path.display()),
+                "a reconfiguration has replaced an address in the configuration file"
+            );
+        }
+    }
+}
+
+/// Makes `config` listen on the addresses in the line `own`, which replaces `configured`.
+fn listen_at(config: &mut Config, own: &PeerAddress, configured: &PeerAddress, record: &Record) {
+    let me = config.my_id;
+    // The stored address of a server that listed itself as 0.0.0.0 may not be a local one.
+    let was_wildcard = |(id, address): &(ServerId, Address)| *id == me && address.is_wildcard();
+    config.peers.listen_on_all_ips |=
+        !own.peer().is_wildcard() && record.known.iter().any(was_wildcard);
+    if let Some(Endpoint { host, port }) = &own.client {
+        config.client_port = Some(*port);
+        let had_host = configured
+            .client
+            .as_ref()
+            .is_some_and(|client| !client.host.is_empty());
+        if had_host || !host.is_empty() {
+            config.client_address = Some(host.clone()).filter(|host| !host.is_empty());
+        }
+    }
+}
+
+/// Returns the address of the plaintext client port, unless the operating system chooses the port.
+fn client_address(config: &Config) -> Option<Endpoint> {
+    let port = config.client_port.filter(|port| *port > 0)?;
+    let host = config.client_address.clone().unwrap_or_default();
+    let host = Some(Endpoint { host, port }).filter(|endpoint| !endpoint.is_wildcard());
+    Some(host.unwrap_or(Endpoint {
+        host: String::new(),
+        port,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ME: ServerId = ServerId(1);
+
+    fn list(host: &str) -> Members {
+        Members::parse(&format!("server.1={host}:1:2;3\nserver.2=other:1:2;3")).unwrap()
+    }
+
+    /// Starts a server whose file and history name these hosts, and returns the host that it uses.
+    fn start(record: &mut Record, file: &str, history: &str) -> String {
+        let used = |record: &Record| record.moves.apply(&list(history)).servers().clone();
+        record.on_files_read(ME, list(file).servers(), &used(record));
+        for (server, address) in addresses(&used(record)) {
+            record.remember(server, address);
+        }
+        *record = serde_json::from_str(&serde_json::to_string(record).unwrap()).unwrap();
+        used(record)[&ME].peer().host.clone()
+    }
+
+    #[test]
+    fn only_an_edit_overrides_the_history() {
+        let record = &mut Record::default();
+        let steps = [
+            ("a", "a", "a", "the first start"),
+            ("a", "b", "b", "the file is read-only"),
+            ("b", "c", "c", "the file is one reconfiguration behind"),
+            ("a", "c", "c", "the file is generated anew"),
+            ("d", "c", "d", "an operator edits the file"),
+            ("d", "c", "d", "the edit is not stored yet"),
+            ("d", "b", "d", "the history is older than the edit"),
+            ("d", "e", "e", "a later reconfiguration"),
+            ("a", "e", "a", "the server moves back"),
+            ("f", "e", "f", "a second edit before the first is stored"),
+            ("e", "e", "e", "the operator reverts both"),
+        ];
+        for (file, history, expected, why) in steps {
+            assert_eq!(start(record, file, history), expected, "{why}");
+        }
+        assert_eq!(start(&mut Record::default(), "a", "b"), "a", "no record");
+    }
+
+    #[test]
+    fn record_is_bounded_and_keeps_the_address_of_a_generated_file() {
+        let record = &mut Record::default();
+        start(record, "a", "a");
+        for number in 0..3 * MAX_KNOWN_ADDRESSES {
+            let host = format!("host{number}");
+            assert_eq!(start(record, "a", &host), host);
+        }
+        assert_eq!(record.known.len(), MAX_KNOWN_ADDRESSES + 3);
+    }
+}

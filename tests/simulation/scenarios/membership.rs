@@ -1,0 +1,108 @@
+//! Scenarios about the moment at which a reconfiguration is acknowledged.
+
+use super::{CLIENTS, SECOND, SOON};
+use crate::World;
+use crate::client::Workload;
+use crate::machine::line;
+use jute::{Reconfiguration, Request};
+use service::reconfig;
+use std::time::Duration;
+use types::ServerId;
+
+/// A fourth server with a slow disk is added while it is still catching up. Without the leader, a
+/// quorum needs that server.
+pub fn joiner_outlives_the_leader(world: &mut World) {
+    let leader = world.leader();
+    world.direct_clients(Workload::Writes, Some(leader));
+    world.install(4, &world.members(), &line(4, false));
+    world.machine(4).flush = Duration::from_millis(60);
+    world.within(SOON, "the leader synchronizes the new server", |world| {
+        let process = world.machines[&leader].process.as_ref();
+        process.is_some_and(|process| {
+            let learners = process.event_loop.state().zab().learners();
+            learners.contains(ServerId(4))
+        })
+    });
+    reconfigure(world, leader, line(4, false), String::new());
+    continue_without(world, &[leader]);
+}
+
+/// One follower is removed and stopped together with the leader. The two other servers are a quorum
+/// only of the new membership.
+pub fn old_voters_stopped(world: &mut World) {
+    world.add_member();
+    let leader = world.leader();
+    let removed = if leader == 1 { 2 } else { 1 };
+    world.direct_clients(Workload::Writes, Some(leader));
+    reconfigure(world, leader, String::new(), removed.to_string());
+    continue_without(world, &[leader, removed]);
+}
+
+/// A follower's client removes the leader. The follower must respond before the election closes the
+/// connection.
+pub fn removal_of_the_leader_is_acknowledged(world: &mut World) {
+    let (leader, [follower, _]) = (world.leader(), world.followers());
+    world.direct_clients(Workload::Writes, Some(follower));
+    let epoch = world.oracle.epoch();
+    reconfigure(world, follower, String::new(), leader.to_string());
+    if world.oracle.epoch() != epoch {
+        world.fail("only the next leader has completed the reconfiguration".to_owned());
+    }
+}
+
+/// Requests a reconfiguration, and returns as soon as the server `sid` acknowledges it.
+fn reconfigure(world: &mut World, sid: u8, joining: String, leaving: String) {
+    let agreed = |world: &World| {
+        let process = world.machines[&sid].process.as_ref()?;
+        reconfig::agreed(process.event_loop.state().service().tree())
+    };
+    let before = agreed(world);
+    let request = Reconfiguration {
+        joining,
+        leaving,
+        members: String::new(),
+        version: -1,
+    };
+    world.ask(CLIENTS, Request::Reconfig(request));
+    let deadline = world.now + SOON;
+    while world.failure.is_none() && agreed(world) == before {
+        if world.now > deadline {
+            return world.fail("the reconfiguration was not acknowledged".to_owned());
+        }
+        world.advance(Duration::from_micros(20));
+    }
+}
+
+/// Kills all servers, which loses the datagrams in flight. Restarts all but the `lost` ones, and
+/// checks that they elect a leader.
+fn continue_without(world: &mut World, lost: &[u8]) {
+    for sid in world.sids() {
+        world.kill(sid);
+    }
+    world.advance(SECOND);
+    for sid in world.sids().into_iter().filter(|sid| !lost.contains(sid)) {
+        world.start(sid);
+    }
+    world.leader();
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::scenarios::SCENARIOS;
+    use verification::Mutant;
+
+    #[test]
+    fn early_acknowledgement_leaves_the_ensemble_without_a_leader() {
+        for (name, mutant) in [
+            ("joiner-outlives-the-leader", Mutant::JoinerNotAwaited),
+            ("old-voters-stopped", Mutant::AcknowledgedWhileJoint),
+        ] {
+            let scenario = SCENARIOS
+                .iter()
+                .find(|scenario| scenario.name == name)
+                .unwrap();
+            let failure = scenario.run(1, mutant).unwrap_err().what;
+            assert!(failure.contains("until a server leads"), "{failure}");
+        }
+    }
+}
