@@ -96,7 +96,7 @@ pub fn mutants(package: &Path, files: &[&str], options: &[String]) -> Result<Vec
     if !output.status.success() {
         let error = String::from_utf8_lossy(&output.stderr);
         return Err(format!(
-            "cargo mutants --list failed; to install it, run: cargo install cargo-mutants\n{error}"
+            "cargo mutants --list failed; install it with: cargo install --locked cargo-mutants\n{error}"
         ));
     }
     let mut mutants: Vec<Mutant> = serde_json::from_slice(&output.stdout)
