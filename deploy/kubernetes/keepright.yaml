@@ -14,6 +14,8 @@ data:
     initLimit=10
     syncLimit=5
     dataDir=/data
+    # Empty servers start a new ensemble only if every server reports that it is empty.
+    bootstrapWait=forever
     ensembleKeyFile=/key/ensemble.key
     metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
     metricsProvider.httpPort=7000

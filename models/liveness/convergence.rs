@@ -65,6 +65,7 @@ pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ("zab", Bounds::new(3, 1, 1, 0).with(OBSERVER)),
     ("zab", Bounds::new(3, 1, 0, 0).with(OBSERVER | WIPE)),
     ("replaced", Bounds::new(3, 1, 1, 0).with(WIPE)),
+    ("replaced", Bounds::new(2, 1, 0, 0).with(WIPE)),
     ("ensemble", Bounds::new(3, 1, 0, 0)),
     (
         "ensemble",

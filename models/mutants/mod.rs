@@ -13,7 +13,9 @@ use crate::bugs;
 use crate::bugs::case::{Case, case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Weights};
-use crate::zab::features::{DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE};
+use crate::zab::features::{
+    COUNTER, DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
+};
 use explore::exploration::MutantCase;
 use verification::Mutant;
 
@@ -168,6 +170,18 @@ pub const ALL: &[Case] = &[
     case("stale_commit_readmits", Mutant::StaleCommitReadmits)
         .within("replaced", Bounds::new(3, 1, 1, 1).with(WIPE))
         .violates("leader_completeness"),
+    case("bootstrap_without_search", Mutant::BootstrapWithoutSearch)
+        .within("bootstrap", Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG))
+        .violates("one_ensemble_serves"),
+    case("bootstrap_without_search", Mutant::BootstrapWithoutSearch)
+        .within("strict", Bounds::new(3, 0, 0, 0).with(WIPE))
+        .violates("one_ensemble_serves"),
+    case("intact_quorum_required", Mutant::IntactQuorumRequired)
+        .within("replaced", Bounds::new(2, 0, 0, 0).with(WIPE))
+        .violates("converges"),
+    case("lineage_gap_ignored", Mutant::LineageGapIgnored)
+        .within("replaced", Bounds::new(3, 3, 0, 0).with(COUNTER))
+        .violates("member_never_rejected"),
     case("epoch_ids_ignored", Mutant::EpochIdsIgnored)
         .within("alone", Bounds::new(3, 0, 0, 0).with(WIPE))
         .violates("standalone_writes_kept"),

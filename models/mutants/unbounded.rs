@@ -110,6 +110,9 @@ mod tests {
             [
                 "empty_disks_vote",
                 "stale_commit_readmits",
+                "bootstrap_without_search",
+                "bootstrap_without_search",
+                "lineage_gap_ignored",
                 "epoch_ids_ignored"
             ],
             "only the mutants about replaced disks need a bounded model"

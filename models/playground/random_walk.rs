@@ -37,7 +37,7 @@ fn weight(action: &Action) -> u64 {
     match action {
         Action::Flush(_) | Action::Finalize(_) | Action::Restart(_) => 40,
         Action::Elect { .. } | Action::Write(_) => 20,
-        Action::Snapshot(_) => 10,
+        Action::Snapshot(_) | Action::Contact { .. } => 10,
         Action::Crash { .. } | Action::Timeout(_) | Action::PeerTimeout { .. } => 3,
         Action::DiskError { .. }
         | Action::Wipe(_)

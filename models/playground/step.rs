@@ -69,9 +69,12 @@ impl fmt::Display for Step {
                 Action::Restart(server) => write!(f, "r{server}"),
                 Action::Snapshot(server) => write!(f, "p{server}"),
                 Action::Heartbeat(server) => write!(f, "h{server}"),
-                // These never occur: a run delivers messages by number, and has no outages and no
-                // health reports.
-                Action::Deliver(_) | Action::Report { .. } | Action::Outage(_) => Err(fmt::Error),
+                // These never occur: a run delivers messages by number, and has no outages, health
+                // reports or contacts.
+                Action::Deliver(_)
+                | Action::Report { .. }
+                | Action::Contact { .. }
+                | Action::Outage(_) => Err(fmt::Error),
             },
         }
     }

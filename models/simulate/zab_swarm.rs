@@ -29,6 +29,7 @@ kinds! {
     step Reject: "Reject arrives",
     step Flush: "a save becomes durable",
     step Elect: "the election oracle picks a leader",
+    step Contact: "a server learns whether a peer has data",
     step Finalize: "a server ends its election",
     step Write: "a client writes",
     step Restart: "a server starts",
@@ -89,6 +90,7 @@ impl Labels for ZabSwarm {
         match EVENTS[kind] {
             Event::Timeout | Event::Crash | Event::Outage | Event::Restart => true,
             Event::Reject | Event::Alone => disks == Disks::UsedAlone,
+            Event::Contact => self.spec.setting.bootstrap.is_some(),
             Event::Links => links,
             Event::Fetch => self.spec.setting.flow_control,
             Event::Notification | Event::Finalize => elections == Elections::Held,
@@ -227,6 +229,7 @@ impl RandomWalk for Environment {
             },
             Action::Flush(_) => Event::Flush,
             Action::Elect { .. } => Event::Elect,
+            Action::Contact { .. } => Event::Contact,
             Action::Finalize(_) => Event::Finalize,
             Action::Write(_) => Event::Write,
             Action::Timeout(_) => Event::Timeout,

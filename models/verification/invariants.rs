@@ -611,6 +611,8 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         retained_log_bounded of Pair / log_kept_for_learner of Pair,
         reconfigured_by_both of Ensemble / reconfiguration_delivered of Record,
         standalone_writes_kept of Server / peer_rejected of Pair,
+        one_ensemble_serves of Pair / ensemble_found of Pair,
+        member_never_rejected of Pair / member_missed_forgotten_epoch of Pair,
         activated_after_commit of Server / membership_activated of Server,
         reconfiguration_survives_leader of Ensemble / leader_dispensable of Server,
         one_leader_per_round of Ensemble / leader_supported of Ensemble,

@@ -71,6 +71,13 @@ mutants! {
         /// A recovering voter trusts any Commit that states that it counts, even one that was sent
         /// before it lost its disk.
         StaleCommitReadmits,
+        /// Empty servers start an ensemble without searching for an existing one.
+        BootstrapWithoutSearch,
+        /// An epoch never starts without a quorum of intact disks, even if they are in every quorum.
+        IntactQuorumRequired,
+        /// A lineage keeps its first epoch when it forgets the next ones, and treats the remaining
+        /// epochs as consecutive.
+        LineageGapIgnored,
         /// Histories are compared only by zxids, regardless of their epoch ids.
         EpochIdsIgnored,
         /// Votes are compared only by zxid and server id, regardless of the current epoch.

@@ -43,6 +43,7 @@ impl<P: Payload> WithHistory for State<P> {
             durable: self.durable,
             pending: self.pending.clone(),
             committed: self.committed,
+            search: self.search.clone(),
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
             links: self.links,

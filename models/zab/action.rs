@@ -5,7 +5,7 @@ use super::state::{Budget, Envelope, World, Writes};
 use search::intern::Interned;
 use types::ServerId;
 use verification::Mutant;
-use zab::{DiskHealth, Msg};
+use zab::{Contact, DiskHealth, Msg};
 
 pub use verification::CrashOutcome;
 
@@ -31,6 +31,8 @@ pub enum Action {
     Links { server: ServerId, links: Links },
     /// A server receives a `report` from its runtime or its service.
     Report { server: ServerId, report: Report },
+    /// A server that searches for an ensemble learns whether a peer has data.
+    Contact { server: ServerId, contact: Contact },
     /// A server crashes, and `left` describes which of its pending saves survive.
     Crash {
         server: ServerId,
@@ -66,6 +68,7 @@ impl Action {
             | Self::PeerTimeout { server, .. }
             | Self::Links { server, .. }
             | Self::Report { server, .. }
+            | Self::Contact { server, .. }
             | Self::Crash { server, .. }
             | Self::DiskError { server, .. }
             | Self::Wipe(server)
@@ -94,6 +97,7 @@ impl Action {
             Self::Deliver(_)
             | Self::Flush(_)
             | Self::Elect { .. }
+            | Self::Contact { .. }
             | Self::Finalize(_)
             | Self::Restart(_)
             | Self::Heartbeat(_) => {}
@@ -109,6 +113,10 @@ impl Action {
             |kind: u64, detail: u16| kind << 32 | u64::from(server.0) << 16 | u64::from(detail);
         match self {
             Self::Deliver(envelope) => envelope.number().into(),
+            Self::Contact { contact, .. } => key(
+                40,
+                u16::from_le_bytes([contact.peer.0, contact.has_data.into()]),
+            ),
             Self::Flush(_) => key(1, 0),
             Self::Elect { leader, .. } => key(2, leader.0.into()),
             Self::Finalize(_) => key(3, 0),

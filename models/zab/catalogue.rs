@@ -1,5 +1,6 @@
 //! The catalogue of Zab models, with the settings, invariants and recorded bounds of each.
 
+use super::bootstrap;
 use super::bounds::{Bounds, BoundsError, Weights};
 use super::features::*;
 use super::model::{Disks, Environment, Setting};
@@ -40,6 +41,7 @@ const ENSEMBLE: Setting = Setting {
     heartbeats: false,
     keeps_obsolete: false,
     symmetry: false,
+    bootstrap: None,
     disks: Disks::Intact,
     links: false,
     health: false,
@@ -66,6 +68,20 @@ const ALONE: Setting = Setting {
     name: "alone",
     disks: Disks::UsedAlone,
     ..ZAB
+};
+
+const BOOTSTRAP: Setting = Setting {
+    name: "bootstrap",
+    heartbeats: true,
+    bootstrap: Some(bootstrap::BOUNDED),
+    disks: Disks::Replaced,
+    ..ENSEMBLE
+};
+
+const STRICT: Setting = Setting {
+    name: "strict",
+    bootstrap: Some(bootstrap::STRICT),
+    ..BOOTSTRAP
 };
 
 const LINKS: Setting = Setting {
@@ -150,6 +166,12 @@ const PROGRESS_INVARIANTS: &[&str] = &[
     "acknowledged_is_held",
     "commit_held",
 ];
+/// Invariants that hold as long as one server keeps its data.
+const BOOTSTRAP_INVARIANTS: &[&str] = &["one_ensemble_serves", "leader_completeness"];
+
+/// Invariants that hold although a lineage remembers only one earlier epoch.
+const LINEAGE_INVARIANTS: &[&str] = &["member_never_rejected"];
+
 /// Invariants that need three epochs.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
 
@@ -310,7 +332,11 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 0, 0, 0).with(WIPE | OUTAGE | WEIGHTS),
             Bounds::new(3, 0, 0, 0).with(WIPE | DISK_ERROR | WEIGHTS),
         ],
-        invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
+        invariants: &[
+            DISK_FAULT_INVARIANTS,
+            REPLACED_DISK_INVARIANTS,
+            LINEAGE_INVARIANTS,
+        ],
     },
     Spec {
         setting: JOINING,
@@ -323,6 +349,18 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 2, 0, 0).with_reconfiguration(2, 1, 3),
         ],
         invariants: &[DISK_FAULT_INVARIANTS, &["reconfiguration_survives_leader"]],
+    },
+    Spec {
+        setting: BOOTSTRAP,
+        about: "all four phases from empty disks, with lost disks and stale configuration files",
+        bounds: &[Bounds::new(3, 0, 0, 0).with(WIPE)],
+        invariants: &[BOOTSTRAP_INVARIANTS, LINEAGE_INVARIANTS],
+    },
+    Spec {
+        setting: STRICT,
+        about: "the model bootstrap, with bootstrapWait=forever and no assumption about time",
+        bounds: &[Bounds::new(3, 0, 0, 0).with(WIPE)],
+        invariants: &[BOOTSTRAP_INVARIANTS],
     },
     Spec {
         setting: ALONE,

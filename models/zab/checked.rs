@@ -144,6 +144,9 @@ fn saved(action: &Action) -> Value {
         Action::Elect { server, leader } => {
             json!({ "elect": { "server": server, "leader": leader } })
         }
+        Action::Contact { server, contact } => {
+            json!({ "contact": { "server": server, "contact": contact } })
+        }
         Action::Finalize(server) => json!({ "finalize": { "server": server } }),
         Action::Write(server) => json!({ "write": { "server": server } }),
         Action::Timeout(server) => json!({ "timeout": { "server": server } }),

@@ -2,6 +2,7 @@
 //! implementation.
 
 use super::action::{Action, Report};
+use super::bootstrap;
 use super::bounds::Reconfiguration;
 use super::explain;
 use super::faults;
@@ -149,7 +150,7 @@ impl Environment {
             actions.push(Action::Snapshot(server));
         }
         faults::of_server(self, process, budget, server, actions);
-        if self.setting.heartbeats {
+        if self.setting.heartbeats && !bootstrap::is_timed(state) {
             actions.push(Action::Heartbeat(server));
         }
     }

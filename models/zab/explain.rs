@@ -22,6 +22,14 @@ pub fn describe_action(action: &Action) -> String {
         Action::Elect { server, leader } => {
             format!("server {server} learns that server {leader} is elected")
         }
+        Action::Contact { server, contact } => {
+            let data = if contact.has_data {
+                "has data"
+            } else {
+                "is empty"
+            };
+            format!("server {server} learns that server {} {data}", contact.peer)
+        }
         Action::Finalize(server) => format!("server {server} stops waiting for better votes"),
         Action::Write(server) => format!("a client sends a write to leader {server}"),
         Action::Timeout(server) => format!("server {server} times out"),

@@ -7,6 +7,7 @@
 //! This module may depend on `explore`, `search` and `display`.
 
 pub mod action;
+mod bootstrap;
 pub mod bounds;
 pub mod catalogue;
 mod checked;

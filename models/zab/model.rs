@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use super::bootstrap;
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::coverage;
 use super::properties::{Scopes, properties};
@@ -20,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use types::ServerId;
 use verification::Mutant;
 use verification::invariants::{Invariant, Record};
-use zab::{Config, Elections, FlowControl, Storage, Zab};
+use zab::{Bootstrap, Config, Elections, FlowControl, Storage, Zab};
 
 pub use super::action::Action;
 
@@ -46,6 +47,8 @@ pub struct Setting {
     /// Whether states that differ only in server ids count as one state. This needs the election
     /// oracle, because the real election compares ids.
     pub symmetry: bool,
+    /// The limits of the search for an existing ensemble, if the model covers the bootstrap rule.
+    pub bootstrap: Option<Bootstrap>,
     /// The faults that can affect the disks of voters.
     pub disks: Disks,
     /// Whether servers receive reports of reachable peers. If so, the link failure budget limits
@@ -119,8 +122,10 @@ pub struct Environment {
     pub setting: Setting,
     /// The size of the ensemble and the budgets.
     pub bounds: Bounds,
-    /// The actor that all servers run.
+    /// The actor that all servers run, except as in [`Self::actor`].
     pub zab: Zab<Writes>,
+    /// The actor of the servers that are added later, if their configuration differs.
+    pub(crate) joiner: Option<Zab<Writes>>,
     /// The command-line name of the mutant, if the model runs one.
     pub mutant: Option<&'static str>,
     /// The invariants that the model checks.
@@ -164,6 +169,7 @@ impl Environment {
             setting
         };
         let mut config = Config {
+            bootstrap: setting.bootstrap,
             max_counter: bounds.max_counter,
             retain: 0,
             elections: setting.elections,
@@ -190,6 +196,10 @@ impl Environment {
                 unsaved_bytes: 1,
             });
         }
+        if setting.disks == Disks::Replaced {
+            config.remembered_epochs = 1;
+        }
+        let zab = Writes::actor(mutant, config);
         let invariants = Writes::invariants(ids);
         assert_eq!(invariants.len(), ids.len(), "unknown invariant in {ids:?}");
         let (properties, witnesses) = properties(&invariants, witnesses);
@@ -211,7 +221,8 @@ impl Environment {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             setting,
             bounds,
-            zab: Writes::actor(mutant, config),
+            joiner: bootstrap::joiner(&zab, &bounds),
+            zab,
             mutant: None,
             scopes: Scopes::of(&invariants),
             invariants,

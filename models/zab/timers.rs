@@ -115,9 +115,9 @@ impl Environment {
         needed.push(Timer::Heartbeat);
         match state.role() {
             Role::Looking(election) => {
-                let voter_config = self.zab.voter_config(state);
+                let voter_config = self.actor(id).voter_config(state);
                 let decides = self.zab.config.elections == Elections::Held
-                    && (election.vote.leader != id || self.zab.may_lead(id, state));
+                    && (election.vote.leader != id || self.actor(id).may_lead(id, state));
                 if decides && voter_config.is_quorum(&election.supporters) {
                     needed.push(Timer::Finalize);
                 }

@@ -64,7 +64,7 @@ impl Environment {
     /// Calls `f` with the runtime of server `id`, which counts handler coverage.
     fn with_runtime<R>(&self, id: ServerId, f: impl FnOnce(Runtime<'_>) -> R) -> R {
         f(Runtime {
-            zab: &self.zab,
+            zab: self.actor(id),
             id,
             pending_saves: self.bounds.pending_saves,
             on_handled: &|input, before, has_effect| {
@@ -98,7 +98,7 @@ impl Environment {
         let before = process.state.as_ref()?;
         let (mut step, has_effect) = self.handle(id, process, inputs)?;
         self.check_timers(id, Some(before), inputs, &step);
-        step.check_omissions(&self.zab, before);
+        step.check_omissions(self.actor(id), before);
         has_effect.then_some(step)
     }
 
@@ -167,7 +167,8 @@ impl Environment {
     pub(super) fn outcome(&self, process: &Process, action: Action) -> Option<StepOutcome> {
         let state = process.state.as_ref()?;
         let (mut after, mut out) = (Cow::Borrowed(state), Out::new());
-        let run = |input: Input<'_>| input.run(&self.zab, action.server(), &mut after, &mut out);
+        let id = action.server();
+        let run = |input: Input<'_>| input.run(self.actor(id), id, &mut after, &mut out);
         let outcomes = inputs(action, state).into_iter().map(run);
         outcomes.max_by_key(|outcome| matches!(outcome, StepOutcome::StartedElection(_)))
     }
@@ -251,6 +252,7 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
                 .into_iter()
                 .collect();
         }
+        (Action::Contact { contact, .. }, _) => Input::Local(Msg::Contact(contact)),
         (Action::Heartbeat(_), _) => Input::Timeout(Timer::Heartbeat),
         (Action::PeerTimeout { peer, .. }, _) => Input::Timeout(Timer::Peer(peer)),
         // These timers fire when a server receives no messages for a long time.

@@ -199,6 +199,8 @@ fn configuration(options: &Options, dir: &Path, id: u8) -> String {
         dir.display(),
         port_of(id, options.client_port),
     );
+    // All servers start together and on this machine, so they need not search for an ensemble.
+    text += "bootstrapWait=0\n";
     // Without this, all servers would try to bind the default AdminServer port.
     text += &match options.admin_port.map(|first| port_of(id, first)) {
         None => "admin.enableServer=false\n".to_owned(),

@@ -42,6 +42,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("tickTime", Number(1, 3_600_000)),
     ("initLimit", Number(0, 1_000_000)),
     ("syncLimit", Number(0, 1_000_000)),
+    ("bootstrapWait", Other),
     ("peerType", Other),
     ("standaloneEnabled", Switch),
     ("reconfigEnabled", Switch),

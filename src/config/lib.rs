@@ -62,6 +62,9 @@ pub struct Config {
     /// Whether servers with empty directories may create a new ensemble (`db.autocreate`). If not,
     /// a file named `initialize` must mark a server as new.
     pub db_autocreate: bool,
+    /// The time for which an empty server waits for a voter that does not respond, before it may
+    /// start a new ensemble without it (`bootstrapWait`). `None` means forever.
+    pub bootstrap_wait: Option<Duration>,
     /// The plaintext client port (`clientPort`). With 0, the operating system chooses a port.
     pub client_port: Option<u16>,
     /// The address to which the plaintext client port is bound. `None` means all addresses.

@@ -205,13 +205,19 @@ impl Parser {
         }
         let compression = self.get_or("snapshot.compression.method", String::new());
         let slow_fsync_ms = self.get_or("fsync.warningthresholdms", 1000);
+        let sync_limit = self.get_or("syncLimit", 5);
+        let bootstrap_wait_ms = match self.text("bootstrapWait") {
+            None => Some(tick_ms * u64::from(sync_limit)),
+            Some(text) => text.parse().ok(), // The only other valid value is `forever`.
+        };
         Ok(Config {
             tick_time: Duration::from_millis(tick_ms),
             init_limit: self.get_or("initLimit", 10),
-            sync_limit: self.get_or("syncLimit", 5),
+            sync_limit,
             data_log_dir: self.get_or("dataLogDir", data_dir.clone()),
             data_dir,
             db_autocreate: self.get_or("db.autocreate", true),
+            bootstrap_wait: bootstrap_wait_ms.map(Duration::from_millis),
             client_port,
             client_address: self.get("clientPortAddress"),
             max_client_cnxns: self.get_or("maxClientCnxns", 60),

@@ -62,6 +62,10 @@ impl Parser {
             "dataDir" | "dataLogDir" if value.is_empty() => {
                 return Err(self.error(&format!("{key} is empty"), "specify a directory"));
             }
+            "bootstrapWait" if lowercase != "forever" && value.parse::<u32>().is_err() => {
+                return unknown("write a number of milliseconds, or forever");
+            }
+            "bootstrapWait" => valid = lowercase,
             "peerType" if !matches!(&*lowercase, "participant" | "observer") => {
                 return unknown("write participant or observer");
             }

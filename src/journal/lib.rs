@@ -150,6 +150,7 @@ impl<'a> Action<'a> {
                 _,
                 Msg::Saved(_)
                 | Msg::Clock(_)
+                | Msg::Contact(_)
                 | Msg::Links(_)
                 | Msg::Disk(_)
                 | Msg::Transferring(_)

@@ -9,7 +9,7 @@ use service::quorum::{QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::{DiskHealth, DiskState};
+use zab::{DiskHealth, DiskState, Search};
 
 const NEW_DISK: &str = "empty; counts toward a quorum only if no server has data";
 const STALLED_DISK: &str = "stalled; a write to it has not completed in time";
@@ -57,6 +57,11 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
         DiskState::Intact => {}
         DiskState::New => line("Disk", NEW_DISK),
         DiskState::Wiped => line("Disk", WIPED_DISK),
+    }
+    match quorum.search {
+        Some(Search::Running { silent, .. }) => line("Bootstrap waits for", &list(&silent)),
+        Some(Search::Found(servers)) => line("Servers with data", &list(&servers)),
+        Some(Search::NothingFound) | None => {}
     }
     for (peer, reason) in &quorum.diverged {
         line(&format!("Diverged from server {peer}"), &reason.to_string());
@@ -136,6 +141,7 @@ mod tests {
             diverged: Default::default(),
             disk_state: DiskState::Intact,
             disk_health: DiskHealth::Stalled,
+            search: None,
             applied: Zxid(7),
             digest: 0xabc,
             mismatch: Some(Mismatch {

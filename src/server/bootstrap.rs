@@ -1,19 +1,39 @@
-//! Decides whether a server with an empty data directory is new or has lost its data.
+//! Decides whether a server with an empty data directory is new or has lost its data, and
+//! how long it searches for an existing ensemble.
 //!
 //! A server that has lost its data may have forgotten its promises, so it must not count toward a
 //! quorum until a leader has synchronized it. The operator controls the decision with ZooKeeper's
 //! `db.autocreate` key and `initialize` file.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/10-lineage.md`, `spec/15-bootstrap.md`.
 
 use config::Config;
 use service::ZooKeeper;
+use std::time::Duration;
 use storage::{DataDir, StorageError, ZooKeeperCodec};
 use types::Epoch;
-use zab::DiskState;
+use zab::{Bootstrap, DiskState};
 
 /// The marker file, next to `version-2`, with which an operator declares that a server is new.
 const INITIALIZE: &str = "initialize";
+
+/// The minimum time for which an empty server listens. It covers a retransmitted handshake and a
+/// few link heartbeats.
+const MIN_LISTEN: Duration = Duration::from_millis(300);
+
+/// Returns the limits of an empty server's search for an existing ensemble, or `None` for a
+/// standalone server, which has no peers.
+pub fn search_limits(config: &Config) -> Option<Bootstrap> {
+    let voters = config.members.as_ref()?.membership().voters;
+    let mut listen = MIN_LISTEN.max(config.tick_time / 2);
+    if voters.len() == 1 {
+        // A sole voter can ask nobody. The others may first have to resolve its name again.
+        listen *= 3;
+    }
+    let wait = config.bootstrap_wait;
+    let listen = wait.map_or(listen, |wait| wait.min(listen));
+    Some(Bootstrap { listen, wait })
+}
 
 /// Determines the disk state at startup, stores it, and removes the `initialize` file.
 ///

@@ -215,6 +215,7 @@ impl<S: Io> EventLoop<S> {
                     _,
                     Msg::Saved(_)
                     | Msg::Clock(_)
+                    | Msg::Contact(_)
                     | Msg::Links(_)
                     | Msg::Disk(_)
                     | Msg::Transferring(_)
@@ -261,7 +262,7 @@ impl<S: Io> EventLoop<S> {
             }
             match arrival {
                 Arrival::Message(peer, message) => self.step(Input::Peer(peer, message)),
-
+                Arrival::Contact(contact) => self.step(Input::Contact(contact)),
                 Arrival::Links(links) => self.step(Input::Links(links)),
             }
         }
@@ -312,6 +313,7 @@ impl<S: Io> EventLoop<S> {
             let io = &mut self.io;
             let now = io.now();
             let send = |to, datagram: &[u8]| io.send(to, datagram);
+            self.link_layer.transport.links.has_data = state.zab().storage().has_data();
             self.link_layer.transmit(now, state.zab().partners(), send);
         }
         self.io.flush();

@@ -408,6 +408,7 @@ pub fn actor_configs(
             .max(10 * config.disk_stall_threshold),
         flow_control: Some(zab::FlowControl::default()),
         strict_reconfig: true,
+        bootstrap: bootstrap::search_limits(config),
         ..zab::Config::new(config.membership())
     };
     let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);

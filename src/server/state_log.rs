@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use tracing::field::display;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use zab::{Divergence, ElectionReason, EnsembleId, Role, StepOutcome};
+use zab::{Divergence, ElectionReason, EnsembleId, Role, Search, StepOutcome};
 
 /// Remembers what has been logged, so that only changes produce new lines.
 #[derive(Default)]
 pub struct StateLogger {
     me: ServerId,
     ensemble: Option<EnsembleId>,
+    /// The servers that were last logged as silent, and as having data.
+    search: (ServerSet, ServerSet),
     role: Option<RoleSummary>,
     /// The reason for the latest election, until it is logged.
     election_reason: Option<ElectionReason>,
@@ -86,6 +88,7 @@ impl StateLogger {
     /// Logs everything that has changed since the last call.
     pub fn log_changes(&mut self, state: &State) {
         self.log_ensemble(state);
+        self.log_search(state);
         self.log_mismatch(state);
         self.log_divergence(state);
         self.log_disk(state);
@@ -107,6 +110,36 @@ impl StateLogger {
         }
     }
 
+    /// Logs why an empty server does not start an ensemble.
+    fn log_search(&mut self, state: &State) {
+        let (silent, with_data) = match state.zab().search() {
+            Some(Search::Running { left, silent }) if left.listen.is_zero() => {
+                (silent, ServerSet::EMPTY)
+            }
+            Some(Search::Found(servers)) => (ServerSet::EMPTY, servers),
+            Some(Search::Running { .. } | Search::NothingFound) | None => Default::default(),
+        };
+        let before = std::mem::replace(&mut self.search, (silent, with_data));
+        if !silent.is_empty() && silent != before.0 {
+            tracing::warn!(
+                servers = %list(silent),
+                hint = "start these servers; to start a new ensemble without them, create the file \
+                        `initialize` in each running server's dataDir and restart it, or lower \
+                        bootstrapWait",
+                "data directory is empty; waiting for servers that may have data"
+            );
+        }
+        if !with_data.is_empty() && before.1.is_empty() {
+            tracing::info!(
+                servers = %list(with_data),
+                hint = "if this server does not join, check that its zoo.cfg lists all members; if \
+                        a majority has lost its data, run `keepright force-new-cluster` on the \
+                        server with the newest data",
+                "found an existing ensemble; not starting a new one"
+            );
+        }
+    }
+
     fn log_role(&mut self, state: &State) {
         let summary = RoleSummary::new(self.me, state);
         let election_reason = self.election_reason.take();
@@ -123,15 +156,19 @@ impl StateLogger {
             Some(leader) if leader == self.me => "LEADING",
             Some(_) => "FOLLOWING",
         };
-        let supporters: Vec<_> = summary.supporters.iter().map(|id| id.to_string()).collect();
+        let hint = matches!(election_reason, Some(ElectionReason::EmptyDisks(_))).then_some(
+            "start the other servers that have data; if there are none, run `keepright \
+             force-new-cluster` on the server with the newest data",
+        );
         tracing::info!(
             %role,
             leader = summary.leader.map(|id| id.0),
             vote = summary.vote.map(|id| id.0),
             epoch = summary.epoch.map(|epoch| epoch.0),
             serving = summary.serving,
-            supporters = (!supporters.is_empty()).then(|| display(supporters.join(","))),
+            supporters = (!summary.supporters.is_empty()).then(|| display(list(summary.supporters))),
             reason,
+            hint,
             "state changed"
         );
     }
@@ -192,4 +229,10 @@ impl StateLogger {
             "data tree differs from the ensemble's; not serving clients"
         );
     }
+}
+
+/// Formats server ids as a comma-separated list.
+fn list(servers: ServerSet) -> String {
+    let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
+    ids.join(",")
 }

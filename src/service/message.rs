@@ -27,6 +27,8 @@ pub enum Msg {
     Saved(usize),
     /// From the runtime: a reading of its clocks. It precedes any input that depends on the time.
     Clock(Time),
+    /// From the runtime: whether a server that has contacted this one has data.
+    Contact(zab::Contact),
     /// From the runtime: the servers to which this server has a working link in both directions.
     Links(ServerSet),
     /// From the runtime: how quickly the disk completes saves.

@@ -8,7 +8,7 @@ use crate::replica::State;
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Role};
+use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Role, Search};
 
 /// One server's current view of the membership and of replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub struct QuorumStatus {
     pub disk_state: DiskState,
     /// How quickly the disk completes saves.
     pub disk_health: DiskHealth,
+    /// The search for an existing ensemble, until this server has joined one.
+    pub search: Option<Search>,
     /// The last transaction that is applied to the tree.
     pub applied: Zxid,
     /// The digest of the tree.
@@ -120,6 +122,7 @@ impl Replica {
             diverged: diverged.collect(),
             disk_state: zab.storage().disk_state,
             disk_health: zab.disk_health,
+            search: zab.search(),
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
             mismatch: state.service().mismatch(),

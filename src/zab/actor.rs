@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use crate::extensions::bootstrap::Bootstrap;
 use crate::history::Payload;
 use crate::hooks::Hooks;
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,9 @@ pub struct Config {
     /// The maximum number of transactions before a snapshot that a server keeps, so that a learner
     /// that is slightly behind does not need the whole snapshot.
     pub retain: usize,
+    /// The limits of an empty server's [search](crate::extensions::bootstrap) for an existing
+    /// ensemble. With `None`, it does not search, which suits a standalone server.
+    pub bootstrap: Option<Bootstrap>,
     /// The number of earlier epochs that a [lineage](crate::lineage) remembers in addition to the
     /// current one. It must be at least 1. Older epochs are compared only by their zxids.
     pub remembered_epochs: usize,
@@ -95,6 +99,7 @@ impl Config {
             commit_timeout: Duration::from_secs(10),
             max_counter: u32::MAX,
             retain: 500,
+            bootstrap: None,
             remembered_epochs: 64,
             retain_bytes: Self::RETAIN_BYTES,
             learner_log_bytes: 64 << 20,

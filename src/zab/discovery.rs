@@ -314,6 +314,10 @@ impl<P: Payload> Step<'_, '_, P> {
             Stage::Broadcast(_) => {
                 self.check_for_lost_disk(peer, &report);
                 self.activate(peer);
+                if !self.state.counts_toward_quorum(peer) && self.has_lost_quorum() {
+                    // No commit could readmit this voter, but the next discovery may count it.
+                    return self.step_down(ElectionReason::QuorumLost(peer));
+                }
                 mutant!(
                     self.hooks,
                     late_report_received(self, peer, report.last_zxid)

@@ -33,6 +33,7 @@ impl<P: Payload> Actor for Zab<P> {
         let mut state = Cow::Owned(State::restored(storage, role));
         let mut step = Step::new(self, me, &mut state, out);
         step.set_timer(Timer::Heartbeat);
+        step.begin_search();
         step.look_for_leader(Round::default());
         state.into_owned()
     }
@@ -69,6 +70,7 @@ impl<P: Payload> Zab<P> {
             Msg::Propose(txn) => step.on_propose(txn),
             Msg::Snapshot(snapshot) => step.on_snapshot(snapshot),
             Msg::Elected(leader) => step.on_elected(leader),
+            Msg::Contact(contact) => step.on_contact(contact),
             Msg::Links(links) => step.on_links(links),
             Msg::Disk(health) => step.on_disk(health),
             Msg::Transferring(peers) => step.on_transferring(peers),

@@ -79,6 +79,10 @@ impl<P: Payload> Step<'_, '_, P> {
         if let PeerState::Looking(vote) = &notification.peer_state {
             self.readmit_if_history_changed(peer, vote);
         }
+        let outcome = self.note_evidence(peer, notification.peer_state);
+        if let StepOutcome::StartedElection(_) = outcome {
+            return outcome;
+        }
         match (&self.state.role, notification.peer_state) {
             (Role::Looking(_), _) => self.on_notification_while_looking(peer, notification),
             // This server has a leader, and the peer is looking for one.
@@ -132,6 +136,9 @@ impl<P: Payload> Step<'_, '_, P> {
                 }
                 StepOutcome::Handled
             }
+            PeerState::Leading { .. } if !self.may_support(peer) => {
+                StepOutcome::Ignored(Ignored::NoData)
+            }
             PeerState::Leading { established } => {
                 if self.still_rejects_leader(peer, round) {
                     return StepOutcome::Ignored(Ignored::Diverged);
@@ -162,6 +169,9 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         if self.state.diverged.contains_key(&vote.leader) {
             return StepOutcome::Ignored(Ignored::Diverged);
+        }
+        if !self.may_support(vote.leader) {
+            return StepOutcome::Ignored(Ignored::NoData);
         }
         if !self.is_valid_vote(peer, &vote) {
             mutant!(self.hooks, invalid_vote_received(self));
@@ -271,7 +281,8 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
         let is_external = self.zab.config.elections == Elections::External;
-        if is_external || !self.is_quorum(&election.supporters) {
+        // A server that has begun to decline leadership may still have supporters and a timer.
+        if is_external || !self.has_candidate() || !self.is_quorum(&election.supporters) {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
         self.conclude_election(election.vote.leader, election.round);
@@ -307,7 +318,9 @@ impl<P: Payload> Step<'_, '_, P> {
             return;
         }
         let message = self.notification();
-        let mut recipients = self.voter_config().voters();
+        // A stale configuration may not list the servers that have the data.
+        let with_data = self.state.servers_with_data();
+        let mut recipients = self.voter_config().voters().union(&with_data);
         recipients.insert(self.election().vote.leader);
         recipients.remove(self.me);
         for recipient in recipients.iter() {
@@ -338,7 +351,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns this server's vote for itself. A server that is not eligible to lead describes an
     /// empty history in that vote. It can still vote for a peer that considers it a voter.
-    fn own_vote(&self) -> Vote {
+    pub(crate) fn own_vote(&self) -> Vote {
         let summary = if self.may_lead() {
             self.state.summary()
         } else {

@@ -160,8 +160,12 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn lineage_check(&self, real: Result<(), Divergence>) -> Result<(), Divergence>;
     /// Decides which part of the lineage `whole` a new epoch remembers.
     fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage;
+    /// Decides whether the bootstrap rule forbids a server to start an ensemble.
+    fn must_not_bootstrap(&self, real: bool) -> bool;
     /// Decides whether an epoch may start, and which voters do not count at first.
     fn recovering_voters(&self, real: Option<ServerSet>) -> Option<ServerSet>;
+    /// Decides whether the servers with intact disks share a member with every quorum.
+    fn trusted_in_every_quorum(&self, real: bool) -> bool;
     /// Decides whether the leader trusts the disk of a late learner.
     fn disk_has_all_promises(&self, real: bool) -> bool;
     /// Decides how a learner classifies its disk when a Commit states that it counts.

@@ -176,6 +176,7 @@ mod vote;
 mod testing;
 
 pub use actor::{Config, Elections, FlowControl, Out, Timer, Zab};
+pub use extensions::bootstrap::{Bootstrap, Contact, Search};
 pub use extensions::disk_health::DiskHealth;
 pub use extensions::lineage::{self, Divergence, EnsembleId, EpochRecord, Lineage};
 pub use extensions::membership::{Change, VoterConfig};

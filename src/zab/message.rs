@@ -7,6 +7,7 @@
 //! Spec: the "Messages" sections of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
+use crate::extensions::bootstrap::Contact;
 use crate::extensions::disk_health::DiskHealth;
 use crate::extensions::lineage::{Divergence, Lineage};
 use crate::history::{Difference, Entry, Payload, Snapshot};
@@ -37,6 +38,9 @@ pub enum Msg<P: Payload> {
     /// that server. It ignores this input unless it is LOOKING and configured with
     /// [`Elections::External`](crate::Elections::External).
     Elected(ServerId),
+    /// Reports whether a server that has contacted this one has data. Only a server with a
+    /// [search](crate::State::search) needs this input.
+    Contact(Contact),
     /// Lists the peers to which the runtime currently has a working link in both directions.
     Links(ServerSet),
     /// Reports how quickly the disk completes saves.

@@ -41,6 +41,9 @@ pub enum Ignored {
     EarlierRound,
     /// The notification names a candidate or leader to which this server has no link.
     Unreachable,
+    /// The notification names a candidate or leader that is not known to have data, and this server
+    /// must not help to start an ensemble.
+    NoData,
     /// The message is from or for a server whose history has diverged.
     Diverged,
     /// The message does not belong to this server's present leader and epoch.
@@ -71,9 +74,12 @@ pub enum ElectionReason {
     /// Discovery did not finish within initLimit, because these servers have empty disks and the
     /// others are not a quorum.
     EmptyDisks(ServerSet),
+    /// The server was helping to start an ensemble, and has found a server that has data.
+    EnsembleExists,
     /// The learner has received nothing from this leader for syncLimit, or the link to it is down.
     LeaderTimeout(ServerId),
-    /// This follower has timed out or its link is down, and the leader has no quorum without it.
+    /// This follower has timed out, lost its link or lost its disk, and the leader has no quorum
+    /// without it.
     QuorumLost(ServerId),
     /// This voter has accepted a later epoch than the one that the leader has started.
     HigherEpoch(ServerId),
@@ -118,6 +124,7 @@ impl Display for Ignored {
             Self::NoVote => "the sender or candidate is not a voter",
             Self::EarlierRound => "earlier election round",
             Self::Unreachable => "no link to the candidate",
+            Self::NoData => "the candidate has no data, and an ensemble may exist",
             Self::Diverged => "the peer's history has diverged",
             Self::StaleEpoch => "different leader or epoch",
             Self::LaterEpochAccepted => "a later epoch is accepted",
@@ -143,6 +150,7 @@ impl Display for ElectionReason {
                     "the disks of servers {servers} were empty, and the others are not a quorum"
                 )
             }
+            Self::EnsembleExists => f.write_str("another server has data, so an ensemble exists"),
             Self::LeaderTimeout(leader) => {
                 write!(f, "lost contact with the leader, server {leader}")
             }

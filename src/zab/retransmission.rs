@@ -41,6 +41,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Repeats this server's status. The messages also show its peers that it is alive.
     pub(crate) fn on_heartbeat_timeout(&mut self) -> StepOutcome {
         self.set_timer(Timer::Heartbeat);
+        self.advance_search();
         self.detect_stalls();
         match self.state.role {
             Role::Looking(_) => self.notify_voters(),

@@ -6,6 +6,7 @@
 //! Spec: `spec/0-assumptions.md`.
 
 use crate::catch_up::Inflow;
+use crate::extensions::bootstrap::Search;
 use crate::extensions::disk_health::DiskHealth;
 use crate::extensions::lineage::{Divergence, HistoryId, Lineage};
 use crate::history::{Difference, Payload};
@@ -38,6 +39,8 @@ pub struct State<P: Payload> {
     pub committed: Zxid,
     /// The role, with the data that only this role needs.
     pub role: Role<P>,
+    /// The search for an existing ensemble, until this server has joined one.
+    pub search: Option<Box<Search>>,
     /// The peers that are rejected because their histories have diverged from this server's.
     pub diverged: BTreeMap<ServerId, Diverged>,
     /// Whether the service forbids this server to lead. See
@@ -203,6 +206,7 @@ impl<P: Payload> State<P> {
             pending: VecDeque::new(),
             committed: storage.history.snapshot().zxid,
             role,
+            search: None,
             diverged: BTreeMap::new(),
             service_declines: false,
             links: None,

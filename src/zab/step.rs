@@ -55,6 +55,7 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
     /// Asks the runtime to make the storage durable. Saves complete in order, and the runtime
     /// reports them with [`Msg::Saved`].
     pub fn save(&mut self) {
+        self.end_search_if_joined();
         let storage = self.state.storage.clone();
         mutant!(self.hooks, storage = saved_storage(self.state));
         let mark = DurableMark::from(&storage);

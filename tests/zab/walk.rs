@@ -308,7 +308,7 @@ fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// The mutants that a walk cannot detect. A walk has no disk faults and no spoofed messages. It
 /// does not check liveness, and it does not record the messages that a leader omits.
-const UNDETECTABLE: [Mutant; 29] = [
+const UNDETECTABLE: [Mutant; 32] = [
     Mutant::Unmodified,
     Mutant::DiskErrorIgnored,
     Mutant::DirectoryNotFlushed,
@@ -317,6 +317,9 @@ const UNDETECTABLE: [Mutant; 29] = [
     Mutant::VoterDiskWiped,
     Mutant::EmptyDisksVote,
     Mutant::StaleCommitReadmits,
+    Mutant::BootstrapWithoutSearch,
+    Mutant::IntactQuorumRequired,
+    Mutant::LineageGapIgnored,
     Mutant::EpochIdsIgnored,
     Mutant::JoinInsistsOnRound,
     Mutant::AnyNotificationSupports,

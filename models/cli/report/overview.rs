@@ -20,6 +20,8 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("ensemble", "all four phases together"),
     ("replaced", "voters whose disks are replaced"),
     ("joining", "new servers that become voters"),
+    ("bootstrap", "first starts and stale configuration files"),
+    ("strict", "first starts that wait for every voter"),
     ("alone", "a server that was run standalone"),
     ("links", "partial network partitions"),
     ("progress", "stalled learners and gap repair"),

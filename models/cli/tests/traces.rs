@@ -499,6 +499,8 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "ensemble",
         "replaced",
         "joining",
+        "bootstrap",
+        "strict",
         "alone",
         "links",
         "progress",

@@ -1,8 +1,10 @@
-//! The invariants for servers whose histories have diverged.
+//! The invariants for the identity of ensembles and histories.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/10-lineage.md`, `spec/15-bootstrap.md`.
 
-use super::{Ensemble, Recorded, Verdict, entry, history, whole};
+use super::{Ensemble, Recorded, Verdict, Violation, entry, history, whole};
+use types::Zxid;
+use zab::Search;
 
 /// Invariant: a transaction that a server committed while it ran standalone stays in its history,
 /// in memory and on disk. Only an operator may discard it.
@@ -26,11 +28,70 @@ pub fn peer_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running().any(|(_, state)| !state.diverged().is_empty())
 }
 
+/// Invariant: while a server serves clients, every server that has data belongs to its ensemble.
+/// This also covers a server of the first ensemble that is down or has no quorum.
+pub fn one_ensemble_serves<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running().filter(|(_, state)| state.serving()) {
+        let ours = state.storage().lineage.ensemble();
+        for (other, storage, location) in e.stored().filter(|(_, storage, _)| storage.has_data()) {
+            let theirs = storage.lineage.ensemble();
+            let is_same = ours == theirs;
+            ensure!(
+                is_same,
+                "server {id} serves the ensemble that began with epoch {} ({}); server {other} has \
+                 {} {location}, from the ensemble that began with epoch {} ({})",
+                ours.epoch,
+                ours.founder,
+                history(storage),
+                theirs.epoch,
+                theirs.founder
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Witness: an empty server has found an existing ensemble.
+pub fn ensemble_found<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running()
+        .any(|(_, state)| matches!(state.search(), Some(Search::Found(_))))
+}
+
+/// Invariant: no server rejects a peer as diverged. This holds in the models in which no server
+/// writes outside its ensemble.
+pub fn member_never_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        if let Some((peer, diverged)) = state.diverged().first_key_value() {
+            let reason = diverged.divergence;
+            return Err(Violation(format!(
+                "server {id} has rejected server {peer}: {reason}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Witness: a server follows a leader that has forgotten the epoch in which its history ends.
+pub fn member_missed_forgotten_epoch<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.epochs().any(|(leader, state, _)| {
+        let gap = state
+            .storage()
+            .lineage
+            .records()
+            .first()
+            .map(|record| record.after);
+        e.running().any(|(_, other)| {
+            let last = other.summary().last_zxid;
+            other.following() == Some(leader) && Zxid::ZERO < last && Some(last) <= gap
+        })
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::Writes;
-    use crate::invariants::{Record, Server, Violation};
+    use crate::invariants::{Record, Server};
     use crate::testing::{at, set};
     use types::ServerId;
     use types::quorum::Membership;

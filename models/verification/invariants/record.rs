@@ -161,6 +161,7 @@ pub(super) fn better_supporter<'a, P: Payload>(
                 if theirs.round == election.round && theirs.vote == election.vote =>
             {
                 let is_candidate = !is_excluded(&other.storage().history, *sid)
+                    && other.search.is_none()
                     && !other.service_declines
                     && other.links.is_none()
                     && other.disk_health == zab::DiskHealth::Healthy

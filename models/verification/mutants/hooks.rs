@@ -426,8 +426,21 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
-    fn remembered_lineage(&self, real: Lineage, _whole: &Lineage) -> Lineage {
-        real
+    fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage {
+        match (self, whole.records()) {
+            (Self::LineageGapIgnored, [first, ..]) if real != *whole => {
+                real.with_records([&[*first], &real.records()[1..]].concat())
+            }
+            _ => real,
+        }
+    }
+
+    fn must_not_bootstrap(&self, real: bool) -> bool {
+        real && *self != Self::BootstrapWithoutSearch
+    }
+
+    fn trusted_in_every_quorum(&self, real: bool) -> bool {
+        real && *self != Self::IntactQuorumRequired
     }
 
     fn recovering_voters(&self, real: Option<ServerSet>) -> Option<ServerSet> {

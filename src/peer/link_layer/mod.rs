@@ -36,7 +36,8 @@ const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
 pub enum Arrival {
     /// A message from another server.
     Message(ServerId, PeerMsg),
-
+    /// Another server has reported whether it has data.
+    Contact(zab::Contact),
     /// The peers to which this server has a working link in both directions.
     Links(ServerSet),
 }
@@ -146,6 +147,11 @@ impl LinkLayer {
         zab: &Zab<ZooKeeper>,
         state: &State<ZooKeeper>,
     ) -> Option<Arrival> {
+        while let Some(contact) = self.transport.contacts.take() {
+            if state.search().is_some() {
+                return Some(Arrival::Contact(contact));
+            }
+        }
         if let Some(links) = self.changed_links(zab, state) {
             return Some(Arrival::Links(links));
         }

@@ -35,6 +35,8 @@ pub struct LinkHeartbeat {
     pub receives_from: ServerSet,
     /// Whether the sender is shutting down, so that peers need not wait for a timeout.
     pub shutting_down: bool,
+    /// Whether the sender has data, which shows an empty recipient that an ensemble exists.
+    pub has_data: bool,
 }
 
 /// The state of this server's links to its peers.
@@ -45,6 +47,8 @@ pub struct Links {
     intervals: u32,
     /// The peers whose links went down since the last [`Self::take_lost`].
     lost: ServerSet,
+    /// Whether this server has data. Its heartbeats report this.
+    pub has_data: bool,
 }
 
 #[derive(Debug, Default)]
@@ -139,6 +143,7 @@ impl Links {
             sequence: self.intervals,
             receives_from: self.receiving_from(),
             shutting_down: false,
+            has_data: self.has_data,
         }
     }
 
@@ -202,6 +207,7 @@ mod tests {
             sequence: 1,
             receives_from,
             shutting_down: false,
+            has_data: true,
         }
     }
 

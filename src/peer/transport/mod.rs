@@ -21,6 +21,7 @@
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D15 in `spec/deviations.toml`.
 
+pub mod contacts;
 mod incoming;
 pub mod links;
 mod outgoing;
@@ -31,6 +32,7 @@ pub(crate) mod wire;
 mod tests;
 
 use crate::channel::{Channels, Identity, Opened, Sealer};
+use contacts::Contacts;
 use incoming::{Incoming, InvalidFragment};
 use links::{HEARTBEAT_INTERVAL, LinkHeartbeat, Links};
 use outgoing::Outgoing;
@@ -74,6 +76,8 @@ pub struct Transport {
     members: ServerSet,
     admits_non_members: bool,
     counters: Counters,
+    /// The reports of whether other servers have data.
+    pub contacts: Contacts,
     /// The failure detector.
     pub links: Links,
     /// The time at which the next heartbeat is due.
@@ -110,6 +114,7 @@ impl Transport {
             members: ServerSet::EMPTY,
             admits_non_members,
             counters: Counters::default(),
+            contacts: Contacts::default(),
             links: Links::default(),
             next_heartbeat: None,
             channels: None,
@@ -325,11 +330,14 @@ impl Transport {
         let is_sender =
             authenticated.map_or_else(|| self.is_at(sender, from), |peer| peer == sender);
         let admitted = is_sender && (!is_non_member || self.admits_non_members);
+        if authenticated.is_none_or(|peer| peer == sender) {
+            self.note_contact(sender, from, admitted, &content);
+        }
         let Some(peer) = self.peers.get_mut(&sender).filter(|_| admitted) else {
             self.counters.garbage += 1;
             return;
         };
-        if !matches!(content, Datagram::LinkHeartbeat(_)) {
+        if !matches!(content, Datagram::LinkHeartbeat(_) | Datagram::HasData) {
             self.links.on_datagram(sender);
         }
         match content {
@@ -344,6 +352,7 @@ impl Transport {
                 Err(InvalidFragment) => self.counters.garbage += 1,
             },
             Datagram::Ack(ack) => peer.outgoing.on_ack(now, &ack),
+            Datagram::HasData => {}
             Datagram::LinkHeartbeat(heartbeat) => {
                 self.links.on_heartbeat(self.own, sender, heartbeat)
             }
@@ -385,6 +394,7 @@ impl Transport {
                 send_to(&datagram);
             });
         }
+        self.send_data_notices(&mut emit);
         if self.next_heartbeat.is_none_or(|at| at <= now) {
             self.next_heartbeat = Some(now + HEARTBEAT_INTERVAL);
             self.links.tick();

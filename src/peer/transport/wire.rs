@@ -10,9 +10,10 @@
 //!   bytes.
 //! * 2, acknowledgement: the message id (`u64`), the index below which all fragments have arrived
 //!   (`u32`), and a bitmap of the fragments from that index on.
-//! * 5, link heartbeat: its sequence number (`u32`), a byte that is 1 if the sender is shutting
-//!   down and otherwise 0, and a 32-byte bitmap of the servers that the sender receives from.
+//! * 5, link heartbeat: its sequence number (`u32`), a byte of flags (1: the sender is shutting
+//!   down, 2: it has data), and a 32-byte bitmap of the servers that the sender receives from.
 //! * 6, fragment of a message of 4 GiB or more: like kind 1, with the message length as a `u64`.
+//! * 7, data notice: no content. The sender has data, and responds to an empty server's heartbeat.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -42,6 +43,7 @@ const FRAGMENT: u8 = 1;
 const ACK: u8 = 2;
 const HEARTBEAT: u8 = 5;
 const HUGE_FRAGMENT: u8 = 6;
+const HAS_DATA: u8 = 7;
 
 /// The size of the common header.
 const HEADER_BYTES: usize = 8;
@@ -103,6 +105,7 @@ pub(super) enum Datagram<'a> {
     Fragment(Fragment<'a>),
     Ack(Ack),
     LinkHeartbeat(LinkHeartbeat),
+    HasData,
 }
 
 /// Starts a datagram of small messages. Continue with [`push_message`], and end with [`seal`].
@@ -143,11 +146,17 @@ pub(super) fn write_ack(datagram: &mut Vec<u8>, sender: ServerId, ack: &Ack) {
     seal(datagram);
 }
 
+/// Encodes a data notice into `datagram`.
+pub(super) fn write_has_data(datagram: &mut Vec<u8>, sender: ServerId) {
+    begin(datagram, HAS_DATA, sender);
+    seal(datagram);
+}
+
 /// Encodes a link heartbeat into `datagram`.
 pub(super) fn write_heartbeat(datagram: &mut Vec<u8>, sender: ServerId, heartbeat: LinkHeartbeat) {
     begin(datagram, HEARTBEAT, sender);
     datagram.extend(heartbeat.sequence.to_be_bytes());
-    datagram.push(u8::from(heartbeat.shutting_down));
+    datagram.push(u8::from(heartbeat.shutting_down) | u8::from(heartbeat.has_data) << 1);
     let mut receives_from = [0; SERVER_BITMAP_BYTES];
     for peer in heartbeat.receives_from.iter() {
         receives_from[usize::from(peer.0 / 8)] |= 1 << (peer.0 % 8);
@@ -158,7 +167,7 @@ pub(super) fn write_heartbeat(datagram: &mut Vec<u8>, sender: ServerId, heartbea
 
 fn read_heartbeat(mut rest: &[u8]) -> Option<LinkHeartbeat> {
     let sequence = take_u32(&mut rest)?;
-    let (shutting_down, receives_from) = rest.split_first()?;
+    let (flags, receives_from) = rest.split_first()?;
     let receives_from: &[u8; SERVER_BITMAP_BYTES] = receives_from.try_into().ok()?;
     // Skip zero bytes early: heartbeats are frequent, and their bitmaps are sparse.
     let bytes = (0..).zip(receives_from).filter(|(_, byte)| **byte != 0);
@@ -167,10 +176,11 @@ fn read_heartbeat(mut rest: &[u8]) -> Option<LinkHeartbeat> {
         (0..8).filter(is_set).map(move |bit| 8 * index + bit)
     });
     let receives_from: ServerSet = ids.map(ServerId).collect();
-    (*shutting_down < 2).then_some(LinkHeartbeat {
+    (*flags < 4).then_some(LinkHeartbeat {
         sequence,
         receives_from,
-        shutting_down: *shutting_down == 1,
+        shutting_down: flags & 1 != 0,
+        has_data: flags & 2 != 0,
     })
 }
 
@@ -212,6 +222,7 @@ pub(super) fn read(datagram: &[u8]) -> Option<(ServerId, Datagram<'_>)> {
             bits: (rest.len() <= ACK_SPAN_FRAGMENTS as usize / 8).then(|| rest.to_vec())?,
         }),
         HEARTBEAT => Datagram::LinkHeartbeat(read_heartbeat(rest)?),
+        HAS_DATA if rest.is_empty() => Datagram::HasData,
         _ => return None,
     };
     Some((ServerId(sender), content))
@@ -291,7 +302,7 @@ mod tests {
             read_heartbeat(&heartbeat).unwrap().receives_from,
             [ServerId(0), ServerId(1)].into_iter().collect()
         );
-        heartbeat[4] = 2;
+        heartbeat[4] = 4;
         assert_eq!(read_heartbeat(&heartbeat), None);
     }
 
@@ -308,8 +319,8 @@ mod tests {
         }
 
         #[test]
-        fn heartbeat_round_trips(sequence: u32, ids in prop::collection::vec(1..=u8::MAX, 0..9), shutting_down: bool) {
-            let heartbeat = LinkHeartbeat { sequence, receives_from: ids.into_iter().map(ServerId).collect(), shutting_down };
+        fn heartbeat_round_trips(sequence: u32, ids in prop::collection::vec(1..=u8::MAX, 0..9), shutting_down: bool, has_data: bool) {
+            let heartbeat = LinkHeartbeat { sequence, receives_from: ids.into_iter().map(ServerId).collect(), shutting_down, has_data };
             let mut datagram = Vec::new();
             write_heartbeat(&mut datagram, ServerId(3), heartbeat);
             prop_assert_eq!(read(&datagram), Some((ServerId(3), Datagram::LinkHeartbeat(heartbeat))));

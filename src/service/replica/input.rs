@@ -38,6 +38,8 @@ pub enum Input {
     Transferring(ServerSet),
     /// The set of servers to which this server is still sending a large amount of earlier data.
     Congested(ServerSet),
+    /// Another server has contacted this one, and has reported whether it has data.
+    Contact(zab::Contact),
 }
 
 impl Input {
@@ -58,6 +60,7 @@ impl Input {
             Self::Peer(peer, message) => (peer.into(), Msg::Peer(message)),
             Self::Saved(count) => (id, Msg::Saved(count)),
             Self::Clock(time) => (id, Msg::Clock(time)),
+            Self::Contact(contact) => (id, Msg::Contact(contact)),
             Self::Links(links) => (id, Msg::Links(links)),
             Self::Disk(health) => (id, Msg::Disk(health)),
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
@@ -85,6 +88,10 @@ impl Input {
                 format!("server {server}: its {count} oldest pending saves are durable")
             }
             Self::Client(_, input) => client(server, input),
+            Self::Contact(zab::Contact { peer, has_data }) => {
+                let data = if *has_data { "has data" } else { "is empty" };
+                format!("server {server} learns that server {peer} {data}")
+            }
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {
                 format!("server {server} has no working links")

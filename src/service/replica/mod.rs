@@ -206,6 +206,9 @@ impl Replica {
             Msg::Saved(count) => {
                 step.replication.on_msg(src, zab::Msg::Saved(count));
             }
+            Msg::Contact(contact) => {
+                step.replication.on_msg(id, zab::Msg::Contact(contact));
+            }
             Msg::Links(links) => {
                 step.replication.on_msg(id, zab::Msg::Links(links));
             }

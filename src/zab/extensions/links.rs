@@ -62,7 +62,7 @@ impl<P: Payload> Zab<P> {
             !self.is_quorum(self.voter_config(state), &links.union(&ServerSet::of(me)))
         });
         mutant!(self.hooks, is_isolated = is_isolated());
-        state.service_declines || is_isolated
+        state.service_declines || is_isolated || self.must_not_bootstrap(state)
     }
 }
 

@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | Two servers have different transactions with the same zxid. | [`lineage`], [`divergence`] |
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
+//! | Empty servers could start a second ensemble. | [`bootstrap`] |
 //! | Servers are added or removed. | [`membership`], [`reconfiguration`], [`readiness`] |
 //! | The best candidate cannot reach a quorum, or must not lead. | [`links`] |
 //! | A disk is slow or hangs. | [`disk_health`] |
@@ -15,6 +16,7 @@
 //! | A leader has stepped down, or cannot get a quorum. | [`notices`] |
 //! | Synchronization takes longer than initLimit. | [`state_transfer`] |
 
+pub mod bootstrap;
 pub mod disk_health;
 pub mod divergence;
 pub mod leadership_transfer;

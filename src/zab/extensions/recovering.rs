@@ -5,13 +5,14 @@
 //! and a committed transaction could be lost. Therefore:
 //!
 //! 1. An epoch starts only with a quorum of servers whose disks hold all their promises. The
-//!    exceptions are the first start of an ensemble and a change of its configured members.
+//!    exceptions are the first start of an ensemble (see [`bootstrap`](super::bootstrap)), a change
+//!    of its configured members, and intact servers that share a member with every quorum.
 //! 2. The leader synchronizes a recovering voter normally, but does not count its Acks.
 //! 3. The voter counts again when a transaction that was proposed after it caught up has been
 //!    committed without it. An intact quorum has then followed this leader since the loss, so no
 //!    lost promise can have established a later epoch.
 //!
-//! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
+//! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52, D122 in `spec/deviations.toml`.
 
 use super::lineage::Lineage;
 use crate::actor::Zab;
@@ -67,21 +68,35 @@ impl<P: Payload> Zab<P> {
         let is_complete = voters.difference(&all).is_empty() && all != disks.wiped;
         // New disks also count if the configured voters have changed and a majority of the previous
         // voters takes part with their data. This lets a single server grow into an ensemble.
-        let is_resized = lineage
-            .epoch_of(history.last_zxid())
-            .is_some_and(|previous| {
-                previous.voters != voters
-                    && !history.has_membership()
-                    && trusted.is_majority_of(&previous.voters)
-            });
-
-        let counted = if is_bootstrap && is_complete {
+        let previous = lineage.epoch_of(history.last_zxid());
+        let previous =
+            previous.filter(|record| record.voters != voters && !history.has_membership());
+        let resized = previous.filter(|record| trusted.is_majority_of(&record.voters));
+        // An operator has just created this ensemble from the data of another one, and has reset
+        // the other servers. They have made no promise to this ensemble.
+        let is_forced = resized.is_some_and(|record| {
+            record.epoch == lineage.ensemble().epoch && record.after > Zxid::ZERO
+        });
+        let may_be_new = is_bootstrap || resized.is_some();
+        let mut counted = if (may_be_new && is_complete) || is_forced {
             all
-        } else if is_bootstrap || is_resized {
+        } else if may_be_new {
             trusted.union(&disks.new)
         } else {
             trusted
         };
+
+        // If the other voters are not a quorum, every past quorum included a trusted server, which
+        // still has its promises and transactions. The empty disks have then lost nothing that
+        // matters. This is the case if one of two voters is wiped.
+        let others = |voters: &ServerSet| voters.difference(&trusted);
+        let mut memberships = voter_config.memberships();
+        let is_in_every_quorum = memberships.all(|one| !one.is_quorum(&others(&one.voters)))
+            && previous.is_none_or(|record| !others(&record.voters).is_majority_of(&record.voters));
+        mutant!(self.hooks, is_in_every_quorum = trusted_in_every_quorum());
+        if is_in_every_quorum && !self.is_quorum(voter_config, &counted) {
+            counted = all;
+        }
         let is_quorum = self.is_quorum(voter_config, &counted);
         let recovering = is_quorum.then(|| empty.difference(&counted));
         mutant!(self.hooks, recovering = recovering_voters());

@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
+mod bootstrap;
 mod catching_up;
 mod clients;
 mod clocks;
@@ -88,6 +89,14 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("foreign-joiner-at-restart", RECONFIGURABLE, histories::foreign_joiner_at_restart),
     scenario("wiped-voter", SHORT_TICKS, histories::wiped_voter),
     scenario("stale-and-wiped", RECONFIGURABLE, histories::stale_and_wiped),
+    scenario("wiped-founder-joins", RECONFIGURABLE, bootstrap::founder_wiped),
+    scenario("wiped-founder-joins-with-key", bootstrap::ENCRYPTED_RECONFIGURABLE, bootstrap::founder_wiped),
+    scenario("wiped-majority-waits", SHORT_TICKS, bootstrap::majority_wiped_and_moved),
+    scenario("wiped-majority-waits-with-key", ENCRYPTED, bootstrap::majority_wiped_and_moved),
+    scenario("wiped-majority-waits-forever", SHORT_TICKS, bootstrap::majority_wiped_while_survivor_is_down),
+    scenario("one-of-two-voters-recovers", bootstrap::TWO_VOTERS, bootstrap::one_of_two_voters_wiped),
+    scenario("one-scales-to-three", bootstrap::ONE_SERVER, bootstrap::scaled_from_one_to_three),
+    scenario("absent-member-rejoins", bootstrap::SHORT_EPOCHS, bootstrap::many_epochs_missed),
     scenario("log-missing", SHORT_TICKS, directories::log_missing),
     scenario("snapshots-missing", SHORT_TICKS, directories::snapshots_missing),
     scenario("other-log-directory", LOGS_APART, directories::other_log_directory),

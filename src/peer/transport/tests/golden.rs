@@ -328,6 +328,7 @@ fn datagrams() -> Vec<Vec<u8>> {
         sequence: 5,
         receives_from: [1, 3].map(ServerId).into_iter().collect(),
         shutting_down: false,
+        has_data: true,
     };
     vec![
         write(&|datagram| {
@@ -345,6 +346,7 @@ fn datagrams() -> Vec<Vec<u8>> {
             wire::write_fragment(datagram, own, &fragment);
         }),
         write(&|datagram| wire::write_ack(datagram, own, &ack)),
+        write(&|datagram| wire::write_has_data(datagram, own)),
         write(&|datagram| wire::write_heartbeat(datagram, own, heartbeat)),
     ]
 }
@@ -362,6 +364,7 @@ fn wire_format_matches_the_golden_file() {
             Datagram::Messages(_) => "messages",
             Datagram::Fragment(_) => "fragment",
             Datagram::Ack(_) => "acknowledgement",
+            Datagram::HasData => "data notice",
             Datagram::LinkHeartbeat(_) => "heartbeat",
         };
         line(&format!("datagram {name}"), &datagram)

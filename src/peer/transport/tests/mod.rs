@@ -604,6 +604,7 @@ fn link_to_a_removed_member_stays_until_the_next_change() {
         sequence: 1,
         receives_from: ServerSet::of(me),
         shutting_down: false,
+        has_data: true,
     };
     transport.links.on_heartbeat(me, leader, heartbeat);
     for is_up in [true, false] {

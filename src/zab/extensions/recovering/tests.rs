@@ -1,11 +1,13 @@
 //! Tests of the recovery of voters that have lost their disks.
 
 use super::*;
+use crate::Config;
 use crate::testing::{Numbers, PROPOSE_123, TestServer, at, history, record, set};
 use crate::{Ack, Broadcast, DurableMark, EpochRecord, Leader, Role, StateSummary, StepOutcome};
 use stateright::actor::Command;
 use std::collections::BTreeMap;
 use types::Round;
+use types::quorum::Membership;
 
 fn disks(intact: &[u8], bootstrapping: &[u8], new: &[u8], wiped: &[u8]) -> DiskGroups {
     DiskGroups {
@@ -125,13 +127,41 @@ fn new_disks_count_when_the_configured_voters_change() {
     let start = |disks| recovering(&[1], &[alone], disks);
     let two_new = disks(&[1], &[], &[2, 3], &[]);
     assert_eq!(start(two_new), Some(set(&[])));
-    assert_eq!(start(disks(&[1], &[], &[2], &[3])), Some(set(&[3])));
+    assert_eq!(start(disks(&[1], &[], &[2], &[3])), Some(set(&[])));
+    assert_eq!(start(disks(&[1], &[], &[], &[3])), None);
     assert_eq!(start(disks(&[], &[], &[2, 3], &[1])), None);
     // The voters of an epoch without transactions are irrelevant.
     let idle = [record(1, Zxid::ZERO, &[1, 2, 3]), record(2, at(1), &[1])];
     assert_eq!(recovering(&[1], &idle, two_new), None);
     // So are the configured voters if the history contains a membership.
     assert_eq!(recovering(&[PROPOSE_123], &[alone], two_new), None);
+}
+
+#[test]
+fn wiped_disks_count_in_the_first_epoch_after_a_forced_recovery() {
+    let lineage = Lineage::new_ensemble(record(1, Zxid(5), &[1]));
+    let (zab, disks) = (TestServer::new().zab, disks(&[1], &[], &[], &[2]));
+    let recovering = zab.recovering_voters(&history(&[1]), &lineage, disks);
+    assert_eq!(recovering, Some(set(&[])));
+}
+
+#[test]
+fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
+    let start = |previous: &[u8], voters: &[u8], disks| {
+        let zab = Zab::new(Config::new(Membership::majority(set(voters))));
+        let lineage = Lineage::of(vec![record(1, Zxid::ZERO, previous)]);
+        zab.recovering_voters(&history(&[1]), &lineage, disks)
+    };
+    let (two, four, all_count) = (&[1, 2], &[1, 2, 3, 4], Some(set(&[])));
+    assert_eq!(start(two, two, disks(&[1], &[], &[], &[2])), all_count);
+    assert_eq!(start(four, four, disks(&[1, 2], &[], &[3], &[])), all_count);
+    assert_eq!(
+        start(four, four, disks(&[1, 2, 3], &[], &[4], &[])),
+        Some(set(&[4]))
+    );
+    assert_eq!(start(four, four, disks(&[1], &[], &[2, 3, 4], &[])), None);
+    // Servers 2 and 3 were a quorum before the configuration changed.
+    assert_eq!(start(&[1, 2, 3], two, disks(&[1], &[], &[2], &[])), None);
 }
 
 #[test]
