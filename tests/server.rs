@@ -23,6 +23,8 @@ mod move_leader;
 mod operators;
 #[path = "server/peer_auth.rs"]
 mod peer_auth;
+#[path = "server/recovery.rs"]
+mod recovery;
 #[path = "server/supervisor.rs"]
 mod supervisor;
 #[path = "server/threads.rs"]

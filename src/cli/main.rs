@@ -6,6 +6,7 @@ mod cluster;
 mod config_check;
 mod data_dir;
 mod docs;
+mod force_new_cluster;
 mod keygen;
 mod log;
 mod move_leader;
@@ -77,6 +78,9 @@ enum Command {
     /// renames the version-2 directory and deletes nothing. The server does not count toward a
     /// quorum until a leader has synchronized it.
     ResetData(data_dir::Directory),
+    /// Start a new ensemble from the data of one stopped server, after a quorum is permanently lost.
+    #[command(after_help = force_new_cluster::HELP)]
+    ForceNewCluster(force_new_cluster::Options),
     /// Generate a secret key with which servers authenticate each other and encrypt their traffic.
     #[command(after_help = keygen::HELP)]
     Keygen {
@@ -154,6 +158,7 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Shell(options) => shell::run(options)?,
         Command::MoveLeader(options) => move_leader::run(options)?,
         Command::ResetData(directory) => data_dir::reset_data(directory)?,
+        Command::ForceNewCluster(options) => force_new_cluster::run(options)?,
         Command::Keygen { file } => keygen::run(file.as_deref())?,
         Command::Backup(options) => backup::backup(options)?,
         Command::Restore(options) => backup::restore(options)?,

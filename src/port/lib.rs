@@ -445,7 +445,7 @@ impl ClientPort {
     }
 
     /// Logs that a client was rejected because it has seen the zxid `seen`, while this server has
-    /// only reached `here`. This can happen if the server lags, or after a restore from a backup.
+    /// only reached `here`. This can happen if the server lags, or if it belongs to another ensemble.
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
         if let Some(handle) = self.connections.lock().get(&id) {
             warn_limited!(self, handle.address, "ahead" =>

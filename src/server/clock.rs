@@ -32,7 +32,7 @@ impl Clock {
     }
 
     /// Creates a clock whose monotonic time starts at the boot of this machine, so that a later process
-    /// can tell how much time has passed. If the operating system does not report the boot, the time
+    /// can compute how much time has passed. If the operating system does not report the boot, the time
     /// starts at zero.
     pub fn since_boot() -> Self {
         let (boot_id, uptime) = boot().unwrap_or_default();

@@ -9,8 +9,7 @@
 //! no file is missing and the epoch and lineage files are unchanged. Otherwise the backup is
 //! retried.
 //!
-//! A restored directory gets a new lineage, so that its server is never mistaken for a member of
-//! the original ensemble.
+//! A restored directory belongs to a [new ensemble](crate::new_ensemble).
 //!
 //! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
 
@@ -20,38 +19,33 @@ use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::format::scan;
 use crate::layout::Layout;
+use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
 use crate::purge_lock::PurgeLock;
 use crate::recovery::{examine, pending_replacement};
-use crate::zookeeper::{ZooKeeperCodec, replay};
+use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use service::ZooKeeper;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, Read, Write};
+use std::mem::ManuallyDrop;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
-use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
-use zab::{DiskState, EpochRecord, History, Lineage, Snapshot, Storage};
-use znode::{CONFIG, Data, SessionId, Txn, TxnBody};
+use zab::Storage;
 
 /// The maximum number of attempts to copy a directory that keeps changing.
 const MAX_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// A restored ensemble starts this many epochs after the backup, beyond any epoch that the old
-/// ensemble is likely to have reached. Clients that saw the old ensemble can then connect, and old
-/// servers cannot win an election.
-const RESTORE_EPOCH_GAP: u32 = 1000;
-/// The only voter of the epoch that a restore creates. We assume that the old ensemble did not use
-/// this highest id. Then none of its quorums contains this voter, and the two histories are
-/// recognized as diverged.
+/// The only voter of the epoch that a restore creates. It is the same for all servers, so that they
+/// derive the same ensemble id. We assume that no server has this highest id.
 const RESTORE_VOTER: ServerId = ServerId(255);
 
 const SCRATCH: &str = "keepright.restoring";
 
-/// The reason why a backup or a restore failed.
+/// The reason why a backup, a restore or the creation of a new ensemble failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// A data directory cannot be read or written.
@@ -65,6 +59,15 @@ pub enum BackupError {
         /// The error from the operating system or the archive decoder.
         source: io::Error,
     },
+    /// The backup cannot be written to its stream.
+    #[error("cannot write the backup: {0}; discard the output and try again")]
+    Stream(io::Error),
+    /// The data directory contains no transaction.
+    #[error(
+        "{} contains no data: its server has never joined an ensemble, or its data was reset. Use a server that has the data",
+        .0.display()
+    )]
+    NoData(PathBuf),
     /// The backup file already exists.
     #[error("{} already exists: specify a new file", .0.display())]
     FileExists(PathBuf),
@@ -77,21 +80,28 @@ pub enum BackupError {
         /// The `version-2` directory that contains files.
         dir: PathBuf,
     },
-    /// The archive contains neither a snapshot nor a log.
-    #[error("{} is not a backup: it contains no snapshot and no log", .0.display())]
+    /// The archive contains no data.
+    #[error("{} is not a backup: it contains no data", .0.display())]
     NotABackup(PathBuf),
     /// Old data next to the target has accepted this epoch, which is not below the new one.
     #[error(
         "the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
-        .known.0.saturating_add(RESTORE_EPOCH_GAP)
+        default_epoch(*.known)
     )]
     EpochAlreadyUsed {
         /// The highest accepted epoch of the old data.
         known: Epoch,
     },
-    /// The requested epoch is not above this accepted epoch of the backup.
-    #[error("the backup is from epoch {0}: --epoch must be later")]
-    EpochTooLow(Epoch),
+    /// The requested epoch is too high, or is not above this accepted epoch of the data.
+    #[error(
+        "the data is from epoch {0}: --epoch must be higher than that, and at most {MAX_FIRST_EPOCH}"
+    )]
+    EpochOutOfRange(Epoch),
+    /// No epoch is left after this accepted epoch of the data.
+    #[error(
+        "the data is from epoch {0}, and clients cannot use a higher one: copy the znodes to an empty ensemble with a client"
+    )]
+    EpochsExhausted(Epoch),
     /// The requested zxid is below this first zxid of the backup.
     #[error("the backup begins at zxid {:#x}", .0.0)]
     BeforeStart(Zxid),
@@ -155,17 +165,27 @@ impl Files {
             && self.logs.iter().all(|own| later.logs.contains(own))
     }
 
-    /// Checks that a server could start on the files, and archives them. Returns the last zxid.
-    fn copy(&self, layout: &Layout, disk: &Disk, file: &Path) -> Result<Zxid, StorageError> {
+    /// Checks that a server could start on the files, and returns the zxids that they cover.
+    fn examine(&self, layout: &Layout) -> Result<ZxidRange, BackupError> {
         let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
-        // Only the owner may read the archive, because it contains data that ACLs protect.
-        let hide = || fs::set_permissions(temporary(file), Permissions::from_mode(0o600));
-        disk.write_file(file, |out| hide().and_then(|()| self.write(out)))?;
-        Ok(found.storage.history.last_zxid())
+        if new_ensemble::is_empty(&found.storage.history) {
+            return Err(BackupError::NoData(layout.data_dir.clone()));
+        }
+        let first = self.snapshots.first().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let last = found.storage.history.last_zxid();
+        Ok(ZxidRange { first, last })
     }
 
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
-        let mut archive = tar::Builder::new(GzEncoder::new(out, flate2::Compression::fast()));
+    fn have_changed(&self, layout: &Layout) -> Result<bool, StorageError> {
+        Ok(!self.are_still_in(&Self::of(layout)?))
+    }
+
+    /// Writes the archive. Fails if the files have changed by the end.
+    fn write(&self, layout: &Layout, out: &mut dyn Write) -> io::Result<()> {
+        // Dropping the archive would complete it. After an error it must stay incomplete, so that
+        // `restore` rejects it even if nobody has checked the exit code of a pipeline.
+        let encoder = GzEncoder::new(out, flate2::Compression::fast());
+        let mut archive = ManuallyDrop::new(tar::Builder::new(encoder));
         let mut add = |path: &Path, length: u64, content: &mut dyn Read| {
             let mut header = tar::Header::new_gnu();
             header.set_size(length);
@@ -185,59 +205,75 @@ impl Files {
             let bytes = fs::read(path)?;
             add(path, scan(&bytes).end as u64, &mut &bytes[..])?;
         }
-        archive.into_inner()?.finish().map(drop)
+        if self.have_changed(layout).map_err(io::Error::other)? {
+            return Err(io::Error::other("the data directory has changed"));
+        }
+        let archive = ManuallyDrop::into_inner(archive);
+        archive.into_inner()?.finish()?.flush()
     }
 }
 
 /// Writes a backup of a data directory to a new file. A server may be running on the directory.
 ///
 /// # Errors
-/// Fails if the directory is corrupt or keeps changing, or if `file` exists or cannot be written.
+/// Fails if the directory has no data, is corrupt or keeps changing, or if `file` exists or cannot
+/// be written.
 pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
     if file.exists() {
         return Err(BackupError::FileExists(file.to_owned()));
     }
+    let disk = Disk::default().shared();
+    // Only the owner may read the archive, because it contains data that ACLs protect.
+    let hide = || fs::set_permissions(temporary(file), Permissions::from_mode(0o600));
+    with_retries(layout, |files| {
+        Ok(disk.write_file(file, |out| hide().and_then(|()| files.write(layout, out)))?)
+    })
+}
+
+/// Like [`backup`], but writes to a stream such as a pipe. There is no retry after the first byte.
+///
+/// # Errors
+/// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
+pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRange, BackupError> {
+    with_retries(layout, |files| {
+        files.write(layout, out).map_err(BackupError::Stream)
+    })
+}
+
+/// Lists and checks the files, and passes them to `write`. Starts again after a failure that a
+/// change of the directory can explain.
+fn with_retries(
+    layout: &Layout,
+    mut write: impl FnMut(&Files) -> Result<(), BackupError>,
+) -> Result<ZxidRange, BackupError> {
+    let keeps_changing = || BackupError::KeepsChanging(layout.data_dir.clone());
+    let mut attempt = || {
+        if pending_replacement(layout)?.is_some() {
+            return Err(keeps_changing());
+        }
+        let _lock = PurgeLock::for_reading(layout);
+        let files = Files::of(layout)?;
+        match files
+            .examine(layout)
+            .and_then(|range| write(&files).map(|()| range))
+        {
+            Err(error @ BackupError::Stream(_)) => Err(error),
+            // An error about a file that has disappeared is not corruption.
+            Err(_) if files.have_changed(layout)? => Err(keeps_changing()),
+            result => result,
+        }
+    };
     let mut tries = 1..MAX_ATTEMPTS;
     loop {
-        match copy(layout, file) {
-            Ok(Some(extent)) => return Ok(extent),
-            // The directory may have changed during the attempt.
-            Ok(None) | Err(_) if tries.next().is_some() => sleep(RETRY_DELAY),
-            Ok(None) => return Err(BackupError::KeepsChanging(layout.data_dir.clone())),
-            Err(error) => return Err(error),
+        match attempt() {
+            Err(BackupError::KeepsChanging(_) | BackupError::Storage(_))
+                if tries.next().is_some() =>
+            {
+                sleep(RETRY_DELAY)
+            }
+            result => return result,
         }
     }
-}
-
-/// Makes one attempt at a backup. Returns `None` if the directory changed in the meantime.
-fn copy(layout: &Layout, file: &Path) -> Result<Option<ZxidRange>, BackupError> {
-    if pending_replacement(layout)?.is_some() {
-        return Ok(None);
-    }
-    let _lock = PurgeLock::for_reading(layout);
-    let files = Files::of(layout)?;
-    let disk = Disk::default().shared();
-    let copied = files.copy(layout, &disk, file);
-    // Check this first: an error about a file that has disappeared is not corruption.
-    if !files.are_still_in(&Files::of(layout)?) {
-        disk.remove(file)?;
-        return Ok(None);
-    }
-    let last = copied?;
-    let oldest = files.snapshots.first();
-    let first = oldest.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-    Ok(Some(ZxidRange { first, last }))
-}
-
-/// The result of a restore.
-#[derive(Clone, Copy, Debug)]
-pub struct Restored {
-    /// The last transaction that was restored.
-    pub last: Zxid,
-    /// The number of znodes in the restored tree.
-    pub znodes: usize,
-    /// The first epoch of the restored ensemble.
-    pub epoch: Epoch,
 }
 
 /// A temporary directory that is removed on drop.
@@ -255,18 +291,24 @@ impl Drop for Scratch {
 pub struct RestorePoint {
     /// The last transaction to restore. The default is the last one in the backup.
     pub to: Option<Zxid>,
-    /// The first epoch of the restored ensemble. The default is the backup's epoch plus 1000.
+    /// The first epoch of the restored ensemble. The default is the backup's epoch plus 100,000.
     pub epoch: Option<Epoch>,
 }
 
 /// Creates a data directory from a backup, for starting a new ensemble. The same backup and options
-/// always produce the same state, so each server can restore its own copy.
+/// always produce the same state, so each server can restore its own copy. `file` is the name of
+/// `archive` in error messages.
 ///
 /// # Errors
 /// Fails if the target contains data or is in use, if the backup is corrupt, or if it does not
 /// contain the requested zxid. Also fails if old data next to the target has reached the new epoch,
 /// because servers that still have such data would be mistaken for members of the new ensemble.
-pub fn restore(file: &Path, target: &Layout, start: RestorePoint) -> Result<Restored, BackupError> {
+pub fn restore(
+    archive: &mut dyn Read,
+    file: &Path,
+    target: &Layout,
+    start: RestorePoint,
+) -> Result<Summary, BackupError> {
     if target.data_dir.exists() {
         target.lock()?; // Check this first, so that no error advises moving a directory in use.
     }
@@ -279,20 +321,15 @@ pub fn restore(file: &Path, target: &Layout, start: RestorePoint) -> Result<Rest
     drop(Scratch(scratch.0.clone()));
     let copy = Layout::new(&scratch.0, &scratch.0);
     fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
-    unpack(file, &copy.snapshots()).map_err(file_error(file))?;
-    if copy.list_snapshots()?.is_empty() && copy.list_logs()?.is_empty() {
-        return Err(BackupError::NotABackup(file.to_owned()));
-    }
-    let (storage, restored) = restored_state(&copy, start)?;
+    unpack(archive, &copy.snapshots()).map_err(file_error(file))?;
+    let (storage, summary) = restored_state(&copy, file, start)?;
     let known = epoch_of_data_beside(target);
-    if restored.epoch <= known {
+    if storage.current_epoch <= known {
         return Err(BackupError::EpochAlreadyUsed { known });
     }
-    let mut dir = DataDir::<ZooKeeper, _>::open(target.clone(), ZooKeeperCodec::default())?;
-    dir.store.apply(storage)?;
-    dir.store.flush()?;
-    dir.store.raise_mark()?;
-    Ok(restored)
+    let mut dir = DataDir::open(target.clone(), ZooKeeperCodec::default())?;
+    new_ensemble::install(&mut dir, storage)?;
+    Ok(summary)
 }
 
 /// Returns the highest accepted epoch in any subdirectory of the target, such as old data that was
@@ -307,8 +344,8 @@ fn epoch_of_data_beside(target: &Layout) -> Epoch {
 }
 
 /// Extracts the regular files of a backup into `dir`, ignoring their directories in the archive.
-fn unpack(file: &Path, dir: &Path) -> io::Result<()> {
-    let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(File::open(file)?)));
+fn unpack(archive: &mut dyn Read, dir: &Path) -> io::Result<()> {
+    let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(archive)));
     for entry in archive.entries()? {
         let mut entry = entry?;
         let name = entry.path()?.file_name().map(|name| dir.join(name));
@@ -324,8 +361,9 @@ fn unpack(file: &Path, dir: &Path) -> io::Result<()> {
 /// Builds the initial state of a new ensemble from the unpacked backup in `copy`.
 fn restored_state(
     copy: &Layout,
+    file: &Path,
     RestorePoint { to, epoch }: RestorePoint,
-) -> Result<(Storage<ZooKeeper>, Restored), BackupError> {
+) -> Result<(Storage<ZooKeeper>, Summary), BackupError> {
     let snapshots = copy.list_snapshots()?;
     let is_later = |zxid: &Zxid| to.is_some_and(|to| *zxid > to);
     if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
@@ -335,61 +373,18 @@ fn restored_state(
         fs::remove_file(path).map_err(file_error(path))?;
     }
     let found = examine::<ZooKeeper, _>(copy, &ZooKeeperCodec::default())?.storage;
+    if new_ensemble::is_empty(&found.history) {
+        return Err(BackupError::NotABackup(file.to_owned()));
+    }
     let end = found.history.last_zxid();
     let to = to.unwrap_or(end);
     if to > end {
         return Err(BackupError::AfterEnd(end));
     }
-    let (Snapshot { zxid: last, state }, mismatch) = replay(&found.history, to);
-    let mut tree = state;
-    // ZooKeeper's snapshots are fuzzy, so the state is consistent only some transactions later.
-    if mismatch.is_some_and(|mismatch| mismatch.some_agree) {
-        return Err(BackupError::Inconsistent(last));
-    }
-    let accepted = found.accepted_epoch;
-    let epoch = epoch.unwrap_or(Epoch(accepted.0.saturating_add(RESTORE_EPOCH_GAP)));
-    if epoch <= accepted {
-        return Err(BackupError::EpochTooLow(accepted));
-    }
-    let name = EpochId {
+    // The digest covers the zxids of all znodes, so the id differs if the data or the epoch does.
+    let old = found.lineage.ensemble().founder.incarnation;
+    new_ensemble::derive(&found, to, epoch, |digest| EpochId {
         leader: RESTORE_VOTER,
-        // Restoring the same backup into a different epoch gives a different id.
-        incarnation: tree.digest() ^ u64::from(epoch.0),
-    };
-    let lineage = Lineage::new_ensemble(EpochRecord {
-        epoch,
-        id: name,
-        after: last,
-        voters: ServerSet::of(RESTORE_VOTER),
-    });
-    // One extra transaction distinguishes this history from the old ensemble's. It clears the
-    // dynamic configuration, so that the members come from the configuration file again.
-    let zxid = Zxid::new(epoch, 1);
-    let members = Txn {
-        session: SessionId::default(),
-        cxid: 0,
-        time: tree.node(CONFIG).map_or(0, |node| node.stat().mtime),
-        body: TxnBody::SetData {
-            path: CONFIG.to_owned(),
-            data: Data::default(),
-            version: -1,
-        },
-        digest: None,
-    };
-    // If the configuration znode does not exist, there is nothing to clear.
-    let _ = tree.apply(zxid, &members);
-    let restored = Restored {
-        last,
-        znodes: tree.znode_count(),
-        epoch,
-    };
-    let storage = Storage {
-        accepted_epoch: epoch,
-        current_epoch: epoch,
-        history: History::from_snapshot(Snapshot { zxid, state: tree }),
-        lineage,
-        disk_state: DiskState::Intact,
-        incarnation: 0,
-    };
-    Ok((storage, restored))
+        incarnation: digest ^ old,
+    })
 }

@@ -1,13 +1,13 @@
 //! Opens a data directory for a server, or moves its content aside.
 
-use crate::disk::Disk;
+use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::recovery::{self, LoadStats};
 use crate::store::Store;
 use crate::{lineage, pairing};
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use zab::{DiskState, Lineage, Payload, Snapshot, Storage};
 
@@ -86,11 +86,9 @@ impl Layout {
     pub fn move_aside(&self) -> Result<Vec<(PathBuf, PathBuf)>, StorageError> {
         let _locks = self.lock()?;
         let disk = Disk::default();
-        let dirs = self.dirs();
-        let free = |number: &u32| dirs.iter().all(|dir| !aside_path(dir, *number).exists());
-        let number = (1..).find(free).unwrap_or_default();
+        let number = self.free_aside_number();
         let mut moved = Vec::new();
-        for dir in dirs {
+        for dir in self.dirs() {
             let to = aside_path(&dir, number);
             disk.rename(&dir, &to)?;
             disk.create_dir(&dir)?;
@@ -98,6 +96,47 @@ impl Layout {
         }
         lineage::write(self, &disk, DiskState::Wiped, &Lineage::default())?;
         Ok(moved)
+    }
+
+    /// Makes durable copies of the directories, under the names that [`Self::move_aside`] would
+    /// use, and returns their paths. The caller must hold the locks.
+    ///
+    /// Snapshots and logs become hard links if possible, so the caller must not append to them.
+    pub(crate) fn copy_aside(&self) -> Result<Vec<PathBuf>, StorageError> {
+        let (disk, number) = (Disk::default(), self.free_aside_number());
+        let large = [self.list_snapshots()?, self.list_logs()?].concat();
+        let mut copies = Vec::new();
+        for dir in self.dirs() {
+            let aside = aside_path(&dir, number);
+            // An incomplete copy must not look like a data directory.
+            let partial = temporary(&aside);
+            let _ = fs::remove_dir_all(&partial);
+            disk.create_dir(&partial)?;
+            let permissions = fs::metadata(&dir).map(|dir| dir.permissions());
+            permissions
+                .and_then(|permissions| fs::set_permissions(&partial, permissions))
+                .map_err(StorageError::io("set the permissions of", &partial))?;
+            for entry in dir.read_dir().map_err(StorageError::io("list", &dir))? {
+                let entry = entry.map_err(StorageError::io("list", &dir))?;
+                let (from, to) = (entry.path(), partial.join(entry.file_name()));
+                let is_large = large.iter().any(|(_, path)| *path == from);
+                if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
+                    let copied = fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all());
+                    copied.map_err(StorageError::io("copy", &from))?;
+                }
+            }
+            disk.sync_dir(&partial)?;
+            disk.rename(&partial, &aside)?;
+            copies.push(aside);
+        }
+        Ok(copies)
+    }
+
+    /// Returns the lowest number that no directory that was moved aside has.
+    fn free_aside_number(&self) -> u32 {
+        let dirs = self.dirs();
+        let free = |number: &u32| dirs.iter().all(|dir| !aside_path(dir, *number).exists());
+        (1..).find(free).unwrap_or_default()
     }
 }
 

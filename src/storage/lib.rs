@@ -41,6 +41,7 @@ mod identity;
 pub mod inspect;
 mod layout;
 mod lineage;
+pub mod new_ensemble;
 mod pairing;
 mod parallel;
 mod purge;

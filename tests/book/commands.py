@@ -58,6 +58,8 @@ REPLACEMENTS = {
     r"0x500000012": "0x100000002",
     # The new server never starts, so it joins as an observer.
     r"10\.0\.0\.4:2888:3888": "127.0.0.14:2888:3888:observer",
+    # The command needs a stopped server that has data, and there is no terminal.
+    r"^keepright force-new-cluster .*": r"\g<0> -DdataDir=survivor --yes",
     # According to the book, the reader first moves the old data aside.
     r"^keepright restore \S+ (\S+)": r"rm -r \1/version-2 && \g<0>",
 }

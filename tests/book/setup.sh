@@ -61,7 +61,7 @@ END
     mkdir -p backup etc/bash_completion.d tmp usr/local/share/man/man1
     keepright backup server-1 monday.tar.gz
     cp monday.tar.gz backup
-    for directory in data var/lib/keepright var/lib/zookeeper; do
+    for directory in data survivor var/lib/keepright var/lib/zookeeper; do
         mkdir -p "$directory"
         tar -xzf monday.tar.gz -C "$directory"
     done

@@ -24,7 +24,7 @@ pub fn run(arguments: &[&str], input: &str) -> (String, String, i32) {
 }
 
 /// Runs a shell command that must succeed, and returns its output.
-fn shell(server: &Server, arguments: &[&str]) -> String {
+pub fn shell(server: &Server, arguments: &[&str]) -> String {
     let host = format!("127.0.0.1:{}", server.port);
     let all = [&["shell", host.as_str()][..], arguments].concat();
     let (out, error, code) = run(&all, "");
@@ -306,7 +306,7 @@ fn an_ensemble_restores_to_any_zxid_and_rejects_a_server_with_the_old_data() {
 
     old.process = spawn(Command::new(PROGRAM), &old.dir);
     old.wait_until(|server| {
-        server.connect().is_ok() && server.word("quor").contains("epoch 1 was started twice")
+        server.connect().is_ok() && server.word("quor").contains("belongs to ensemble")
     });
     assert!(!old.word("srvr").contains("Mode: "));
     assert_eq!(shell(&restored[1], &["get", "/a"]), "before");
@@ -345,9 +345,9 @@ fn a_corrupt_or_too_short_backup_is_rejected() {
     let data = PathBuf::from(&target);
     fs::rename(data.join("version-2"), data.join("version-2.old")).unwrap();
     let (_, error, code) = run(&["restore", &file, &target], "");
-    assert!(code == 1 && error.contains("--epoch 2001"), "{error}");
+    assert!(code == 1 && error.contains("--epoch 200001"), "{error}");
     assert_eq!(
-        run(&["restore", "--epoch", "2001", &file, &target], "").2,
+        run(&["restore", "--epoch", "200001", &file, &target], "").2,
         0
     );
     let none = path("none");

@@ -53,7 +53,7 @@ pub(crate) fn depends_on_tree(request: &Request) -> bool {
 pub(crate) fn of_built(response: &Response) -> usize {
     /// The size of a length prefix.
     const PREFIX: usize = 4;
-    /// The size of a stat, with room for the header of a result in a multiRead.
+    /// The size of a stat, plus the header of a result in a multiRead.
     const STAT: usize = 80;
     let of_names = |names: &[String]| names.iter().map(|name| PREFIX + name.len()).sum::<usize>();
     let of_listed = |listed: &jute::Listed| {

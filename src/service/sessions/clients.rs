@@ -12,7 +12,7 @@ use crate::requests::long_read::{LongRead, Query};
 use crate::requests::response::Reader;
 use crate::requests::size;
 use crate::sessions::connection::{Connection, Handshake, Pending, SessionStage, Waiting};
-use crate::sessions::secret::Secret;
+use crate::sessions::secret::{self, Secret};
 use crate::{
     ClientInput, ClientOutput, Config, Effect, Env, Service, ServingRole, sessions::tracker,
 };
@@ -56,8 +56,17 @@ impl Service {
 
     /// Returns whether the client has seen a later zxid than this server has applied. Such a client
     /// must be rejected, or its reads would go back in time. The protocol's zxids are signed.
+    ///
+    /// After a restore, the zxid of a client whose session is from another ensemble does not count.
+    /// This server may never reach that zxid, and the client must learn that its session has ended.
     pub fn is_behind(&self, request: &ConnectRequest) -> bool {
-        request.last_zxid_seen.0 as i64 > self.applied.0 as i64
+        let is_from_replaced_ensemble = || {
+            let is_invalid = |secret: Secret| !secret.verify(request.session, &request.password);
+            request.session != SessionId::default()
+                && secret::was_replaced(&self.tree)
+                && Secret::of(&self.tree).is_some_and(is_invalid)
+        };
+        request.last_zxid_seen.0 as i64 > self.applied.0 as i64 && !is_from_replaced_ensemble()
     }
 
     fn on_connect(&mut self, env: &mut Env, handshake: Handshake) {

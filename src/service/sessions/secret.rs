@@ -54,6 +54,12 @@ impl<'a> Secret<'a> {
     }
 }
 
+/// Returns whether the secret in `tree` has replaced an earlier one. That happens when an operator
+/// starts a new ensemble from the data of an old one.
+pub(crate) fn was_replaced(tree: &Tree) -> bool {
+    tree.node(PATH).is_some_and(|node| node.version > 0)
+}
+
 /// Returns the transaction that creates the secret, or `None` if the tree already has one.
 pub fn creation(tree: &Tree, config: &Config) -> Option<TxnBody> {
     if Secret::of(tree).is_some() {

@@ -105,3 +105,28 @@ fn password_derivation_is_stable() {
     ];
     assert_eq!(password[..], known);
 }
+
+#[test]
+fn client_that_is_ahead_learns_of_its_expiry_only_if_the_secret_was_replaced() {
+    for is_replaced in [false, true] {
+        let mut harness = Harness::new(1);
+        let client = harness.connect(1, 1);
+        let request = |password| ConnectRequest {
+            last_zxid_seen: Zxid::new(Epoch(9), 1),
+            password,
+            ..client.resumption()
+        };
+        if is_replaced {
+            harness.at(LEADER, |service, _| {
+                let same = secret::read_private(&service.tree, secret::PATH).unwrap();
+                let body = secret::write_private(&service.tree, secret::PATH, same.to_vec());
+                let txn = crate::payload::internal_txn(0, body.unwrap());
+                assert!(service.tree.apply(service.applied, &txn).outcome.is_ok());
+            });
+        }
+        let valid = harness.handshake(1, 2, request(client.password.clone()));
+        assert_eq!(harness.receive(valid), [ClientOutput::Close]);
+        let foreign = harness.handshake(1, 3, request(vec![1; 16].into()));
+        assert_eq!(harness.receive(foreign) == rejection(), is_replaced);
+    }
+}

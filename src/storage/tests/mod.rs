@@ -7,6 +7,7 @@ mod disk_faults;
 mod handmade_directories;
 mod holes;
 mod moved_files;
+mod new_ensembles;
 mod paired_directories;
 mod startup;
 mod stored_files;

@@ -1,0 +1,127 @@
+//! Tests the recovery from disasters with real servers: `restore` and `force-new-cluster`.
+
+use super::ensemble::Ensemble;
+use super::operators::{run, shell};
+use super::*;
+
+fn stop(server: &mut Server) {
+    server.signal(Signal::SIGTERM);
+    server.process.wait().unwrap();
+}
+
+fn start(server: &mut Server) {
+    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    server.wait_until(|server| server.connect().is_ok());
+}
+
+fn lock() -> Request {
+    let mut request = create("/lock", b"");
+    if let Request::Create { mode, .. } = &mut request {
+        *mode = CreateMode::Ephemeral;
+    }
+    request
+}
+
+/// Asserts that the server reports the session of `client` as expired.
+fn assert_expired(server: &Server, client: &Client, last_zxid_seen: Zxid) {
+    let request = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen,
+        timeout_ms: 4000,
+        session: client.session.id,
+        password: client.session.password.clone(),
+        read_only: Some(false),
+    };
+    let mut stream = server.connect().unwrap();
+    stream.write_all(&encode_connect(&request)).unwrap();
+    let response = decode_connect_response(&read_message(&mut stream).unwrap()).unwrap();
+    assert_eq!((response.session, response.timeout_ms), (SessionId(0), 0));
+}
+
+#[test]
+fn a_restore_through_pipes_ends_all_sessions() {
+    let mut server = Server::start("tickTime=2000\n");
+    let mut holder = server.client();
+    assert!(holder.ask(&create("/kept", b"")).result.is_ok());
+    assert!(holder.ask(&lock()).result.is_ok());
+    let dir = server.dir.path().to_owned();
+    let mut backup = Command::new(PROGRAM);
+    let backup = backup.arg("backup").arg(&dir).arg("-").output().unwrap();
+    assert!(backup.status.success());
+    let mut later = server.client();
+    let seen = later.ask(&create("/lost", b"")).zxid;
+    stop(&mut server);
+    fs::remove_dir_all(dir.join("version-2")).unwrap();
+    let mut restore = Command::new(PROGRAM);
+    restore.args(["restore", "-"]).arg(&dir);
+    restore.stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut restore = restore.spawn().unwrap();
+    restore
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(&backup.stdout)
+        .unwrap();
+    assert!(restore.wait().unwrap().success());
+    start(&mut server);
+
+    let mut new = server.client();
+    assert!(new.ask(&get("/kept")).result.is_ok());
+    let locked = new.ask(&lock());
+    assert!(locked.result.is_ok() && locked.zxid > seen);
+    // The old ensemble may even have passed the epoch of the new one.
+    for seen in [seen, Zxid(i64::MAX as u64)] {
+        assert_expired(&server, &holder, seen);
+        assert_expired(&server, &later, seen);
+    }
+}
+
+#[test]
+fn a_survivor_continues_alone_and_with_empty_servers() {
+    let mut ensemble = Ensemble::start_with_client_ports();
+    ensemble.all_serve();
+    let servers = &mut ensemble.servers;
+    shell(&servers[0], &["create", "/kept", "value"]);
+    let mut holder = servers[0].client();
+    let seen = holder.ask(&lock()).zxid;
+    let config = servers[0].dir.path().join("zoo.cfg");
+    let force = |more: &[&str]| {
+        let command = ["force-new-cluster", "--config", config.to_str().unwrap()];
+        run(&[&command, more].concat(), "yes\n")
+    };
+    let (_, error, code) = force(&["--yes"]);
+    assert!(
+        code == 1 && error.contains("another server uses"),
+        "{error}"
+    );
+    servers.iter_mut().for_each(stop);
+    let (out, error, code) = force(&[]);
+    assert!(
+        out.contains("is lost") && out.contains("server.3="),
+        "{out}"
+    );
+    assert!(code == 1 && error.contains("--yes"), "{error}");
+    assert!(!servers[0].dir.path().join("version-2.aside-1").exists());
+
+    // Server 2 is reset. Server 3 keeps its old data, and is rejected.
+    assert_eq!(force(&["--yes"]).2, 0);
+    let second = servers[1].dir.path().to_str().unwrap();
+    assert_eq!(run(&["reset-data", second], "").2, 0);
+    servers.iter_mut().for_each(start);
+    assert!(servers[1].client().ask(&lock()).result.is_ok());
+    assert_eq!(shell(&servers[1], &["get", "/kept"]), "value");
+    assert_expired(&servers[1], &holder, seen);
+    servers[2].wait_until(|server| server.word("quor").contains("belongs to ensemble"));
+    assert!(!servers[2].word("srvr").contains("Mode: "));
+
+    // Server 1 survives a second disaster, and continues alone.
+    servers.iter_mut().for_each(stop);
+    let text = fs::read_to_string(&config).unwrap();
+    let is_kept = |line: &&str| !line.starts_with("server.") || line.starts_with("server.1=");
+    let lines: Vec<&str> = text.lines().filter(is_kept).collect();
+    fs::write(&config, lines.join("\n")).unwrap();
+    assert_eq!(force(&["--yes"]).2, 0);
+    start(&mut servers[0]);
+    assert!(servers[0].client().ask(&lock()).result.is_ok());
+    assert_eq!(shell(&servers[0], &["get", "/kept"]), "value");
+}
