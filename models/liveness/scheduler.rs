@@ -166,7 +166,8 @@ struct Inputs {
     write: bool,
     /// The reachable peers, if the server does not know them yet.
     links: Option<ServerSet>,
-    /// The facts about its disk, its transfers and a leadership transfer that are new to the server.
+    /// The facts about its disk, its transfers and a leadership transfer that are new to the
+    /// server.
     reports: [Option<Report>; 3],
     /// Whether the server's disk completes no save.
     hangs: bool,

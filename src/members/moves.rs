@@ -1,8 +1,9 @@
 //! Address changes that the stored member list does not contain yet.
 //!
 //! After a reconfiguration, the history holds the addresses of the members. If the servers are
-//! moved while they are stopped, they cannot reach each other to change these addresses. Each server
-//! therefore applies the changes in its own configuration file, until a leader has stored them.
+//! moved while they are stopped, they cannot reach each other to change these addresses. Each
+//! server therefore applies the changes in its own configuration file, until a leader has stored
+//! them.
 //!
 //! Spec: `spec/9-reconfiguration.md`.
 

@@ -78,8 +78,8 @@ pub struct PeerSockets {
     reachable: Rc<Cell<ServerSet>>,
     /// The time for which heartbeats continue while the event loop is busy.
     max_busy_time: Duration,
-    /// Whether this server listens on all addresses, because of `quorumListenOnAllIPs` or a wildcard
-    /// in its own line.
+    /// Whether this server listens on all addresses, because of `quorumListenOnAllIPs` or a
+    /// wildcard in its own line.
     listen_on_all_ips: bool,
 }
 

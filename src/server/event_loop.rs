@@ -93,8 +93,8 @@ pub struct EventLoop<S> {
     silence: SilenceMonitor,
     /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
-    /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from which
-    /// `servers` was computed.
+    /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
+    /// which `servers` was computed.
     members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
 }
 

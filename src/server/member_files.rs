@@ -2,8 +2,8 @@
 //!
 //! The history decides who votes, and it also holds the addresses. An address in the configuration
 //! files replaces the stored one only if an operator has *edited* it. The server recognizes an edit
-//! with a record in its data directory, which lists the addresses that it already knows. A file that
-//! is outdated, read-only or generated anew at each start contains only known addresses.
+//! with a record in its data directory, which lists the addresses that it already knows. A file
+//! that is outdated, read-only or regenerated at each start contains only known addresses.
 //!
 //! After each reconfiguration, a background thread updates the record and then the files.
 //!
@@ -28,7 +28,7 @@ const MAX_KNOWN_ADDRESSES: usize = 16;
 
 type Servers = BTreeMap<ServerId, PeerAddress>;
 
-/// What a server remembers about the addresses in its configuration files.
+/// A server's record of the addresses in its configuration files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Record {
     /// For each server, the addresses that an operator last entered, and those that this server has
@@ -54,7 +54,7 @@ impl Record {
                 },
             );
         record.unwrap_or_else(|error| {
-            tracing::warn!(file = %path.display(), %error, "ignoring damaged address record; using the addresses in the configuration file");
+            tracing::warn!(file = %path.display(), %error, "ignoring corrupt address record; using the addresses in the configuration file");
             Self::default()
         })
     }
@@ -66,7 +66,7 @@ impl Record {
         }
     }
 
-    /// Turns the edited addresses in `configured` into moves. `used` has the addresses that the
+    /// Converts the edited addresses in `configured` into moves. `used` has the addresses that the
     /// server `me` would use without these edits.
     fn on_files_read(&mut self, me: ServerId, configured: &Servers, used: &Servers) {
         for (server, to) in addresses(configured) {
@@ -116,7 +116,7 @@ pub(crate) struct MemberFiles {
     me: ServerId,
     record: Record,
     record_path: PathBuf,
-    /// The file to rewrite. As in ZooKeeper, there is none without `reconfigEnabled`.
+    /// The file to rewrite. As in ZooKeeper, a rewrite needs `reconfigEnabled`.
     file: Option<ConfigFile>,
     /// The address at which this server accepts plaintext clients.
     client: Option<Endpoint>,
@@ -331,7 +331,7 @@ mod tests {
             ("a", "a", "a", "the first start"),
             ("a", "b", "b", "the file is read-only"),
             ("b", "c", "c", "the file is one reconfiguration behind"),
-            ("a", "c", "c", "the file is generated anew"),
+            ("a", "c", "c", "the file is regenerated"),
             ("d", "c", "d", "an operator edits the file"),
             ("d", "c", "d", "the edit is not stored yet"),
             ("d", "b", "d", "the history is older than the edit"),

@@ -85,8 +85,9 @@ pub enum RunError {
 
 /// Runs a server until SIGTERM or SIGINT stops it cleanly.
 ///
-/// `file` is the source of `config`, which the server rewrites after a reconfiguration. If `journal`
-/// names a directory, the server records the actor's inputs there. SIGHUP calls `on_hangup`.
+/// `file` is the source of `config`, which the server rewrites after a reconfiguration. If
+/// `journal` names a directory, the server records the actor's inputs there. SIGHUP calls
+/// `on_hangup`.
 ///
 /// # Errors
 ///

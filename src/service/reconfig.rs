@@ -46,40 +46,14 @@ pub(crate) fn prepare(
     moves: &Moves,
     request: &Reconfiguration,
 ) -> Result<TxnBody, ErrorCode> {
-    if !requester.config.reconfig {
-        return Err(ErrorCode::ReconfigDisabled);
-    }
-    let Some(now) = current(requester.config, tree, moves) else {
-        return Err(ErrorCode::Unimplemented); // The server is standalone.
-    };
-    if ensemble.is_changing {
-        return Err(ErrorCode::ReconfigInProgress);
-    }
-    let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
-    // A membership from the configuration file has no version. It uses the zxid of the transaction
-    // that wrote it to the znode.
-    let version = now.version().unwrap_or(node.mzxid);
-    if request.version != -1 && Zxid(request.version as u64) != version {
-        return Err(ErrorCode::BadVersion);
-    }
-    let next = requested(&now, request);
-    if next.as_ref().is_err_and(|error| error.is_bound) {
-        // ZooKeeper would accept this membership, so its next check is the permission.
-        prepare::permit(&node, Perms::WRITE, requester)?;
-    }
-    // The error code does not show what is wrong, so the details are logged.
-    let mut reject = |problem: MembersError| {
-        env.warn("rejected reconfiguration", problem);
-        ErrorCode::BadArguments
-    };
-    let next = next.map_err(&mut reject)?;
+    let next = validate(tree, requester, ensemble, moves, request).map_err(|(code, problem)| {
+        // The error code does not show what is wrong, so the details are logged.
+        if let Some(problem) = problem {
+            env.warn("rejected reconfiguration", problem);
+        }
+        code
+    })?;
     let voters = next.membership().voters;
-    if requester.config.standalone && voters.len() < 2 {
-        let problem = "fewer than two servers would vote".to_owned();
-        let hint = "keep two participants, or set standaloneEnabled=false";
-        return Err(reject(MembersError::new(problem, hint)));
-    }
-    next.ensure_no_wildcard().map_err(&mut reject)?;
     let readiness = ensemble.readiness(requester.config.sid, next.membership());
     if readiness != Readiness::Ready {
         let behind = voters.intersection(&ensemble.catching_up);
@@ -91,24 +65,67 @@ pub(crate) fn prepare(
         env.warn("rejected reconfiguration", problem);
         return Err(ErrorCode::NewConfigNoQuorum);
     }
-    prepare::permit(&node, Perms::WRITE, requester)?;
+    permit(tree, requester)?;
     Ok(proposal(next, zxid))
 }
 
-/// Returns the member list that applies to `tree`, with the new addresses in `moves`. Returns `None`
-/// for a standalone server.
-pub(crate) fn current(config: &Config, tree: &Tree, moves: &Moves) -> Option<Members> {
-    let configured = config.members.as_ref()?;
-    Some(moves.apply_public(agreed(tree).as_ref().unwrap_or(configured)))
-}
-
-/// Returns the member list that a request makes of the list `now`.
-pub(crate) fn requested(now: &Members, request: &Reconfiguration) -> Result<Members, MembersError> {
-    if request.members.is_empty() {
+/// Returns the member list that a request asks for, or the error code with any details. The caller
+/// must still check the readiness of the voters and the permission, in that order.
+pub(crate) fn validate(
+    tree: &Tree,
+    requester: Requester,
+    ensemble: EnsembleStatus,
+    moves: &Moves,
+    request: &Reconfiguration,
+) -> Result<Members, (ErrorCode, Option<MembersError>)> {
+    let fail = |code| (code, None);
+    let invalid = |problem| (ErrorCode::BadArguments, Some(problem));
+    if !requester.config.reconfig {
+        return Err(fail(ErrorCode::ReconfigDisabled));
+    }
+    let Some(now) = current(requester.config, tree, moves) else {
+        return Err(fail(ErrorCode::Unimplemented)); // The server is standalone.
+    };
+    if ensemble.is_changing {
+        return Err(fail(ErrorCode::ReconfigInProgress));
+    }
+    let node = tree.node(CONFIG).ok_or(fail(ErrorCode::NoNode))?;
+    // A membership from the configuration file has no version. It uses the zxid of the transaction
+    // that wrote it to the znode.
+    let version = now.version().unwrap_or(node.mzxid);
+    if request.version != -1 && Zxid(request.version as u64) != version {
+        return Err(fail(ErrorCode::BadVersion));
+    }
+    let next = if request.members.is_empty() {
         now.change(&list(&request.leaving), &list(&request.joining))
     } else {
         Members::parse(&request.members)
+    };
+    if next.as_ref().is_err_and(|error| error.is_bound) {
+        // ZooKeeper would accept this membership, so its next check is the permission.
+        permit(tree, requester).map_err(fail)?;
     }
+    let next = next.map_err(invalid)?;
+    if requester.config.standalone && next.membership().voters.len() < 2 {
+        let problem = "fewer than two servers would vote";
+        let hint = "keep two participants, or set standaloneEnabled=false";
+        return Err(invalid(MembersError::new(problem, hint)));
+    }
+    next.ensure_no_wildcard().map_err(invalid)?;
+    Ok(next)
+}
+
+/// Fails unless the requester may change the membership.
+pub(crate) fn permit(tree: &Tree, requester: Requester) -> Result<(), ErrorCode> {
+    let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
+    prepare::permit(&node, Perms::WRITE, requester)
+}
+
+/// Returns the member list that applies to `tree`, with the new addresses in `moves`. Returns
+/// `None` for a standalone server.
+pub(crate) fn current(config: &Config, tree: &Tree, moves: &Moves) -> Option<Members> {
+    let configured = config.members.as_ref()?;
+    Some(moves.apply_public(agreed(tree).as_ref().unwrap_or(configured)))
 }
 
 /// Returns the transaction that proposes `next` at `zxid`.

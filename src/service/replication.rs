@@ -5,9 +5,11 @@
 //!
 //! Spec: `spec/5-service.md`.
 
+use crate::leader::LeaderState;
 use crate::payload::ZooKeeper;
 use crate::reconfig::EnsembleStatus;
 use crate::{Config, Env, Service, ServingRole};
+use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};
 use znode::{Tree, Txn, TxnBody};
@@ -37,6 +39,10 @@ pub trait Replication {
     /// Returns which servers are synchronized with this leader, and whether a reconfiguration is in
     /// progress.
     fn ensemble(&self) -> EnsembleStatus;
+    /// Returns the synchronized servers that do not have this transaction on disk yet.
+    fn servers_behind(&self, _: Zxid) -> ServerSet {
+        ServerSet::EMPTY
+    }
 
     /// Proposes a transaction with the zxid from [`Self::next_zxid`].
     fn propose(&mut self, txn: Txn);
@@ -212,7 +218,14 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
     if let ServingRole::Leader(leading) = &mut service.role {
         leading.waiting.on_saved(replication.saved());
     }
-    let Some(txn) = service.next_proposal(env, zxid, &|| replication.ensemble()) else {
+    let probe = service.leader_state().and_then(LeaderState::probe);
+    let ensemble = || {
+        let mut status = replication.ensemble();
+        let behind = probe.map_or(ServerSet::EMPTY, |probe| replication.servers_behind(probe));
+        status.catching_up = status.catching_up.union(&behind);
+        status
+    };
+    let Some(txn) = service.next_proposal(env, zxid, &ensemble) else {
         return false;
     };
     replication.propose(txn);

@@ -116,15 +116,16 @@ impl Config {
 /// [`Payload::weight`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct FlowControl {
-    /// The time for which a learner may lack transactions without acknowledging any. After this time it
-    /// counts as stalled.
+    /// The time for which a learner may lack transactions without acknowledging any. After this
+    /// time it counts as stalled.
     pub stall_timeout: Duration,
-    /// The time after its last broadcast message at which a server repeats its status. The loss of a
-    /// message is normally revealed by the next one, but the last one of a burst has none.
+    /// The time after its last broadcast message at which a server repeats its status. The loss of
+    /// a message is normally revealed by the next one, but the last one of a burst has none.
     pub probe_delay: Duration,
     /// The interval at which a learner checks a gap. A gap that closes sooner is not requested.
     pub fetch_tick: Duration,
-    /// The longest time for which a learner waits for a response before it requests again, in ticks.
+    /// The longest time for which a learner waits for a response before it requests again, in
+    /// ticks.
     pub max_fetch_ticks: u32,
     /// The smallest window of a request, in bytes. It also limits the transactions that a heartbeat
     /// repeats.

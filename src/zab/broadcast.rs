@@ -109,7 +109,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let previous = broadcast.acked.get(&peer).copied();
         self.set_timer(Timer::Peer(peer));
-        self.note_recovery(peer, zxid, ack.recovering);
+        self.record_recovery(peer, zxid, ack.recovering);
 
         let is_new = previous < Some(zxid);
         if !is_new && self.leader().active.contains(peer) {
@@ -125,7 +125,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if !was_streaming {
             self.bring_up_to_date(peer);
         }
-        if zxid >= self.state.committed {
+        if self.catches_up(peer, zxid) {
             self.on_caught_up(peer);
         }
         self.advance_commit()

@@ -16,6 +16,7 @@
 //! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D135 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::extensions::recovering::NOT_CAUGHT_UP;
 use crate::history::{History, Payload, Snapshot, retained};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
@@ -33,6 +34,8 @@ pub struct Progress {
     /// The zxid at which the learner's history will end after the DIFF or snapshot that the leader
     /// has sent. It is `None` once the learner has acknowledged that zxid.
     pub sync_target: Option<Zxid>,
+    /// For a recovering voter that has not caught up, the commit point at its first Ack.
+    pub catch_up_target: Option<Zxid>,
     /// Whether the learner has acknowledged anything new since the last heartbeat or probe.
     pub has_advanced: bool,
     /// The time for which the learner has lacked transactions without acknowledging any, counted
@@ -115,10 +118,26 @@ impl<P: Payload> Step<'_, '_, P> {
         self.update_progress(peer, |progress| {
             *progress = Progress {
                 sync_target: progress.sync_target.filter(|target| *target > zxid),
+                catch_up_target: progress.catch_up_target,
                 has_advanced: true,
                 ..Progress::default()
             };
         });
+    }
+
+    /// Returns whether a recovering voter catches up by acknowledging `zxid`.
+    ///
+    /// The target does not move. While clients keep writing, a learner that is slower than the
+    /// quorum may never reach the latest commit point.
+    pub(crate) fn catches_up(&mut self, peer: ServerId, zxid: Zxid) -> bool {
+        if self.broadcast().recovering.get(&peer) != Some(&NOT_CAUGHT_UP) {
+            return false;
+        }
+        let target = self.state.progress(peer).catch_up_target;
+        let target = target.unwrap_or(self.state.committed);
+        let remaining = (zxid < target).then_some(target);
+        self.update_progress(peer, |progress| progress.catch_up_target = remaining);
+        remaining.is_none()
     }
 
     /// Records that the leader has sent a learner a DIFF or snapshot that ends at `target`.

@@ -249,8 +249,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// `from` if there is none.
     pub(crate) fn send_entries(&mut self, peer: ServerId, from: Zxid, window: Window) -> Zxid {
         if from < self.state.storage.history.start() {
-            // Only the snapshot can close this gap. With flow control the learner must request it, because
-            // an Ack does not show whether the learner already has it in memory.
+            // Only the snapshot can close this gap. With flow control the learner must request it,
+            // because an Ack does not show whether the learner already has it in memory.
             if self.zab.config.flow_control.is_none() {
                 self.send_snapshot(peer);
             }

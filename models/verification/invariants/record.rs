@@ -88,7 +88,8 @@ impl<T: Clone + PartialEq> Record<T> {
     }
 
     /// Records the learners of a leader that proposes a membership in this step. Only the models
-    /// with `strict_reconfig` call this, because the record would multiply the states of the others.
+    /// with `strict_reconfig` call this, because the record would multiply the states of the
+    /// others.
     pub fn observe_reconfiguration<P: Payload>(&mut self, before: &State<P>, after: &State<P>) {
         let Some(next) = before.next_zxid() else {
             return;

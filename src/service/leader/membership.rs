@@ -1,5 +1,9 @@
-//! The leader's work on the member list: delaying a reconfiguration until the new voters have caught
-//! up, and keeping `/zookeeper/config` up to date.
+//! The leader's work on the member list: delaying a reconfiguration until the new voters are ready,
+//! and keeping `/zookeeper/config` up to date.
+//!
+//! A proposed membership cannot be withdrawn, and a disk that has just begun to hang still looks
+//! healthy. The leader therefore first proposes a no-op, the *probe*. A server is ready only if it
+//! has acknowledged the probe.
 //!
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D125 in `spec/deviations.toml`.
 
@@ -7,6 +11,7 @@ use super::{LeaderState, Queued};
 use crate::Config;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::Write;
+use crate::requests::prepare::Requester;
 use members::Moves;
 use types::Zxid;
 use types::persistent::Vector;
@@ -23,6 +28,8 @@ const MAX_DELAY_TICKS: u8 = 2;
 pub(super) struct Delayed {
     /// The requested membership.
     next: Membership,
+    /// The zxid of the probe.
+    probe: Zxid,
     session: SessionId,
     /// The request and the later writes of its session, which must not overtake it.
     writes: Vector<Queued>,
@@ -37,16 +44,23 @@ impl Delayed {
 }
 
 impl LeaderState {
-    /// Removes the next item that may become a transaction now.
+    /// Returns the zxid of the probe for which a reconfiguration is waiting.
+    pub(crate) fn probe(&self) -> Option<Zxid> {
+        Some(self.delayed.as_ref()?.probe)
+    }
+
+    /// Removes the next item that may become the transaction `zxid`.
     pub(super) fn next_item(
         &mut self,
         config: &Config,
+        zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
         moves: &Moves,
     ) -> Option<Queued> {
-        let must_wait =
-            |next: &Membership| ensemble().readiness(config.sid, next) == Readiness::CatchingUp;
-        let is_over = |delayed: &mut Delayed| delayed.ticks_left == 0 || !must_wait(&delayed.next);
+        let is_over = |delayed: &mut Delayed| {
+            delayed.ticks_left == 0
+                || ensemble().readiness(config.sid, &delayed.next) != Readiness::CatchingUp
+        };
         if let Some(Delayed { mut writes, .. }) = self.delayed.take_if(is_over) {
             let request = writes.pop_front();
             self.waiting.put_back(writes.iter().cloned());
@@ -60,18 +74,26 @@ impl LeaderState {
             let session = write.session;
             match (&mut self.delayed, &write.write) {
                 (Some(delayed), _) if delayed.session == session => delayed.writes.push_back(item),
-                (None, Write::Reconfigure(requested)) if config.reconfig => {
-                    let now = reconfig::current(config, &self.tree, moves);
-                    let next = now.and_then(|now| reconfig::requested(&now, requested).ok());
-                    let Some(next) = next.filter(|next| must_wait(next.membership())) else {
+                (None, Write::Reconfigure(request)) => {
+                    let requester = Requester {
+                        session,
+                        auth: &write.auth,
+                        is_local: write.is_local,
+                        config,
+                    };
+                    let next =
+                        reconfig::validate(&self.tree, requester, ensemble(), moves, request);
+                    let (Ok(next), Ok(())) = (next, reconfig::permit(&self.tree, requester)) else {
                         return Some(item);
                     };
                     self.delayed = Some(Delayed {
                         next: next.membership().clone(),
+                        probe: zxid,
                         session,
                         writes: [item].into_iter().collect(),
                         ticks_left: MAX_DELAY_TICKS,
                     });
+                    return Some(Queued::Probe);
                 }
                 _ => return Some(item),
             }

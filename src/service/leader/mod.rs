@@ -89,6 +89,8 @@ pub(crate) enum Queued {
     Expired { session: SessionId },
     /// The leadership has begun or a server has moved, so `/zookeeper/config` may need an update.
     Members,
+    /// A reconfiguration needs proof that the new voters can write to their disks.
+    Probe,
     /// A learner needs a transaction from this leader in order to compare digests.
     Comparison,
     /// A sweep found this container or TTL znode unused.
@@ -253,7 +255,7 @@ impl LeaderState {
         let mut next = self.secret(config);
         // Skip the items that need no transaction, and the writes that must be dropped.
         while next.is_none() {
-            next = match self.next_item(config, ensemble, moves)? {
+            next = match self.next_item(config, zxid, ensemble, moves)? {
                 Queued::Submitted { owner, write } => {
                     let (session, cxid) = (write.session, write.cxid);
                     let body = self.prepare(
@@ -279,6 +281,7 @@ impl LeaderState {
                 Queued::Members => self
                     .update_members(config, zxid, ensemble, moves)
                     .map(internal),
+                Queued::Probe => Some(internal(TxnBody::Error(None))),
                 Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),
             };
         }
@@ -369,15 +372,11 @@ impl LeaderState {
                     self.pending_transfer = Some(Transfer { at: zxid, others });
                     TxnBody::Error(None)
                 }),
-            Write::Reconfigure(requested) => reconfig::prepare(
-                env,
-                &self.tree,
-                zxid,
-                requester,
-                ensemble(),
-                moves,
-                &requested,
-            ),
+            Write::Reconfigure(request) => {
+                let mut ensemble = ensemble();
+                ensemble.is_changing |= self.delayed.is_some();
+                reconfig::prepare(env, &self.tree, zxid, requester, ensemble, moves, &request)
+            }
         };
         Some(prepared.unwrap_or_else(|error| TxnBody::Error(Some(error))))
     }

@@ -23,6 +23,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{Tree, Txn};
@@ -307,6 +308,10 @@ impl Replication for ZabLayer<'_> {
             synchronized: self.actor.up_to_date_servers(self.state, self.me),
             catching_up: self.actor.catching_up_servers(self.state, self.me),
         }
+    }
+
+    fn servers_behind(&self, zxid: Zxid) -> ServerSet {
+        self.state.servers_behind(self.me, zxid)
     }
 
     fn propose(&mut self, txn: Txn) {

@@ -256,7 +256,7 @@ fn leader_stores_a_move_once() {
     harness.settle();
     assert!(shown(&harness, 2).contains("server.3=x:1:2:participant;0.0.0.0:9"));
 
-    let client = superuser(&mut harness, 2, 2);
+    let client = superuser(&mut harness, 1, 2);
     let back = Request::Reconfig(joining("server.3=c:1:2;9"));
     assert!(harness.call(&client, 2, back).is_ok());
     lead(&mut harness);

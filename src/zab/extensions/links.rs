@@ -23,7 +23,8 @@ use types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
     /// Sets whether the service forbids this server to lead, because its data is wrong. A
-    /// server that declines leadership still votes, and the next leader can still adopt its history.
+    /// server that declines leadership still votes, and the next leader can still adopt its
+    /// history.
     pub fn decline_leadership(
         &self,
         me: ServerId,

@@ -76,9 +76,22 @@ impl<P: Payload> Zab<P> {
     }
 }
 
+impl<P: Payload> State<P> {
+    /// Returns those of the leader `me` and its healthy learners that do not have `zxid` on disk
+    /// yet.
+    pub fn servers_behind(&self, me: ServerId, zxid: Zxid) -> ServerSet {
+        let acked = |peer| self.broadcast()?.acked.get(&peer).copied();
+        let learners = self.learners().iter();
+        let behind = learners.filter(|peer| acked(*peer) < Some(zxid));
+        behind
+            .chain((self.durable.last_zxid < zxid).then_some(me))
+            .collect()
+    }
+}
+
 impl<P: Payload> Step<'_, '_, P> {
-    /// Leader: returns whether it may propose the membership `next` now. A proposal that changes only
-    /// addresses need not wait, because it cannot make the ensemble weaker.
+    /// Leader: returns whether it may propose the membership `next` now. A proposal that changes
+    /// only addresses need not wait, because it cannot make the ensemble weaker.
     pub(crate) fn is_ready_for(&self, next: &Membership) -> bool {
         let up_to_date = self.zab.up_to_date_servers(self.state, self.me);
         let catching_up = self.zab.catching_up_servers(self.state, self.me);
@@ -89,7 +102,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Leader: records whether a learner that has acknowledged `zxid` is still recovering. Call
     /// this before the Ack itself is recorded.
-    pub(crate) fn note_recovery(&mut self, peer: ServerId, zxid: Zxid, is_recovering: bool) {
+    pub(crate) fn record_recovery(&mut self, peer: ServerId, zxid: Zxid, is_recovering: bool) {
         let broadcast = self.broadcast();
         let previous = broadcast.acked.get(&peer).copied();
         if is_recovering == broadcast.unconfirmed.contains(peer) {

@@ -50,13 +50,21 @@ pub fn removal_of_the_leader_is_acknowledged(world: &mut World) {
     }
 }
 
-/// Requests a reconfiguration, and returns as soon as the server `sid` acknowledges it.
-fn reconfigure(world: &mut World, sid: u8, joining: String, leaving: String) {
-    let agreed = |world: &World| {
-        let process = world.machines[&sid].process.as_ref()?;
-        reconfig::agreed(process.event_loop.state().service().tree())
-    };
-    let before = agreed(world);
+/// A follower's disk hangs just before the other follower is to be removed. The remaining voters
+/// could commit nothing, so the leader must reject the change.
+pub fn hung_voter_is_not_relied_on(world: &mut World) {
+    let (leader, [hung, healthy]) = (world.leader(), world.followers());
+    world.direct_clients(Workload::Writes, Some(leader));
+    world.machine(hung).disk_hangs_until = world.now + 60 * SECOND;
+    request(world, String::new(), healthy.to_string());
+    world.advance(3 * SECOND);
+    let last = world.oracle.last();
+    world.within(SOON, "a write is committed", |world| {
+        world.oracle.last() > last
+    });
+}
+
+fn request(world: &mut World, joining: String, leaving: String) {
     let request = Reconfiguration {
         joining,
         leaving,
@@ -64,6 +72,16 @@ fn reconfigure(world: &mut World, sid: u8, joining: String, leaving: String) {
         version: -1,
     };
     world.ask(CLIENTS, Request::Reconfig(request));
+}
+
+/// Requests a reconfiguration, and returns as soon as the server `sid` acknowledges it.
+fn reconfigure(world: &mut World, sid: u8, joining: String, leaving: String) {
+    let agreed = |world: &World| {
+        let process = world.machines[&sid].process.as_ref()?;
+        reconfig::agreed(process.event_loop.state().service().tree())
+    };
+    let before = agreed(world);
+    request(world, joining, leaving);
     let deadline = world.now + SOON;
     while world.failure.is_none() && agreed(world) == before {
         if world.now > deadline {

@@ -133,6 +133,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("leader-unknown", RECONFIGURABLE, leaders::unknown),
     scenario("joiner-outlives-the-leader", RECONFIGURABLE, membership::joiner_outlives_the_leader),
     scenario("leader-removal-acknowledged", RECONFIGURABLE, membership::removal_of_the_leader_is_acknowledged),
+    scenario("hung-voter-not-relied-on", RECONFIGURABLE, membership::hung_voter_is_not_relied_on),
     scenario("old-voters-stopped", RECONFIGURABLE, membership::old_voters_stopped),
     scenario("forged-datagram", ENCRYPTED, leaders::forged_datagram),
     scenario("hung-disk-loses-the-election", USUAL_TICKS, health::hung_disk_loses_the_election),
