@@ -109,7 +109,7 @@ pub fn restore(options: &RestoreOptions) -> anyhow::Result<()> {
         backup::restore(&mut archive, file, &layout, start)?
     };
     outln!(
-        "{} now holds {} znodes as of zxid {:#x}; {} sessions ended, and {} ephemeral znodes were deleted",
+        "{} now holds {} znodes as of zxid {:#x}; sessions ended: {}, ephemeral znodes deleted: {}",
         options.dir.display(),
         restored.znodes,
         restored.last.0,

@@ -114,7 +114,7 @@ fn describe(config: &Config, forced: &ForcedEnsemble) {
         "\nConsequences:\n\
          * Any write after zxid {:#x} is lost, even if it was acknowledged.\n\
          * Writes that only this server has logged take effect, although they were not acknowledged.\n\
-         * All sessions end: {} are open, and {} ephemeral znodes are deleted.\n\
+         * All sessions end (open: {}), and their ephemeral znodes are deleted ({}).\n\
          * Servers that still run with the old data can remain a second ensemble. Stop them first.\n",
         summary.last.0,
         summary.sessions,

@@ -183,7 +183,7 @@ impl Files {
     /// Writes the archive. Fails if the files have changed by the end.
     fn write(&self, layout: &Layout, out: &mut dyn Write) -> io::Result<()> {
         // Dropping the archive would complete it. After an error it must stay incomplete, so that
-        // `restore` rejects it even if nobody has checked the exit code of a pipeline.
+        // `restore` rejects it even if a script has ignored the exit code.
         let encoder = GzEncoder::new(out, flate2::Compression::fast());
         let mut archive = ManuallyDrop::new(tar::Builder::new(encoder));
         let mut add = |path: &Path, length: u64, content: &mut dyn Read| {
@@ -309,8 +309,11 @@ pub fn restore(
     target: &Layout,
     start: RestorePoint,
 ) -> Result<Summary, BackupError> {
-    if target.data_dir.exists() {
-        target.lock()?; // Check this first, so that no error advises moving a directory in use.
+    // Check this first, so that no error advises moving a directory in use.
+    for dir in [&target.data_dir, &target.log_dir] {
+        if dir.exists() {
+            Layout::new(dir, dir).lock()?;
+        }
     }
     for dir in [target.snapshots(), target.logs()] {
         if dir.read_dir().into_iter().flatten().next().is_some() {

@@ -88,6 +88,8 @@ fn assert_is_detached(new: &Storage<ZooKeeper>, old: &Storage<ZooKeeper>) {
 
 fn restored(archive: &[u8], start: RestorePoint) -> Result<Storage<ZooKeeper>, BackupError> {
     let dir = scratch();
+    // The dataDir exists, as it does if it contains the myid file. The dataLogDir does not.
+    std::fs::create_dir(layout(&dir).data_dir).unwrap();
     restore(&mut &*archive, Path::new("archive"), &layout(&dir), start)?;
     Ok(open(&layout(&dir)).storage().clone())
 }
