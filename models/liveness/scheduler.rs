@@ -472,8 +472,7 @@ impl<'a> RoundRunner<'a> {
         let short = [
             Timer::Abandon,
             Timer::Heartbeat,
-            Timer::Finalize,
-            Timer::Disk,
+            Timer::Finalize, Timer::Overdue, Timer::Disk,
         ];
         let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(id)));
         let long = [Timer::Establish, Timer::Commit]

@@ -28,14 +28,14 @@ pub const DISK: Duration = Duration::from_secs(2);
 
 /// The running timers of one server, with one byte per timer for the remaining rounds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Timers(u128);
+pub struct Timers([u8; 24]);
 
 /// The largest server id whose peer timer fits in [`Timers`].
 const LAST_ID: u8 = 8;
 
 impl Timers {
-    fn index(timer: Timer) -> u32 {
-        8 * match timer {
+    fn index(timer: Timer) -> usize {
+match timer {
             Timer::Heartbeat => 0,
             Timer::Finalize => 1,
             Timer::Establish => 2,
@@ -44,22 +44,22 @@ impl Timers {
             Timer::Commit => 5,
             Timer::Probe => 6,
             Timer::Fetch => 7,
+Timer::Overdue => 8,
             Timer::Peer(ServerId(id)) => {
                 assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
-                7 + u32::from(id)
+                9 + usize::from(id)
             }
         }
     }
 
     /// Returns 0 if the timer is not running, otherwise the number of remaining rounds plus 1.
     pub fn get(self, timer: Timer) -> u8 {
-        (self.0 >> Self::index(timer)) as u8
+        self.0[Self::index(timer)]
     }
 
     /// Stores a value in the encoding of [`Self::get`].
     pub fn put(&mut self, timer: Timer, value: u8) {
-        let index = Self::index(timer);
-        self.0 = self.0 & !(0xff << index) | u128::from(value) << index;
+        self.0[Self::index(timer)] = value;
     }
 
     /// Starts a timer, or cancels it if `duration` is `None`.
@@ -94,7 +94,7 @@ impl Timers {
 pub fn duration(timer: Timer) -> Duration {
     match timer {
         Timer::Heartbeat | Timer::Probe | Timer::Fetch => HEARTBEAT,
-        Timer::Finalize => FINALIZE,
+        Timer::Finalize | Timer::Overdue => FINALIZE,
         Timer::Establish => ESTABLISH,
         Timer::Peer(_) | Timer::Commit => PEER,
         Timer::Abandon => Duration::ZERO,
@@ -133,7 +133,10 @@ impl Environment {
                 if !leader.established() {
                     needed.push(Timer::Establish);
                 }
-                if state.disk_health == DiskHealth::Stalled {
+                if !leader.is_overdue {
+needed.push(Timer::Overdue);
+}
+if state.disk_health == DiskHealth::Stalled {
                     needed.push(Timer::Disk);
                 }
             }

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_disk_forgets_its_last_flush() {
+    fn last_flush_of_an_idle_disk_expires() {
         let mut monitor = monitor();
         flush(&mut monitor, 3000);
         assert_eq!(run(&mut monitor, false, 10_000), Slow);

@@ -165,9 +165,11 @@ impl<P: Payload> Step<'_, '_, P> {
             serving: false,
             own_summary: StateSummary::default(),
             own_lineage: Lineage::default(),
+is_overdue: false,
             stage: Stage::Discovery { highest },
         });
-        mutant!(self.hooks, started_leading(self));
+        self.set_timer(Timer::Overdue);
+mutant!(self.hooks, started_leading(self));
         self.choose_epoch(highest);
     }
 

@@ -19,7 +19,7 @@
 use crate::actor::{Elections, Timer, Zab};
 use crate::extensions::disk_health::DiskHealth;
 use crate::history::Payload;
-use crate::message::Message;
+use crate::message::{Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
@@ -133,7 +133,10 @@ impl<P: Payload> Step<'_, '_, P> {
                 // A peer that already follows our candidate has voted for it.
                 if round == own_round && leader == candidate {
                     self.add_supporter(peer);
-                }
+                } else if leader == self.me {
+// The peer has elected this server, which has since restarted or changed its vote.
+self.send(peer, Message::Notice(Notice::NotLeading(None)));
+}
                 StepOutcome::Handled
             }
             PeerState::Leading { .. } if !self.may_support(peer) => {

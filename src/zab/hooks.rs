@@ -189,7 +189,7 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     /// May handle a change of links in place of the server.
     fn links_changed(&self, step: &mut Step<'_, '_, P>) -> Option<StepOutcome>;
     /// Decides whether a server with a stalled disk leaves leadership to the others.
-    fn stands_aside_for_disk(&self, real: bool) -> bool;
+    fn declines_for_disk(&self, real: bool) -> bool;
     /// Decides whether a prospective leader gives way to a voter that cannot join it.
     fn gives_way(&self, real: bool) -> bool;
     /// Decides whether a server declines leadership.

@@ -244,9 +244,10 @@ fn messages_of_a_stale_epoch_are_ignored() {
     assert!(old.len() > 50);
     for envelope in old {
         let effects = sim.cluster.deliver(&envelope);
-        assert!(
-            !effects.changed && effects.sent.is_empty() && effects.timers.is_empty(),
-            "{envelope:?} {effects:?}"
+        // A former leader only reports that the epoch has ended.
+let mut sent = effects.sent.iter();
+let is_silent = sent.all(|sent| matches!(sent.message, Message::Notice(_)));
+assert!(!effects.changed && is_silent && effects.timers.is_empty(), "{envelope:?} {effects:?}"
         );
     }
 }

@@ -107,7 +107,10 @@ fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
         let msg = Msg::Peer(envelope.message.clone());
         let zab = &walk.cluster.zab;
         zab.on_msg(to, &mut state, from, msg, &mut out);
-        Some((state.into_owned(), format!("{out:?}")))
+        // Timers do not affect safety.
+let is_effect = |command: &_| !matches!(command, Command::SetTimer(..));
+let effects: Vec<_> = out.into_iter().filter(is_effect).collect();
+Some((state.into_owned(), format!("{effects:?}")))
     };
     effect(walk, envelope).is_none() || outcome(envelope) == outcome(other)
 }

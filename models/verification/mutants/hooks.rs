@@ -499,7 +499,7 @@ impl<P: Payload> Hooks<P> for Mutant {
         real && *self != Self::IsolatedCandidate
     }
 
-    fn stands_aside_for_disk(&self, real: bool) -> bool {
+    fn declines_for_disk(&self, real: bool) -> bool {
         real && *self != Self::StalledDiskLeads
     }
 

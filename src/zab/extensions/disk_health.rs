@@ -14,7 +14,7 @@
 //! machine. It must keep one leader and work slowly. A slow disk is therefore only a disadvantage
 //! in an election. A disk is stalled only while a save takes much longer than the previous one, so
 //! each server abandons at most one attempt to lead before it has measured its disk. Rule 3 needs
-//! evidence that other disks are faster. A server that every quorum needs never steps aside.
+//! evidence that other disks are faster. A server that every quorum needs remains a candidate.
 //!
 //! The reports may be late or wrong. They affect only who leads, so safety does not depend on them.
 //!
@@ -47,13 +47,13 @@ impl<P: Payload> Zab<P> {
     /// Returns whether a server should leave leadership to others because its disk is stalled. That
     /// is pointless if the other reachable voters are not a quorum: any leader would have to wait
     /// for the same disk.
-    pub(crate) fn stands_aside_for_disk(&self, me: ServerId, state: &State<P>) -> bool {
-        let stands_aside = state.disk_health == DiskHealth::Stalled && {
+    pub(crate) fn declines_for_disk(&self, me: ServerId, state: &State<P>) -> bool {
+        let declines = state.disk_health == DiskHealth::Stalled && {
             let others = self.reachable_voters(state).difference(&ServerSet::of(me));
             self.is_quorum(self.voter_config(state), &others)
         };
-        mutant!(self.hooks, stands_aside = stands_aside_for_disk());
-        stands_aside
+        mutant!(self.hooks, declines = declines_for_disk());
+        declines
     }
 }
 
@@ -74,7 +74,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if self.state.disk_health != DiskHealth::Stalled {
             return StepOutcome::Handled;
         }
-        if self.state.broadcast().is_none() && self.zab.stands_aside_for_disk(self.me, self.state) {
+        if self.state.broadcast().is_none() && self.zab.declines_for_disk(self.me, self.state) {
             return self.step_down(ElectionReason::DiskStalled);
         }
         self.set_timer(Timer::Disk);
@@ -93,7 +93,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let is_overtaken = leader.established()
             && (durable.last_zxid < self.state.committed
                 || durable.current_epoch < storage.current_epoch);
-        if is_overtaken && self.zab.stands_aside_for_disk(self.me, self.state) {
+        if is_overtaken && self.zab.declines_for_disk(self.me, self.state) {
             return self.step_down(ElectionReason::DiskStalled);
         }
         self.check_own_disk()

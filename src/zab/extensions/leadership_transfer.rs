@@ -1,6 +1,6 @@
 //! Leadership transfer: letting another server win the next election.
 //!
-//! The service tells the leader, and all voters other than the intended successor, to *yield*. The
+//! The service asks the leader, and all voters other than the intended successor, to *yield*. The
 //! leader steps down. A server that yields remains a candidate, but it loses to every candidate
 //! that does not yield. If the successor has failed, the others therefore elect one of themselves
 //! as soon as their links to it are down.
@@ -25,7 +25,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let before = self.candidacy();
         self.state.to_mut().yields = yields;
-        // A leader steps down only once. If it is elected again, no other server could take over.
+        // A leader steps down only once. If it is elected again, no other server was available.
         if yields && self.state.is_leading() {
             return self.step_down(ElectionReason::LeadershipTransfer);
         }

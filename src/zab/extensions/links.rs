@@ -43,7 +43,7 @@ impl<P: Payload> Zab<P> {
 
     /// Returns whether a server declines to be a candidate.
     pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
-        let declines = self.must_not_lead(me, state) || self.stands_aside_for_disk(me, state);
+        let declines = self.must_not_lead(me, state) || self.declines_for_disk(me, state);
         mutant!(self.hooks, declines = declines_leadership(state));
         declines
     }

@@ -31,7 +31,7 @@ use types::quorum::ServerSet;
 use types::{Round, ServerId};
 
 impl<P: Payload> Step<'_, '_, P> {
-    /// Sends [`Notice::NotLeading`] if `message` shows that `peer` follows this server in vain.
+    /// Sends [`Notice::NotLeading`] if `message` shows that `peer` wrongly follows this server.
     pub(crate) fn notify_stray_learner(&mut self, peer: ServerId, message: &Message<P>) {
         let epoch = match message {
             // A LOOKING server may still win the election that its learner has already concluded.
@@ -123,9 +123,9 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Leader: abandons its attempt to become established, so that the voter `peer` can take part
-    /// in the next one. It does not interrupt a state transfer.
+    /// in the next one. It does not interrupt an attempt that has just begun, or a state transfer.
     fn give_way_to(&mut self, peer: ServerId) {
-        let gives_way = self.is_establishing()
+        let gives_way = self.is_establishing() && self.leader().is_overdue
             && !self.needs_more_time()
             && self.is_voter(peer)
             && self.may_cooperate_with(peer);
@@ -139,7 +139,17 @@ impl<P: Payload> Step<'_, '_, P> {
         !self.is_unreachable(server) && !self.state.diverged.contains_key(&server)
     }
 
-    /// Leaves a role that a message has shown to be futile.
+    /// Leader: records that it may give way from now on. Most leaders are established by now, and
+/// every voter can join an established leader.
+pub(crate) fn on_overdue_timeout(&mut self) -> StepOutcome {
+if !self.state.is_leading() {
+return StepOutcome::Ignored(Ignored::Obsolete);
+}
+self.leader_mut().is_overdue = true;
+StepOutcome::Handled
+}
+
+/// Leaves a role that a message has shown to be futile.
     pub(crate) fn on_abandon_timeout(&mut self) -> StepOutcome {
         match &self.state.role {
             Role::Following(follower) => {

@@ -130,8 +130,8 @@ pub fn successor_hangs(world: &mut World) {
 }
 
 /// A server that has missed elections starts together with one that has lost its disk. They must
-/// wait for the third server, and must let it in as soon as it starts.
-pub fn third_server_is_let_in(world: &mut World) {
+/// wait for the third server, and must admit it as soon as it starts.
+pub fn third_server_is_admitted(world: &mut World) {
     world.stop(3);
     for _ in 0..2 {
         world.stop_all();

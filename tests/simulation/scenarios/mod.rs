@@ -144,7 +144,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("all-disks-slow", USUAL_TICKS, health::all_disks_slow),
     scenario("leader-cannot-commit", USUAL_TICKS, health::leader_cannot_commit),
     scenario("successor-hangs", RECONFIGURABLE, health::successor_hangs),
-    scenario("third-server-is-let-in", USUAL_TICKS, health::third_server_is_let_in),
+    scenario("third-server-is-admitted", USUAL_TICKS, health::third_server_is_admitted),
 ];
 
 impl Scenario {

@@ -130,7 +130,7 @@ fn health_scenarios_detect_their_mutants() {
         ("first-save-hangs", Mutant::StalledDiskLeads),
         ("hung-leader-is-replaced", Mutant::StalledDiskLeads),
         ("successor-hangs", Mutant::TransferWaitsForSuccessor),
-        ("third-server-is-let-in", Mutant::LateVoterIgnored),
+        ("third-server-is-admitted", Mutant::LateVoterIgnored),
     ] {
         let scenario = super::SCENARIOS
             .iter()
