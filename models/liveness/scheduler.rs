@@ -473,13 +473,15 @@ impl<'a> RoundRunner<'a> {
             Timer::Abandon,
             Timer::Heartbeat,
             Timer::Finalize, Timer::Overdue, Timer::Disk,
+            Timer::Probe,
+            Timer::Fetch,
         ];
         let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(id)));
         let long = [Timer::Establish, Timer::Commit]
             .into_iter()
             .chain(peer_timers);
         let long = long.filter(|_| inputs.has_long_timeouts);
-        let all_timers: SmallVec<[Timer; 12]> = short.into_iter().chain(long).collect();
+        let all_timers: SmallVec<[Timer; 16]> = short.into_iter().chain(long).collect();
         runner.timers.advance(&all_timers);
         if inputs.start {
             runner.take(Event::Start);

@@ -386,7 +386,11 @@ pub const ALL: &[Spec] = &[
     Spec {
         setting: PROGRESS,
         about: "the model zab with flow control: stalled learners, gap repair and a bounded log",
-        bounds: &[Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS)],
+        bounds: &[
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS | PENDING),
+            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE),
+            Bounds::new(2, 2, 1, 0),
+        ],
         invariants: &[PROGRESS_INVARIANTS],
     },
 ];

@@ -186,7 +186,7 @@ impl Environment {
             (config.learner_log_bytes, config.retain_bytes) = (1, 1);
             (config.retain, config.repeat_window) = (2, 1);
             config.flow_control = Some(FlowControl {
-                stall_timeout: std::time::Duration::ZERO,
+                stall_timeout: 2 * timers::HEARTBEAT,
                 probe_delay: timers::HEARTBEAT,
                 fetch_tick: timers::HEARTBEAT,
                 max_fetch_ticks: 1,

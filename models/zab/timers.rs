@@ -113,6 +113,9 @@ impl Environment {
         let mut needed = SmallVec::new();
         let Some(state) = state else { return needed };
         needed.push(Timer::Heartbeat);
+        if state.inflow.has_gap() && !self.zab.is_disk_behind(state) {
+            needed.push(Timer::Fetch);
+        }
         match state.role() {
             Role::Looking(election) => {
                 let voter_config = self.actor(id).voter_config(state);

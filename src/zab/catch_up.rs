@@ -1,10 +1,10 @@
-//! The learner's side of flow control: it repairs gaps, and limits the data that waits for its disk.
+//! The learner's side of flow control: gap repair, and a limit on data that waits for the disk.
 //!
 //! A learner appends only the transaction that directly follows its last one. With
 //! [`FlowControl`], it keeps a transaction that arrives early, and asks the leader for the missing
-//! range with [`Fetch`]. The request names a window in bytes. When the whole window has arrived, the
-//! learner requests one twice as large. After a timeout it halves the window, which then grows only
-//! in small steps. Missing transactions thus arrive as fast as the network allows.
+//! range with [`Fetch`]. The request names a window in bytes. When the whole window has arrived,
+//! the learner requests one twice as large. After a timeout it halves the window, which then grows
+//! only in small steps. Missing transactions thus arrive as fast as the network allows.
 //!
 //! A learner whose disk is slow or hung accepts and requests nothing more once too much data is not
 //! yet durable. Its memory stays bounded, and it fetches the rest when the disk has caught up.
@@ -13,10 +13,11 @@
 //!
 //! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D136 in `spec/deviations.toml`.
 
-use crate::actor::{FlowControl, Timer};
+use crate::actor::{FlowControl, Timer, Zab};
 use crate::history::{Entry, Payload};
 use crate::message::{Fetch, Message};
 use crate::outcome::{Ignored, StepOutcome};
+use crate::state::State;
 use crate::step::Step;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -199,11 +200,17 @@ impl<T> Gap<T> {
     }
 }
 
+impl<P: Payload> Zab<P> {
+    /// Returns whether so much data waits for a learner's disk that the learner accepts no more.
+    pub fn is_disk_behind(&self, state: &State<P>) -> bool {
+        let flow = self.config.flow_control;
+        flow.is_some_and(|flow| state.inflow.unsaved_bytes >= flow.unsaved_bytes)
+    }
+}
+
 impl<P: Payload> Step<'_, '_, P> {
-    /// Returns whether so much data waits for the disk that the learner accepts no more.
     pub(crate) fn is_disk_behind(&self) -> bool {
-        let flow = self.zab.config.flow_control;
-        flow.is_some_and(|flow| self.state.inflow.unsaved_bytes >= flow.unsaved_bytes)
+        self.zab.is_disk_behind(self.state)
     }
 
     /// Handles a transaction from the leader that the learner cannot append now. `committed` is the

@@ -95,7 +95,7 @@ impl<P: Payload> Zab<P> {
             Timer::Heartbeat => step.on_heartbeat_timeout(),
             Timer::Finalize => step.on_finalize_timeout(),
             Timer::Establish => step.on_establish_timeout(),
-            Timer::Peer(peer) => step.on_peer_timeout(peer),
+            Timer::Peer(peer) => step.on_peer_silence(peer),
             Timer::Abandon => step.on_abandon_timeout(),
 Timer::Overdue => step.on_overdue_timeout(),
             Timer::Disk => step.on_disk_timeout(),
@@ -177,6 +177,16 @@ impl<P: Payload> Step<'_, '_, P> {
             Some(servers) => ElectionReason::EmptyDisks(servers),
             None => ElectionReason::NotEstablished,
         })
+    }
+
+    /// Handles a peer from which no message has arrived for the peer timeout. A large message that
+    /// makes progress shows that the peer is alive, and it may leave no room for other messages.
+    fn on_peer_silence(&mut self, peer: ServerId) -> StepOutcome {
+        if self.state.transferring.contains(peer) && self.state.partners().contains(peer) {
+            self.set_timer(Timer::Peer(peer));
+            return StepOutcome::Handled;
+        }
+        self.on_peer_timeout(peer)
     }
 
     /// Handles the suspected failure of a peer. A learner that loses its leader starts a new

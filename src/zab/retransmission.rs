@@ -70,7 +70,13 @@ impl<P: Payload> Step<'_, '_, P> {
             self.send_status();
         }
         for peer in self.state.streaming().iter() {
-            self.repeat_to(peer);
+            // One transaction is enough to reveal a gap. Probes are frequent, so whole windows
+            // could fill a narrow link with duplicates.
+            let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
+            if !is_in_transit && self.broadcast().acked[&peer] < self.last_for(peer) {
+                self.announce_last_proposal(peer);
+            }
+            self.repeat_commit(peer);
         }
         StepOutcome::Handled
     }
@@ -122,13 +128,11 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Leader: sends a synchronized learner the commit point, and the next transactions unless they
     /// are probably in transit.
     fn repeat_to(&mut self, peer: ServerId) {
-        let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
-        let (acked, is_stalled) = (
-            self.broadcast().acked[&peer],
-            self.state.progress(peer).is_stalled,
-        );
-        if !is_in_transit && !is_stalled {
-            let config = &self.zab.config;
+        let (config, progress) = (&self.zab.config, self.state.progress(peer));
+        let has_advanced = config.flow_control.is_some() && progress.idle <= config.heartbeat;
+        let is_in_transit = has_advanced || self.state.congested.contains(peer);
+        let acked = self.broadcast().acked[&peer];
+        if !is_in_transit && !progress.is_stalled {
             let window = Window {
                 count: config.repeat_window,
                 bytes: config
@@ -141,6 +145,10 @@ impl<P: Payload> Step<'_, '_, P> {
             // The commit point cannot reveal this learner's gap, and a quorum may need the learner.
             self.announce_last_proposal(peer);
         }
+        self.repeat_commit(peer);
+    }
+
+    fn repeat_commit(&mut self, peer: ServerId) {
         if self.broadcast().established {
             self.send_commit(peer, self.state.committed);
         }
@@ -176,10 +184,12 @@ impl<P: Payload> Step<'_, '_, P> {
     /// compacted.
     pub(crate) fn on_fetch(&mut self, peer: ServerId, fetch: Fetch) -> StepOutcome {
         let broadcast = self.state.broadcast().filter(|it| it.epoch == fetch.epoch);
-        let Some(&acked) = broadcast.and_then(|it| it.acked.get(&peer)) else {
+        if !broadcast.is_some_and(|it| it.acked.contains_key(&peer)) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
-        };
-        if fetch.after < acked || !self.leader().active.contains(peer) {
+        }
+        // The request may precede the learner's last Ack. That does not make it obsolete, because
+        // the learner may have restarted from an older copy of its data.
+        if !self.leader().active.contains(peer) {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
         let history = &self.state.storage.history;

@@ -6,7 +6,7 @@ use crate::cluster::{Effects, Envelope, Numbers, config, s, z};
 use crate::sim::Sim;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use zab::{Config, Fetch, FlowControl, Ignored, Message, Msg, State, StepOutcome, Timer};
+use zab::{Config, Fetch, FlowControl, Ignored, Message, Msg, Role, State, StepOutcome, Timer};
 
 const LEADER: ServerId = ServerId(3);
 
@@ -182,14 +182,57 @@ fn response_is_limited_to_the_window_and_to_valid_requests() {
     write(&mut sim, 2);
     write_without(&mut sim, 1, 9);
     assert_eq!(fetch(&mut sim, 1, 2).sent.len(), 4);
-    for (epoch, after, reason) in [
-        (2, 2, Ignored::StaleEpoch),
-        (1, 1, Ignored::Obsolete),
-        (1, 50, Ignored::Malformed),
-    ] {
+    for (epoch, after, reason) in [(2, 2, Ignored::StaleEpoch), (1, 50, Ignored::Malformed)] {
         let effects = fetch(&mut sim, epoch, after);
         assert_eq!(effects.outcome, StepOutcome::Ignored(reason));
         assert!(effects.sent.is_empty());
+    }
+    sim.cluster.fire(LEADER, Timer::Peer(s(1)));
+    assert!(fetch(&mut sim, 1, 2).sent.is_empty(), "it is inactive");
+}
+
+#[test]
+fn observer_catches_up_from_an_older_copy_of_its_data() {
+    let mut sim = ensemble();
+    write(&mut sim, 1);
+    let copy = sim.cluster.nodes[&s(4)].disk.clone();
+    write(&mut sim, 9);
+    sim.snapshot(LEADER);
+    sim.crash(s(4), 0);
+    sim.cluster.nodes.get_mut(&s(4)).expect("a server").disk = copy;
+    sim.start(s(4));
+    sim.until("the observer has caught up", Sim::converged);
+}
+
+#[test]
+fn learner_with_a_hung_disk_accepts_no_snapshot() {
+    let mut sim = ensemble();
+    sim.hang_disk(s(1));
+    write(&mut sim, 20);
+    sim.snapshot(LEADER);
+    let response = fetch(&mut sim, 1, 8).sent;
+    let outcome = sim.cluster.deliver(&response[0]).outcome;
+    assert_eq!(outcome, StepOutcome::Ignored(Ignored::DiskBehind));
+}
+
+#[test]
+fn learner_does_not_repeat_its_history_on_a_congested_link() {
+    let mut sim = ensemble();
+    write(&mut sim, 1);
+    sim.crash(LEADER, 0);
+    sim.until("a new leader serves", Sim::all_serve);
+    let mut state = sim.cluster.state(s(1)).clone();
+    // Server 1 is in discovery for the next epoch, and is ahead of its leader.
+    let Role::Following(follower) = &mut state.role else {
+        panic!("server 1 follows server 2")
+    };
+    (follower.epoch, follower.leader_summary) = (Some(Epoch(3)), Default::default());
+    state.storage.accepted_epoch = Epoch(3);
+    let node = sim.cluster.nodes.get_mut(&s(1)).expect("a server");
+    (node.disk, node.state) = (state.storage.clone(), Some(state));
+    for (congested, sent) in [(ServerSet::EMPTY, 1), (ServerSet::of(s(2)), 0)] {
+        sim.cluster.input(s(1), Msg::Congested(congested));
+        assert_eq!(sim.cluster.fire(s(1), Timer::Heartbeat).sent.len(), sent);
     }
 }
 
@@ -247,4 +290,17 @@ fn early_transactions_of_a_former_leader_are_dropped() {
     sim.until("a new leader serves", Sim::all_serve);
     assert!(!sim.cluster.state(s(1)).inflow.has_gap());
     assert_eq!(sim.cluster.delivered(s(1)), [0; 0]);
+}
+
+#[test]
+fn peer_does_not_time_out_while_a_transfer_makes_progress() {
+    let mut sim = ensemble();
+    sim.input(s(1), Msg::Transferring(ServerSet::of(LEADER)));
+    sim.input(LEADER, Msg::Transferring(ServerSet::of(s(1))));
+    sim.cut(s(1), LEADER);
+    sim.run_ms(2500);
+    assert!(sim.all_serve() && leader(&sim).partners().contains(s(1)));
+    sim.input(s(1), Msg::Transferring(ServerSet::EMPTY));
+    sim.run_ms(1100);
+    assert!(!sim.cluster.state(s(1)).serving());
 }

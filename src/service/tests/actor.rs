@@ -326,3 +326,71 @@ fn write_stays_within_its_allocation_budget() {
         "allocations and bytes: {each:?}"
     );
 }
+
+/// Runs one input, and returns the messages to peers and the timers that were set.
+fn step(replica: &Replica, state: &mut Option<State>, input: Input) -> (Vec<PeerMsg>, Vec<Timer>) {
+    let (mut out, mut sent, mut timers) = (Out::new(), Vec::new(), Vec::new());
+    input.run(replica, state, &mut out);
+    for command in out {
+        match command {
+            Command::Send(_, Msg::Peer(message)) => sent.push(message),
+            Command::SetTimer(timer, _) => timers.push(timer),
+            _ => {}
+        }
+    }
+    (sent, timers)
+}
+
+#[test]
+fn only_the_last_and_duplicate_acknowledgements_of_a_batch_are_sent() {
+    let second = Duration::from_secs(1);
+    let (replica, mut state) = (replica(second, second), None);
+    run(&replica, &mut state, Input::Start(Box::default()));
+    let stream = StreamId {
+        incarnation: 9,
+        period: 1,
+    };
+    let write = Arc::new(Submission {
+        connection: Id::from(1 << 32),
+        session: SessionId(1),
+        is_local: false,
+        cxid: 1,
+        auth: [].into(),
+        write: Write::Sync,
+    });
+    let mut sent = Vec::new();
+    for first in [1, 2, 2, 3] {
+        let forward = PeerMsg::Forward(crate::requests::forward::Forward {
+            stream,
+            began: Epoch(1),
+            first,
+            writes: vec![Arc::clone(&write)],
+        });
+        let (messages, timers) = step(&replica, &mut state, Input::Peer(ServerId(2), forward));
+        assert_eq!(timers.contains(&Timer::Accept), first == 1);
+        sent.extend(messages);
+    }
+    sent.extend(step(&replica, &mut state, Input::Timeout(Timer::Accept)).0);
+    let accepted = |through| PeerMsg::Accepted { stream, through };
+    assert_eq!(sent, [2, 3].map(accepted));
+}
+
+#[test]
+fn forwarded_write_is_retransmitted_unless_the_link_is_congested() {
+    let second = Duration::from_secs(1);
+    let (replica, mut state) = (replica_of(3, second, second), None);
+    run(&replica, &mut state, Input::Start(Box::default()));
+    follow(&replica, &mut state, Epoch(1), &[Zxid::ZERO]);
+    let (forward, _) = step(
+        &replica,
+        &mut state,
+        Input::Client(1 << 32, connect_input()),
+    );
+    assert!(matches!(forward[..], [PeerMsg::Forward(_)]), "{forward:?}");
+    let leader = ServerSet::of(ServerId(3));
+    for (congested, expected) in [(leader, Vec::new()), (ServerSet::EMPTY, forward)] {
+        run(&replica, &mut state, Input::Congested(congested));
+        let actual = step(&replica, &mut state, Input::Timeout(Timer::Retransmit));
+        assert_eq!(actual, (expected, vec![Timer::Retransmit]));
+    }
+}
