@@ -13,9 +13,9 @@ use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::Write;
 use crate::requests::prepare::Requester;
 use members::Moves;
-use types::Zxid;
 use types::persistent::Vector;
-use types::quorum::Membership;
+use types::quorum::{Membership, ServerSet};
+use types::{ServerId, Zxid};
 use zab::Readiness;
 use znode::{CONFIG, Data, SessionId, TxnBody};
 
@@ -28,6 +28,8 @@ const MAX_DELAY_TICKS: u8 = 2;
 pub(super) struct Delayed {
     /// The requested membership.
     next: Membership,
+    /// The voters that it adds.
+    added: ServerSet,
     /// The zxid of the probe.
     probe: Zxid,
     session: SessionId,
@@ -37,6 +39,17 @@ pub(super) struct Delayed {
 }
 
 impl Delayed {
+    /// Returns whether `leader` must now accept or reject the request.
+    fn is_over(&self, leader: ServerId, mut ensemble: EnsembleStatus) -> bool {
+        if ensemble.readiness(leader, &self.next) == Readiness::Ready {
+            // An added voter that is not in contact may have been started a moment ago. If it does
+            // not appear in time, the request succeeds without it.
+            let absent = self.added.difference(&ensemble.synchronized);
+            ensemble.catching_up = ensemble.catching_up.union(&absent);
+        }
+        self.ticks_left == 0 || ensemble.readiness(leader, &self.next) != Readiness::CatchingUp
+    }
+
     /// Counts a session tick.
     pub(super) fn on_tick(&mut self) {
         self.ticks_left = self.ticks_left.saturating_sub(1);
@@ -57,10 +70,7 @@ impl LeaderState {
         ensemble: &dyn Fn() -> EnsembleStatus,
         moves: &Moves,
     ) -> Option<Queued> {
-        let is_over = |delayed: &mut Delayed| {
-            delayed.ticks_left == 0
-                || ensemble().readiness(config.sid, &delayed.next) != Readiness::CatchingUp
-        };
+        let is_over = |delayed: &mut Delayed| delayed.is_over(config.sid, ensemble());
         if let Some(Delayed { mut writes, .. }) = self.delayed.take_if(is_over) {
             let request = writes.pop_front();
             self.waiting.put_back(writes.iter().cloned());
@@ -86,7 +96,10 @@ impl LeaderState {
                     let (Ok(next), Ok(())) = (next, reconfig::permit(&self.tree, requester)) else {
                         return Some(item);
                     };
+                    let now = reconfig::current(config, &self.tree, moves);
+                    let voters = now.map_or(ServerSet::EMPTY, |now| now.membership().voters);
                     self.delayed = Some(Delayed {
+                        added: next.membership().voters.difference(&voters),
                         next: next.membership().clone(),
                         probe: zxid,
                         session,

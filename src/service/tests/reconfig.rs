@@ -68,6 +68,7 @@ fn shown(harness: &Harness, sid: u8) -> String {
 #[test]
 fn reconfig_returns_the_new_membership_and_fires_watches() {
     let (mut harness, client) = harness();
+    harness.ensemble.synchronized = ids(&[1, 2, 3, 4]);
     assert!(harness.call(&client, 1, get(CONFIG, true)).is_ok());
     harness.send(client.id, 2, Request::Reconfig(joining(JOINING)));
     harness.settle();
@@ -209,9 +210,23 @@ fn reconfig_waits_for_a_new_voter_and_keeps_the_order_of_its_session() {
 }
 
 #[test]
+fn voter_that_is_not_running_is_added_after_the_delay() {
+    let (mut harness, client) = harness();
+    harness.send(client.id, 1, Request::Reconfig(joining(JOINING)));
+    for _ in 0..2 {
+        harness.settle();
+        assert!(!shown(&harness, 1).contains("server.4"));
+        harness.at(LEADER, Service::on_session_timeout);
+    }
+    harness.settle();
+    assert!(shown(&harness, 1).contains("server.4"));
+}
+
+#[test]
 fn wildcard_address_is_replaced_or_rejected() {
     for learner_knows_it in [true, false] {
         let (mut harness, _) = harness();
+        harness.ensemble.synchronized = ids(&[1, 2, 3, 4]);
         let wildcard = Members::parse(&THREE.replace("=a:", "=0.0.0.0:")).ok();
         for (sid, (config, _)) in &mut harness.servers {
             if *sid == LEADER || !learner_knows_it {
@@ -238,6 +253,7 @@ fn wildcard_address_is_replaced_or_rejected() {
 #[test]
 fn leader_stores_a_move_once() {
     let (mut harness, client) = harness();
+    harness.ensemble.synchronized = ids(&[1, 2, 3, 4]);
     assert!(
         harness
             .call(&client, 1, Request::Reconfig(joining(JOINING)))
