@@ -13,8 +13,9 @@ use crate::bugs;
 use crate::bugs::case::{Case, case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Weights};
+use crate::zab::catalogue::FORGOTTEN_EPOCH;
 use crate::zab::features::{
-    COUNTER, DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
+    DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
 };
 use explore::exploration::MutantCase;
 use verification::Mutant;
@@ -180,7 +181,7 @@ pub const ALL: &[Case] = &[
         .within("replaced", Bounds::new(2, 0, 0, 0).with(WIPE))
         .violates("converges"),
     case("lineage_gap_ignored", Mutant::LineageGapIgnored)
-        .within("replaced", Bounds::new(3, 3, 0, 0).with(COUNTER))
+        .within("bootstrap", FORGOTTEN_EPOCH)
         .violates("member_never_rejected"),
     case("epoch_ids_ignored", Mutant::EpochIdsIgnored)
         .within("alone", Bounds::new(3, 0, 0, 0).with(WIPE))

@@ -175,6 +175,12 @@ const LINEAGE_INVARIANTS: &[&str] = &["member_never_rejected"];
 /// Invariants that need three epochs.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
 
+/// Two epochs of two writes each. The third epoch forgets the first.
+pub const FORGOTTEN_EPOCH: Bounds = Bounds {
+    max_counter: 2,
+    ..Bounds::new(2, 4, 0, 0)
+};
+
 /// Every model, in the order in which `check --all` runs them.
 pub const ALL: &[Spec] = &[
     Spec {
@@ -353,13 +359,24 @@ pub const ALL: &[Spec] = &[
     Spec {
         setting: BOOTSTRAP,
         about: "all four phases from empty disks, with lost disks and stale configuration files",
-        bounds: &[Bounds::new(3, 0, 0, 0).with(WIPE)],
+        bounds: &[
+            Bounds::new(3, 0, 0, 0).with(WIPE),
+            // The first server of a grown ensemble is a quorum of its own configuration.
+            Bounds::new(1, 1, 0, 0).with(WIPE).with_reconfiguration(1, 1, 3),
+            Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG).with(WIPE),
+            Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
+            Bounds::new(2, 1, 0, 1).with(WIPE | PENDING),
+            FORGOTTEN_EPOCH.with(WIPE),
+        ],
         invariants: &[BOOTSTRAP_INVARIANTS, LINEAGE_INVARIANTS],
     },
     Spec {
         setting: STRICT,
         about: "the model bootstrap, with bootstrapWait=forever and no assumption about time",
-        bounds: &[Bounds::new(3, 0, 0, 0).with(WIPE)],
+        bounds: &[
+            Bounds::new(3, 0, 0, 0).with(WIPE),
+            Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
+        ],
         invariants: &[BOOTSTRAP_INVARIANTS],
     },
     Spec {

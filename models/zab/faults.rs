@@ -53,8 +53,8 @@ pub fn may_lose_disk(model: &Environment, server: ServerId) -> bool {
 }
 
 /// Appends the possible replacements of a voter's disk. A disk is replaced only while all other
-/// servers have an intact disk and have joined an epoch. The models of the bootstrap rule have weaker
-/// assumptions, and append their own actions instead.
+/// servers have an intact disk and have joined an epoch. The models of the bootstrap rule have
+/// weaker assumptions, and append their own actions instead.
 pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action>) {
     if model.setting.bootstrap.is_some() {
         return bootstrap::actions(model, world, actions);

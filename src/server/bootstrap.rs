@@ -27,7 +27,7 @@ pub fn search_limits(config: &Config) -> Option<Bootstrap> {
     let voters = config.members.as_ref()?.membership().voters;
     let mut listen = MIN_LISTEN.max(config.tick_time / 2);
     if voters.len() == 1 {
-        // A sole voter can ask nobody. The others may first have to resolve its name again.
+        // A sole voter has no peer to ask. The others may first have to resolve its name again.
         listen *= 3;
     }
     let wait = config.bootstrap_wait;

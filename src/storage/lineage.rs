@@ -3,8 +3,8 @@
 //!
 //! The file has one checksummed line, and ZooKeeper ignores it. The line starts with the disk
 //! state: `kept` (intact), `new` or `forgot` (wiped). The ensemble id follows, if there is one.
-//! Then there is one field per epoch, oldest first. It contains the epoch's number, its id, the last
-//! zxid before it (hexadecimal) and the ids of its voters:
+//! Then there is one field per epoch, oldest first. It contains the epoch's number, its id, the
+//! last zxid before it (hexadecimal) and the ids of its voters:
 //!
 //! ```text
 //! kept ensemble=1/3-9f0c 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3

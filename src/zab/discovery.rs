@@ -76,6 +76,9 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Err(divergence) = self.check_proposed_epoch(&proposal) {
             return self.reject(peer, epoch, proposal.summary(), divergence);
         }
+        if self.check_epoch_id(epoch, proposal.id, proposal.last_zxid).is_err() {
+            return self.decline_epoch(peer, epoch);
+        }
 
         // If the epoch equals the accepted epoch, this server has promised it before, possibly to
         // another leader. It joins without a promise, so that it is not counted twice.

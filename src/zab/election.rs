@@ -79,7 +79,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if let PeerState::Looking(vote) = &notification.peer_state {
             self.readmit_if_history_changed(peer, vote);
         }
-        let outcome = self.note_evidence(peer, notification.peer_state);
+        let outcome = self.record_evidence(peer, notification.peer_state);
         if let StepOutcome::StartedElection(_) = outcome {
             return outcome;
         }

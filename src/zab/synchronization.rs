@@ -203,6 +203,12 @@ impl<P: Payload> Step<'_, '_, P> {
             lineage,
             counts,
         } = new_leader;
+        if self.state.following() == Some(peer)
+            && let Some(record) = lineage.last()
+            && let Err(divergence) = self.check_epoch_id(epoch, record.id, last_zxid)
+        {
+            return self.reject_leader(peer, epoch, divergence);
+        }
         if !self.follows_in(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }

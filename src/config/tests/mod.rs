@@ -313,6 +313,18 @@ proptest! {
 }
 
 #[test]
+fn bootstrap_wait_is_sync_limit_by_default_and_may_be_unlimited() {
+    let wait = |line: &str| {
+        let config = load(&format!("dataDir=DIR\nclientPort=1\ntickTime=100\n{line}"), None);
+        config.unwrap().bootstrap_wait.map(|wait| wait.as_millis())
+    };
+    assert_eq!(wait("syncLimit=3\n"), Some(300));
+    assert_eq!(wait("bootstrapWait=0\n"), Some(0));
+    assert_eq!(wait("bootstrapWait=Forever\n"), None);
+    assert!(problem("bootstrapWait=-1\n").contains("or forever"));
+}
+
+#[test]
 fn directories_are_created_by_default() {
     let made = |line: &str| {
         let config = load(&format!("dataDir=DIR\nclientPort=1\n{line}"), None).unwrap();

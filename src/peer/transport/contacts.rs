@@ -4,8 +4,8 @@
 //! the two servers cannot exchange messages, because a configuration file or a DNS cache is stale:
 //!
 //! * A report of data is accepted from any server id and any address.
-//! * If this server has data and its own heartbeats do not reach an empty sender, it responds with a
-//!   data notice to the source address. The notice is smaller than the heartbeat and causes no
+//! * If this server has data and its own heartbeats do not reach an empty sender, it responds with
+//!   a data notice to the source address. The notice is smaller than the heartbeat and causes no
 //!   response, so it cannot amplify traffic.
 //!
 //! Both still need an authenticated channel, unless plaintext is allowed.
@@ -39,7 +39,7 @@ impl Contacts {
 impl Transport {
     /// Records whether the sender of a datagram has data, if the datagram states it. `is_admitted`
     /// is true if the transport accepts messages from this sender and address.
-    pub(super) fn note_contact(
+    pub(super) fn record_contact(
         &mut self,
         sender: ServerId,
         from: SocketAddr,

@@ -331,7 +331,7 @@ impl Transport {
             authenticated.map_or_else(|| self.is_at(sender, from), |peer| peer == sender);
         let admitted = is_sender && (!is_non_member || self.admits_non_members);
         if authenticated.is_none_or(|peer| peer == sender) {
-            self.note_contact(sender, from, admitted, &content);
+            self.record_contact(sender, from, admitted, &content);
         }
         let Some(peer) = self.peers.get_mut(&sender).filter(|_| admitted) else {
             self.counters.garbage += 1;

@@ -11,7 +11,8 @@
 //!    can be found only when that member contacts it.
 //! 2. It also waits until every configured voter has reported that it is empty too, or until a
 //!    time limit has passed.
-//! 3. Any contact from a server with data is evidence, whether that server is a known member or not.
+//! 3. Any contact from a server with data is evidence, whether that server is a known member or
+//!    not.
 //!
 //! Until the search ends without evidence, the server declines leadership and supports only servers
 //! that have data. It can always join an existing ensemble without delay.
@@ -90,8 +91,8 @@ impl Search {
 }
 
 impl<P: Payload> Storage<P> {
-    /// Returns whether this storage proves that an ensemble exists. It does if it has a transaction,
-    /// or if it records that an epoch was established.
+    /// Returns whether this storage proves that an ensemble exists. It does if it has a
+    /// transaction, or if it records that an epoch was established.
     pub fn has_data(&self) -> bool {
         let was_established = self.disk_state == DiskState::Intact && self.current_epoch > Epoch(0);
         was_established || self.history.last_zxid() > Zxid::ZERO
@@ -185,7 +186,7 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Records the evidence in a notification: an established leader, or a candidate with data.
-    pub(crate) fn note_evidence(&mut self, sender: ServerId, peer_state: PeerState) -> StepOutcome {
+    pub(crate) fn record_evidence(&mut self, sender: ServerId, peer_state: PeerState) -> StepOutcome {
         let peer = match peer_state {
             PeerState::Leading { established: true } => sender,
             PeerState::Looking(vote) if vote.last_zxid > Zxid::ZERO => vote.leader,

@@ -24,7 +24,6 @@ use types::{Epoch, EpochId, Round, ServerId, Zxid};
 impl<P: Payload> Step<'_, '_, P> {
     /// Learner: checks that this server's history is compatible with a proposed epoch.
     pub(crate) fn check_proposed_epoch(&self, proposal: &NewEpoch) -> Result<(), Divergence> {
-        self.check_epoch_id(proposal.epoch, proposal.id, proposal.last_zxid)?;
         // The proposal describes the leader's history before the epoch. A learner that already has
         // transactions of this epoch got them from this leader and needs no comparison.
         if self
@@ -37,9 +36,21 @@ impl<P: Payload> Step<'_, '_, P> {
         self.check_compatible(proposal.summary(), &proposal.lineage)
     }
 
-    /// Checks that the proposed epoch has the same id as this server's current epoch, if both have
-    /// the same number. `leader_last` is the last zxid of the proposing leader.
-    fn check_epoch_id(
+    /// Learner: responds to the proposal of an epoch whose number it has adopted from another
+    /// leader. It cannot join, so it only reports that it makes no promise.
+    ///
+    /// This is no divergence yet, because several leaders may propose the same number. If this
+    /// leader does start the epoch, it responds with NewLeader, which the learner then rejects.
+    pub(crate) fn decline_epoch(&mut self, leader: ServerId, epoch: Epoch) -> StepOutcome {
+        if self.state.pending.is_empty() {
+            self.send(leader, Message::AckEpoch(self.report_without_promise(epoch)));
+        }
+        StepOutcome::Ignored(Ignored::StaleEpoch)
+    }
+
+    /// Checks that a leader's epoch has the same id as this server's current epoch, if both have
+    /// the same number. `leader_last` is the last zxid of that leader.
+    pub(crate) fn check_epoch_id(
         &self,
         epoch: Epoch,
         id: EpochId,

@@ -242,20 +242,26 @@ impl<P: Payload> Step<'_, '_, P> {
             DiskState::Intact => {}
             DiskState::New => self.mark_disk_intact(),
             DiskState::Wiped if durable.current_epoch == epoch => {
-                let report = AckEpoch {
-                    epoch,
-                    current_epoch: epoch,
-                    last_zxid: durable.last_zxid,
-                    promise: false,
-                    lineage: storage.lineage.up_to(durable.last_zxid),
-                    disk_state,
-                    incarnation: storage.incarnation,
-                    newer: None,
-                };
+                let report = self.report_without_promise(epoch);
                 self.send(self.follower().leader, Message::AckEpoch(report));
             }
             // The epoch is not durable yet. The next heartbeat repeats the Commit.
             DiskState::Wiped => {}
+        }
+    }
+
+    /// Returns a report of the durable history from a learner that has durably adopted `epoch`.
+    pub(crate) fn report_without_promise(&self, epoch: Epoch) -> AckEpoch<P> {
+        let (storage, last_zxid) = (&self.state.storage, self.state.durable.last_zxid);
+        AckEpoch {
+            epoch,
+            current_epoch: epoch,
+            last_zxid,
+            promise: false,
+            lineage: storage.lineage.up_to(last_zxid),
+            disk_state: storage.disk_state,
+            incarnation: storage.incarnation,
+            newer: None,
         }
     }
 

@@ -63,8 +63,8 @@ pub fn majority_wiped_while_survivor_is_down(world: &mut World) {
     });
 }
 
-/// Wipes servers 1 and 2, applies `prepare`, and checks that they do not serve. Then gives them their
-/// disks back.
+/// Wipes servers 1 and 2, applies `prepare`, and checks that they do not serve. Then gives them
+/// their disks back.
 fn without_majority(world: &mut World, prepare: impl FnOnce(&mut World)) {
     let root = world.root.path().to_owned();
     let copy = |sid| root.join(format!("lost{sid}"));
@@ -114,8 +114,8 @@ pub fn scaled_from_one_to_three(world: &mut World) {
     }
 }
 
-/// A member is down for more epochs than a lineage remembers. The last epochs before its return have
-/// no transactions.
+/// A member is down for more epochs than a lineage remembers. The last epochs before its return
+/// have no transactions.
 pub fn many_epochs_missed(world: &mut World) {
     let [sid, _] = world.followers();
     world.stop(sid);

@@ -156,6 +156,33 @@ fn epoch_ids_must_match_if_both_are_known() {
     assert_eq!(check(2, 2, id(1, 8)), Ok(()), "epoch 2 has no record");
 }
 
+#[test]
+fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
+    let mut server = with_history(&[], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
+    let storage = &mut server.state.to_mut().storage;
+    (storage.accepted_epoch, storage.current_epoch) = (Epoch(1), Epoch(1));
+    let (leader, mut other) = (ServerId(2), record(1, Zxid::ZERO, &[1, 2, 3]));
+    other.id.leader = leader;
+    server.step().follow(leader, round(1));
+    let proposal = NewEpoch {
+        epoch: other.epoch,
+        id: other.id,
+        current_epoch: Epoch(0),
+        last_zxid: Zxid::ZERO,
+        lineage: Lineage::default(),
+    };
+    let _ = server.step().on_new_epoch(leader, proposal);
+    assert!(matches!(server.sent().next(), Some(Message::AckEpoch(ack)) if !ack.promise));
+    assert!(server.state.diverged.is_empty() && server.state.epoch().is_none());
+    let new_leader = crate::NewLeader {
+        epoch: other.epoch,
+        last_zxid: Zxid::ZERO,
+        lineage: Lineage::new_ensemble(other),
+        counts: true,
+    };
+    assert_eq!(server.step().on_new_leader(leader, new_leader), stepped_down(2));
+}
+
 /// Otherwise the leader would serve stale data forever, because the timeout of a rejected peer has
 /// no effect.
 #[test]
