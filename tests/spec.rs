@@ -354,7 +354,9 @@ fn every_deviation_is_documented_and_marked_in_its_source_file() {
 #[test]
 fn deviation_references_match_the_list() {
     let is_id = |word: &&str| {
-        (3..=4).contains(&word.len()) && word.starts_with('D') && word[1..].bytes().all(|b| b.is_ascii_digit())
+        (3..=4).contains(&word.len())
+            && word.starts_with('D')
+            && word[1..].bytes().all(|b| b.is_ascii_digit())
     };
     let mut referenced = BTreeSet::new();
     for file in files("spec", "md").into_iter().chain(sources()) {

@@ -79,8 +79,8 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Leader<Wr
         serving: false,
         own_summary,
         own_lineage,
-is_overdue: false,
-stage,
+        is_overdue: false,
+        stage,
     };
     let discovery = Stage::Discovery { highest: epoch };
     let mut all = vec![leader(

@@ -472,7 +472,9 @@ impl<'a> RoundRunner<'a> {
         let short = [
             Timer::Abandon,
             Timer::Heartbeat,
-            Timer::Finalize, Timer::Overdue, Timer::Disk,
+            Timer::Finalize,
+            Timer::Overdue,
+            Timer::Disk,
             Timer::Probe,
             Timer::Fetch,
         ];

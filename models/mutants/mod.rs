@@ -14,9 +14,7 @@ use crate::bugs::case::{Case, case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Weights};
 use crate::zab::catalogue::FORGOTTEN_EPOCH;
-use crate::zab::features::{
-    DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
-};
+use crate::zab::features::{DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE};
 use explore::exploration::MutantCase;
 use verification::Mutant;
 

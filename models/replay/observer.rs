@@ -115,7 +115,7 @@ impl Observer {
             servers: disks.into_iter().map(observe).collect(),
             window,
             lost: ServerSet::default(),
-            findings: invariants::all().into_iter().map(finding).collect(),
+            findings: invariants::general().into_iter().map(finding).collect(),
             states: 0,
             evaluated: 0,
             unevaluated: 0,

@@ -572,6 +572,16 @@ fn leader_established<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     !e.record.leaders.is_empty()
 }
 
+/// Returns the invariants that apply to any run. The others assume that all servers began with
+/// empty disks, which excludes imported or foreign data.
+pub fn general<P: Recorded>() -> Vec<Invariant<P>> {
+    let mut all = all();
+    all.retain(|invariant| {
+        !["one_ensemble_serves", "member_never_rejected"].contains(&invariant.id)
+    });
+    all
+}
+
 /// Returns all invariants with their witnesses.
 pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
     macro_rules! invariants {

@@ -68,7 +68,7 @@ fn convert_leader<P: Payload, Q: Payload>(leader: &Leader<P>) -> Leader<Q> {
         serving: leader.serving,
         own_summary: leader.own_summary,
         own_lineage: leader.own_lineage.clone(),
-is_overdue: leader.is_overdue,
+        is_overdue: leader.is_overdue,
         stage: match &leader.stage {
             Stage::Discovery { highest } => Stage::Discovery { highest: *highest },
             Stage::NewEpoch { epoch, reports } => Stage::NewEpoch {

@@ -362,7 +362,9 @@ pub const ALL: &[Spec] = &[
         bounds: &[
             Bounds::new(3, 0, 0, 0).with(WIPE),
             // The first server of a grown ensemble is a quorum of its own configuration.
-            Bounds::new(1, 1, 0, 0).with(WIPE).with_reconfiguration(1, 1, 3),
+            Bounds::new(1, 1, 0, 0)
+                .with(WIPE)
+                .with_reconfiguration(1, 1, 3),
             Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG).with(WIPE),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
             Bounds::new(2, 1, 0, 1).with(WIPE | PENDING),

@@ -95,7 +95,9 @@ impl Input {
             Local(Msg::Elected(_)) => Self::Elected,
             Local(Msg::Links(_) | Msg::Congested(_)) => Self::Links,
             Local(Msg::Disk(_) | Msg::Transferring(_) | Msg::Yield(_)) => Self::Report,
-            Timeout(Timer::Abandon | Timer::Overdue | Timer::Disk | Timer::Commit) => Self::HealthTimeout,
+            Timeout(Timer::Abandon | Timer::Overdue | Timer::Disk | Timer::Commit) => {
+                Self::HealthTimeout
+            }
             Timeout(Timer::Heartbeat | Timer::Probe | Timer::Fetch) => Self::Heartbeat,
             Timeout(Timer::Finalize) => Self::Finalize,
             Timeout(Timer::Establish) => Self::Establish,

@@ -35,7 +35,7 @@ const LAST_ID: u8 = 8;
 
 impl Timers {
     fn index(timer: Timer) -> usize {
-match timer {
+        match timer {
             Timer::Heartbeat => 0,
             Timer::Finalize => 1,
             Timer::Establish => 2,
@@ -44,7 +44,7 @@ match timer {
             Timer::Commit => 5,
             Timer::Probe => 6,
             Timer::Fetch => 7,
-Timer::Overdue => 8,
+            Timer::Overdue => 8,
             Timer::Peer(ServerId(id)) => {
                 assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
                 9 + usize::from(id)
@@ -137,9 +137,9 @@ impl Environment {
                     needed.push(Timer::Establish);
                 }
                 if !leader.is_overdue {
-needed.push(Timer::Overdue);
-}
-if state.disk_health == DiskHealth::Stalled {
+                    needed.push(Timer::Overdue);
+                }
+                if state.disk_health == DiskHealth::Stalled {
                     needed.push(Timer::Disk);
                 }
             }

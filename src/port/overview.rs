@@ -103,9 +103,9 @@ impl ClientPort {
         let note = match (quorum.mismatch, quorum.disk_state) {
             (Some(_), _) => Some("its data tree differs from the other servers'; see its log"),
             (None, _) if quorum.disk_health == zab::DiskHealth::Stalled => {
-Some("disk: stalled; a write to it has not completed in time")
-}
-(None, DiskState::Wiped) => {
+                Some("disk: stalled; a write to it has not completed in time")
+            }
+            (None, DiskState::Wiped) => {
                 Some("disk: was empty; does not count toward a quorum until it has caught up")
             }
             (None, DiskState::Intact | DiskState::New) => None,

@@ -177,8 +177,8 @@ pub enum Timer {
     Peer(ServerId),
     /// Fires immediately after a message has shown that the server's role cannot succeed.
     Abandon,
-/// Fires [`Config::finalize_wait`] after the server has won an election.
-Overdue,
+    /// Fires [`Config::finalize_wait`] after the server has won an election.
+    Overdue,
     /// Fires every [`Config::disk_timeout`] while a leader's disk is stalled.
     Disk,
     /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].

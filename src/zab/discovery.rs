@@ -76,7 +76,10 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Err(divergence) = self.check_proposed_epoch(&proposal) {
             return self.reject(peer, epoch, proposal.summary(), divergence);
         }
-        if self.check_epoch_id(epoch, proposal.id, proposal.last_zxid).is_err() {
+        if self
+            .check_epoch_id(epoch, proposal.id, proposal.last_zxid)
+            .is_err()
+        {
             return self.decline_epoch(peer, epoch);
         }
 
@@ -168,11 +171,11 @@ impl<P: Payload> Step<'_, '_, P> {
             serving: false,
             own_summary: StateSummary::default(),
             own_lineage: Lineage::default(),
-is_overdue: false,
+            is_overdue: false,
             stage: Stage::Discovery { highest },
         });
         self.set_timer(Timer::Overdue);
-mutant!(self.hooks, started_leading(self));
+        mutant!(self.hooks, started_leading(self));
         self.choose_epoch(highest);
     }
 

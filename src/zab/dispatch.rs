@@ -97,7 +97,7 @@ impl<P: Payload> Zab<P> {
             Timer::Establish => step.on_establish_timeout(),
             Timer::Peer(peer) => step.on_peer_silence(peer),
             Timer::Abandon => step.on_abandon_timeout(),
-Timer::Overdue => step.on_overdue_timeout(),
+            Timer::Overdue => step.on_overdue_timeout(),
             Timer::Disk => step.on_disk_timeout(),
             Timer::Commit => step.on_commit_timeout(),
             Timer::Probe => step.on_probe_timeout(),

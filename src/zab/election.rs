@@ -134,9 +134,9 @@ impl<P: Payload> Step<'_, '_, P> {
                 if round == own_round && leader == candidate {
                     self.add_supporter(peer);
                 } else if leader == self.me {
-// The peer has elected this server, which has since restarted or changed its vote.
-self.send(peer, Message::Notice(Notice::NotLeading(None)));
-}
+                    // The peer has elected this server, which has since restarted or changed its vote.
+                    self.send(peer, Message::Notice(Notice::NotLeading(None)));
+                }
                 StepOutcome::Handled
             }
             PeerState::Leading { .. } if !self.may_support(peer) => {

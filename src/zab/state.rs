@@ -110,8 +110,8 @@ pub struct Leader<P: Payload> {
     pub own_summary: StateSummary,
     /// The lineage of the leader's own history when it proposed its epoch.
     pub own_lineage: Lineage,
-/// Whether the leader has had enough time to become established under normal conditions.
-pub is_overdue: bool,
+    /// Whether the leader has had enough time to become established under normal conditions.
+    pub is_overdue: bool,
     /// The leader's progress through the phases.
     pub stage: Stage<P>,
 }

@@ -77,7 +77,7 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
             Timer::Establish => config.establish_timeout,
             Timer::Peer(_) => config.peer_timeout,
             Timer::Abandon => Duration::ZERO,
-Timer::Overdue => config.finalize_wait,
+            Timer::Overdue => config.finalize_wait,
             Timer::Disk => config.disk_timeout,
             Timer::Commit => config.commit_timeout,
             Timer::Probe => flow().probe_delay,

@@ -245,9 +245,11 @@ fn messages_of_a_stale_epoch_are_ignored() {
     for envelope in old {
         let effects = sim.cluster.deliver(&envelope);
         // A former leader only reports that the epoch has ended.
-let mut sent = effects.sent.iter();
-let is_silent = sent.all(|sent| matches!(sent.message, Message::Notice(_)));
-assert!(!effects.changed && is_silent && effects.timers.is_empty(), "{envelope:?} {effects:?}"
+        let mut sent = effects.sent.iter();
+        let is_silent = sent.all(|sent| matches!(sent.message, Message::Notice(_)));
+        assert!(
+            !effects.changed && is_silent && effects.timers.is_empty(),
+            "{envelope:?} {effects:?}"
         );
     }
 }

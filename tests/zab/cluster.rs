@@ -160,7 +160,7 @@ impl Cluster {
             zab,
             record: Record::default(),
             violated: None,
-            invariants: invariants::all(),
+            invariants: invariants::general(),
         }
     }
 

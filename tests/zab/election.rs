@@ -513,7 +513,11 @@ fn server_asks_an_unknown_leader_that_a_voter_follows() {
     assert_eq!(asked(2, 1, 9), [9]);
     assert_eq!(asked(2, 1, 3), [0; 0], "server 3 is a known voter");
     assert_eq!(asked(4, 1, 9), [0; 0], "the sender is an observer");
-    assert_eq!(asked(2, 4, 4), [2], "the recipient reports that it does not lead");
+    assert_eq!(
+        asked(2, 4, 4),
+        [2],
+        "the recipient reports that it does not lead"
+    );
 }
 
 #[test]

@@ -173,17 +173,23 @@ fn server_that_no_longer_leads_notifies_its_learners() {
 
 #[test]
 fn elected_server_that_restarts_in_an_earlier_round_releases_its_followers() {
-let mut cluster = elected();
-cluster.crash(s(3), 0);
-cluster.start(s(3));
-for (count, notices) in [(2, 1), (1, 0)] {
-let round = Round { count, ..Round::default() };
-let peer_state = PeerState::Following(s(3));
-let following = Message::Notification(Notification { round, peer_state });
-let sent = send(&mut cluster, 1, 3, following).sent;
-assert_eq!(sent.len(), notices);
-assert!(sent.iter().all(|notice| starts(&cluster.deliver(notice), Timer::Abandon)));
-}
+    let mut cluster = elected();
+    cluster.crash(s(3), 0);
+    cluster.start(s(3));
+    for (count, notices) in [(2, 1), (1, 0)] {
+        let round = Round {
+            count,
+            ..Round::default()
+        };
+        let peer_state = PeerState::Following(s(3));
+        let following = Message::Notification(Notification { round, peer_state });
+        let sent = send(&mut cluster, 1, 3, following).sent;
+        assert_eq!(sent.len(), notices);
+        assert!(
+            sent.iter()
+                .all(|notice| starts(&cluster.deliver(notice), Timer::Abandon))
+        );
+    }
 }
 
 #[test]
@@ -192,10 +198,10 @@ fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
     let gives_way =
         |cluster: &mut Cluster, round| starts(&send(cluster, 1, 3, asking(round)), Timer::Abandon);
     assert!(!gives_way(&mut established(), later));
-let mut cluster = elected();
-assert!(!gives_way(&mut cluster, later), "it has only just begun");
-assert!(!cluster.fire(s(1), Timer::Overdue).changed);
-cluster.fire(s(3), Timer::Overdue);
+    let mut cluster = elected();
+    assert!(!gives_way(&mut cluster, later), "it has only just begun");
+    assert!(!cluster.fire(s(1), Timer::Overdue).changed);
+    cluster.fire(s(3), Timer::Overdue);
     assert!(!gives_way(&mut cluster, first));
     cluster.input(s(3), Msg::Transferring(set(&[2])));
     assert!(!gives_way(&mut cluster, later));

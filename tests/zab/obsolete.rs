@@ -108,9 +108,9 @@ fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
         let zab = &walk.cluster.zab;
         zab.on_msg(to, &mut state, from, msg, &mut out);
         // Timers do not affect safety.
-let is_effect = |command: &_| !matches!(command, Command::SetTimer(..));
-let effects: Vec<_> = out.into_iter().filter(is_effect).collect();
-Some((state.into_owned(), format!("{effects:?}")))
+        let is_effect = |command: &_| !matches!(command, Command::SetTimer(..));
+        let effects: Vec<_> = out.into_iter().filter(is_effect).collect();
+        Some((state.into_owned(), format!("{effects:?}")))
     };
     effect(walk, envelope).is_none() || outcome(envelope) == outcome(other)
 }

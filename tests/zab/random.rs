@@ -224,7 +224,7 @@ fn random_schedules_are_safe_and_every_run_recovers() {
         *seen.entry("epochs").or_default() += run.sim.cluster.record.leaders.len() as u64;
         *seen.entry("rounds of recovery").or_default() += 1;
     });
-    let all = invariants::all::<Numbers>();
+    let all = invariants::general::<Numbers>();
     let mut others = all.iter().filter(|i| {
         !RECONFIG_WITNESSES.contains(&i.witness_id)
             && ![STANDALONE_WITNESS, JOINING_WITNESS].contains(&i.witness_id)

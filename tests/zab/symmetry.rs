@@ -52,7 +52,8 @@ fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
         Timer::Heartbeat
         | Timer::Finalize
         | Timer::Establish
-        | Timer::Abandon | Timer::Overdue
+        | Timer::Abandon
+        | Timer::Overdue
         | Timer::Disk
         | Timer::Commit
         | Timer::Probe

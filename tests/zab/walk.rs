@@ -15,7 +15,7 @@ use std::collections::HashSet;
 use types::ServerId;
 use verification::Mutant;
 use verification::obsolete::FaultModel;
-use zab::{DiskHealth, Config, Elections, Msg, Role, State, Timer};
+use zab::{Config, DiskHealth, Elections, Msg, Role, State, Timer};
 
 /// An ensemble and all messages that were ever sent in it.
 pub struct Walk {
@@ -142,17 +142,23 @@ impl Walk {
                     return Step::Input(id, Msg::Links(links));
                 }
                 31 if self.faults.steps_down
-&& self.cluster.zab.config.elections == Elections::Held
-&& self.random.chance(30) => {
-let disks = [DiskHealth::Healthy, DiskHealth::Slow, DiskHealth::Stalled];
-let report = match self.random.below(5) {
-3 => Msg::Yield(!state.yields),
-4 => Msg::Transferring(ids.iter().copied().filter(|_| self.random.chance(50)).collect()),
-disk => Msg::Disk(disks[disk]),
-};
-return Step::Input(id, report);
-}
-30..32 if self.faults.steps_down => {
+                    && self.cluster.zab.config.elections == Elections::Held
+                    && self.random.chance(30) =>
+                {
+                    let disks = [DiskHealth::Healthy, DiskHealth::Slow, DiskHealth::Stalled];
+                    let report = match self.random.below(5) {
+                        3 => Msg::Yield(!state.yields),
+                        4 => Msg::Transferring(
+                            ids.iter()
+                                .copied()
+                                .filter(|_| self.random.chance(50))
+                                .collect(),
+                        ),
+                        disk => Msg::Disk(disks[disk]),
+                    };
+                    return Step::Input(id, report);
+                }
+                30..32 if self.faults.steps_down => {
                     if let Some(step) = self.timeout(id, &state) {
                         return step;
                     }
@@ -282,7 +288,7 @@ fn walks_reach_every_witness_and_violate_no_invariant() {
             }
         });
     }
-    let all: BTreeSet<_> = verification::invariants::all::<Numbers>()
+    let all: BTreeSet<_> = verification::invariants::general::<Numbers>()
         .iter()
         .map(|invariant| invariant.witness_id)
         .filter(|witness| ![STANDALONE_WITNESS, JOINING_WITNESS].contains(witness))

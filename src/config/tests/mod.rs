@@ -315,7 +315,10 @@ proptest! {
 #[test]
 fn bootstrap_wait_is_sync_limit_by_default_and_may_be_unlimited() {
     let wait = |line: &str| {
-        let config = load(&format!("dataDir=DIR\nclientPort=1\ntickTime=100\n{line}"), None);
+        let config = load(
+            &format!("dataDir=DIR\nclientPort=1\ntickTime=100\n{line}"),
+            None,
+        );
         config.unwrap().bootstrap_wait.map(|wait| wait.as_millis())
     };
     assert_eq!(wait("syncLimit=3\n"), Some(300));

@@ -121,7 +121,7 @@ impl Input {
                 Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),
                 Timer::Zab(Establish) => format!("server {server} is not established in time"),
                 Timer::Zab(zab::Timer::Overdue) => format!("server {server} has led for a while"),
-Timer::Zab(Abandon) => format!("server {server} abandons its role"),
+                Timer::Zab(Abandon) => format!("server {server} abandons its role"),
                 Timer::Zab(Disk) => format!("server {server} has waited for its disk"),
                 Timer::Zab(Commit) => format!("server {server} has waited for a commit"),
                 Timer::Zab(Peer(peer)) => {

@@ -100,7 +100,7 @@ fn initial_length(size: u8, reports: &[(u8, Report<Numbers>)], durable: bool) ->
         serving: false,
         own_summary: own.summary(),
         own_lineage: own.lineage,
-is_overdue: false,
+        is_overdue: false,
         stage: Stage::NewEpoch {
             epoch: Epoch(2),
             reports: reports

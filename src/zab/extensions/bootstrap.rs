@@ -186,7 +186,11 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Records the evidence in a notification: an established leader, or a candidate with data.
-    pub(crate) fn record_evidence(&mut self, sender: ServerId, peer_state: PeerState) -> StepOutcome {
+    pub(crate) fn record_evidence(
+        &mut self,
+        sender: ServerId,
+        peer_state: PeerState,
+    ) -> StepOutcome {
         let peer = match peer_state {
             PeerState::Leading { established: true } => sender,
             PeerState::Looking(vote) if vote.last_zxid > Zxid::ZERO => vote.leader,

@@ -43,7 +43,10 @@ impl<P: Payload> Step<'_, '_, P> {
     /// leader does start the epoch, it responds with NewLeader, which the learner then rejects.
     pub(crate) fn decline_epoch(&mut self, leader: ServerId, epoch: Epoch) -> StepOutcome {
         if self.state.pending.is_empty() {
-            self.send(leader, Message::AckEpoch(self.report_without_promise(epoch)));
+            self.send(
+                leader,
+                Message::AckEpoch(self.report_without_promise(epoch)),
+            );
         }
         StepOutcome::Ignored(Ignored::StaleEpoch)
     }

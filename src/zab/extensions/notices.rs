@@ -125,7 +125,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Leader: abandons its attempt to become established, so that the voter `peer` can take part
     /// in the next one. It does not interrupt an attempt that has just begun, or a state transfer.
     fn give_way_to(&mut self, peer: ServerId) {
-        let gives_way = self.is_establishing() && self.leader().is_overdue
+        let gives_way = self.is_establishing()
+            && self.leader().is_overdue
             && !self.needs_more_time()
             && self.is_voter(peer)
             && self.may_cooperate_with(peer);
@@ -140,16 +141,16 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Leader: records that it may give way from now on. Most leaders are established by now, and
-/// every voter can join an established leader.
-pub(crate) fn on_overdue_timeout(&mut self) -> StepOutcome {
-if !self.state.is_leading() {
-return StepOutcome::Ignored(Ignored::Obsolete);
-}
-self.leader_mut().is_overdue = true;
-StepOutcome::Handled
-}
+    /// every voter can join an established leader.
+    pub(crate) fn on_overdue_timeout(&mut self) -> StepOutcome {
+        if !self.state.is_leading() {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        self.leader_mut().is_overdue = true;
+        StepOutcome::Handled
+    }
 
-/// Leaves a role that a message has shown to be futile.
+    /// Leaves a role that a message has shown to be futile.
     pub(crate) fn on_abandon_timeout(&mut self) -> StepOutcome {
         match &self.state.role {
             Role::Following(follower) => {

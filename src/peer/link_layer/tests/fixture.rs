@@ -92,7 +92,7 @@ impl Fixture {
             serving: false,
             own_summary: StateSummary::default(),
             own_lineage: Lineage::default(),
-is_overdue: false,
+            is_overdue: false,
             stage,
         }))
     }

@@ -180,7 +180,10 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
         lineage: Lineage::new_ensemble(other),
         counts: true,
     };
-    assert_eq!(server.step().on_new_leader(leader, new_leader), stepped_down(2));
+    assert_eq!(
+        server.step().on_new_leader(leader, new_leader),
+        stepped_down(2)
+    );
 }
 
 /// Otherwise the leader would serve stale data forever, because the timeout of a rejected peer has

@@ -44,7 +44,7 @@ fn leader_in(stage: Stage<Numbers>) -> TestServer {
         serving: true,
         own_summary: StateSummary::default(),
         own_lineage: Lineage::default(),
-is_overdue: false,
+        is_overdue: false,
         stage,
     });
     server
