@@ -4,8 +4,8 @@
 //! messages and the time go in, and datagrams and messages come out. It never blocks, and it does a
 //! bounded amount of work per event loop iteration.
 //!
-//! It acts like the model checker's network: it loses, delays, duplicates and reorders messages. The
-//! actor alone decides what to send and what to repeat.
+//! It acts like the model checker's network: it loses, delays, duplicates and reorders messages.
+//! The actor alone decides what to send and what to repeat.
 //!
 //! Spec: `spec/6-server.md`.
 
