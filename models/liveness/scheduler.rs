@@ -380,7 +380,7 @@ impl Scheduler<'_> {
         })
     }
 
-    /// Returns the true reports that would change what a server believes.
+    /// Returns the true reports that differ from a server's current state.
     fn reports(&self, id: ServerId, process: &Process) -> [Option<Report>; 3] {
         let Some(state) = &process.state else {
             return [None; 3];

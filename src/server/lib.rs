@@ -6,7 +6,8 @@
 //!   outside world through the [`event_loop::Io`] trait, so the simulator runs the same code.
 //! * [`runtime`] implements that trait for a real machine. Its entry point is [`run`].
 //!
-//! The main duty of both layers is to report a save to the actor only after it is durable.
+//! The main duty of both layers is to report a save to the actor only after it is durable. They
+//! also report the state of the links and of the disk. The actor makes all protocol decisions.
 //!
 //! Spec: `spec/6-server.md`.
 

@@ -93,8 +93,8 @@ pub enum PeerMsg {
         /// The number of session ticks since the activity.
         ticks_ago: u32,
     },
-    /// From the leader: it is about to transfer leadership, and the recipient must not be a
-    /// candidate.
+    /// From the leader: it is about to transfer leadership, and the recipient must yield to the
+    /// successor.
     DeclineLeadership {
         /// The epoch of the leader that steps down.
         epoch: Epoch,

@@ -180,7 +180,7 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Handles a peer from which no message has arrived for the peer timeout. A large message that
-    /// makes progress shows that the peer is alive, and it may leave no room for other messages.
+    /// makes progress shows that the peer is alive, and it may use the link's whole capacity.
     fn on_peer_silence(&mut self, peer: ServerId) -> StepOutcome {
         if self.state.transferring.contains(peer) && self.state.partners().contains(peer) {
             self.set_timer(Timer::Peer(peer));

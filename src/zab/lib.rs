@@ -71,8 +71,8 @@
 //!   [`progress`] of each learner, and a learner requests what it lacks to [`catch_up`].
 //! * **Saving takes time.** The actor requests a save and later receives [`Msg::Saved`]. It sends a
 //!   promise or an acknowledgement only after the data that it describes is durable.
-//! * **There are [`extensions`]** for diverged histories, lost and slow disks, membership
-//!   changes and partial network partitions. They can be skipped on a first reading.
+//! * **There are [`extensions`]** for the first start, diverged histories, lost and slow disks,
+//!   membership changes and partial network partitions. They can be skipped on a first reading.
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
 //!

@@ -172,7 +172,7 @@ pub struct AckEpoch<P: Payload> {
     pub lineage: Lineage,
     /// Whether the learner's disk still holds everything that the learner has ever promised.
     pub disk_state: DiskState,
-    /// The learner's [incarnation id](crate::Storage::incarnation). A different id tells the leader
+    /// The learner's [incarnation id](crate::Storage::incarnation). A different id shows the leader
     /// that the learner has restarted, and that its disk may have been replaced again.
     pub incarnation: u64,
     /// The part of the learner's history that the leader lacks, if that history is more recent than

@@ -22,7 +22,7 @@ pub struct Step<'a, 's, P: Payload> {
     pub zab: &'a Zab<P>,
     /// The id of this server.
     pub me: ServerId,
-    /// The state of this server. It is copied on the first write, so the model checker can tell
+    /// The state of this server. It is copied on the first write, so the model checker can detect
     /// without a comparison that a step changed nothing.
     pub state: &'a mut Cow<'s, State<P>>,
     /// The commands that this step has given so far.

@@ -1,8 +1,9 @@
 //! Additions to the paper's protocol.
 //!
 //! The paper assumes a fixed membership and disks that never lose data. The extensions remove these
-//! assumptions. The four phases call into them at a few places. While those assumptions hold and
-//! all servers can reach each other, these calls do not change what the phases decide.
+//! assumptions. The four phases call into them at a few places. Once an ensemble has started,
+//! these calls do not change what the phases decide as long as those assumptions hold and all disks
+//! and links work.
 //!
 //! | problem | modules |
 //! | --- | --- |
