@@ -186,6 +186,12 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(leader) = self.state.leading() else {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
+        if leader.epoch().is_none() && self.state.diverged.contains_key(&peer) {
+            // The peer has forgotten the rejection, and only NewEpoch repeats the comparison. If it
+            // did not count, it could wait for an epoch that this leader never proposes.
+            self.state.to_mut().diverged.remove(&peer);
+            return self.on_follower_info(peer, info);
+        }
         if self.state.diverged.contains_key(&peer) {
             // A rejected peer does not count. Its history may have been replaced since, and its
             // response to NewEpoch will show that.
