@@ -18,6 +18,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "regressions"
 PROGRAM = WORK / "target" / "debug" / "keepright-simulate"
+# The number of seeds in which random runs must find a bug.
+SEEDS = 3000
 # Every crate that contains a fix depends on this crate.
 SWITCH_FILE = "src/types/lib.rs"
 SWITCH = """
@@ -41,6 +43,11 @@ def pattern(fix):
     return re.compile("".join(f"({group})" for group in groups))
 
 
+def is_simulated(fault):
+    """Returns whether a scenario or a random run detects a bug."""
+    return "scenario" in fault or "kind" in fault
+
+
 def problems(fixes, faults):
     """Yields the entries of the list that do not match the source tree."""
     for name, fix in fixes.items():
@@ -50,12 +57,15 @@ def problems(fixes, faults):
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no bug uses the fix {name}"
     scenarios = (ROOT / "tests/simulation/scenarios/mod.rs").read_text()
+    kinds = (ROOT / "tests/simulation/faults.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
         if "scenario" in fault and f'"{fault["scenario"]}"' not in scenarios:
             yield f"{name}: there is no scenario {fault['scenario']}"
-        if "scenario" not in fault:
+        if "kind" in fault and f"FaultKind::{fault['kind']}," not in kinds:
+            yield f"{name}: there is no kind of fault {fault['kind']}"
+        if not is_simulated(fault):
             file, test = fault["test"].split("::")
             if not re.search(rf"(fn|def) {test}\(", (ROOT / file).read_text()):
                 yield f"{name}: {file} has no test {test}"
@@ -91,30 +101,45 @@ def build(woven):
         sys.exit(f"{built.stderr}\nFAILED: the copy does not build")
 
 
-def simulate(fault, is_on):
-    """Runs a bug's scenario. Returns whether it passed, its last line, and its duration in seconds."""
-    command = [PROGRAM, "--seed", str(fault.get("seed", 1)), "--scenario", fault["scenario"]]
+def simulate(fault, is_on, arguments):
+    """Runs the simulator with or without a bug. Returns whether it passed, and its output lines."""
+    command = [PROGRAM, *map(str, arguments)]
     if is_on and "mutant" in fault:
         command += ["--mutant", fault["mutant"]]
     environment = {**os.environ, "KEEPRIGHT_FAULT": fault["name"] if is_on else ""}
-    began = time.monotonic()
     run = subprocess.run(command, env=environment, capture_output=True, text=True)
-    lines = (run.stdout or run.stderr).splitlines() or [""]
-    return run.returncode == 0, lines[-1].removeprefix("FAILED: "), time.monotonic() - began
+    return run.returncode == 0, (run.stdout or run.stderr).splitlines() or [""]
+
+
+def detect(fault):
+    """Runs a bug's scenario, or searches random seeds. Returns the arguments that replay the run,
+    and its failure, which is None if no run failed."""
+    if "scenario" in fault:
+        arguments = ["--seed", fault.get("seed", 1), "--scenario", fault["scenario"]]
+        has_passed, lines = simulate(fault, True, arguments)
+        return arguments, None if has_passed else lines[-1].removeprefix("FAILED: ")
+    search = ["--from", 1, "--runs", SEEDS, "--with", fault["kind"], "--fail-fast", "--no-shrink"]
+    found = (re.fullmatch(r"seed (\d+): (.*)", line) for line in simulate(fault, True, search)[1])
+    seed, failure = min(((int(match[1]), match[2]) for match in found if match), default=(1, None))
+    return ["--seed", seed], failure
 
 
 def verify(fault):
     """Prints the result for one bug, and returns whether it is as expected."""
-    if "scenario" not in fault:
+    if not is_simulated(fault):
         print(f"{fault['name']:34} {'':14}not simulated ({fault['outside']}): {fault['test']}")
         return True
-    passes_with_fix, last_line, seconds = simulate(fault, False)
+    began = time.monotonic()
+    arguments, failure = detect(fault)
+    seconds = time.monotonic() - began
+    passes_with_fix, lines = simulate(fault, False, arguments)
     if not passes_with_fix:
-        verdict = "FAILS WITH ITS FIX: "
+        verdict, failure = "FAILS WITH ITS FIX: ", lines[-1]
+    elif failure is None:
+        verdict, failure = "NOT FOUND", ""
     else:
-        has_passed, last_line, seconds = simulate(fault, True)
-        verdict = "NOT FOUND: " if has_passed else "" if re.search(fault["expect"], last_line) else "FOR ANOTHER REASON: "
-    print(f"{fault['name']:34} {fault.get('seed', 1):4} {seconds:7.2f}  {verdict}{last_line[:120]}", flush=True)
+        verdict = "" if re.search(fault["expect"], failure) else "FOR ANOTHER REASON: "
+    print(f"{fault['name']:34} {arguments[1]:4} {seconds:7.2f}  {verdict}{failure[:120]}", flush=True)
     return not verdict
 
 
@@ -138,7 +163,7 @@ def main():
     missed = [fault["name"] for fault in faults if not verify(fault)]
     if missed:
         sys.exit(f"FAILED: {', '.join(missed)}")
-    found = sum("scenario" in fault for fault in faults)
+    found = sum(map(is_simulated, faults))
     print(f"PASSED: {found} bugs were detected; {len(faults) - found} are outside the simulation")
 
 

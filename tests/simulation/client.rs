@@ -27,8 +27,10 @@ const SET_WATCHES: i32 = -8;
 const PING: i32 = -2;
 /// The number of znodes that all clients share.
 const SHARED_ZNODES: u64 = 4;
-/// The TTLs that clients use. The first expires within a run, and the second does not.
-const TTLS_MS: [i64; 2] = [300, 1_800_000];
+/// A TTL that is long enough for servers to restart before it ends.
+pub const LEASE_MS: i64 = 8000;
+/// The TTLs that clients use. The last one does not end within a run.
+const TTLS_MS: [i64; 3] = [300, LEASE_MS, 1_800_000];
 
 /// A client's next action.
 pub enum Step {
@@ -126,6 +128,12 @@ pub struct Client {
     wanted: Option<Reconfiguration>,
     /// Requests to send before any generated ones.
     pub plan: VecDeque<Request>,
+    /// Requests to send all at once, regardless of the limit on outstanding requests.
+    pub burst: Vec<Request>,
+    /// The maximum size of the occasional large value.
+    pub max_value_bytes: u64,
+    /// Whether the last response acknowledged a reconfiguration.
+    pub has_reconfigured: bool,
     pub workload: Workload,
     /// The only server to connect to, or `None` for a random server.
     pub server: Option<u8>,
@@ -161,6 +169,9 @@ impl Client {
             expirations: 0,
             wanted: None,
             plan: VecDeque::new(),
+            burst: Vec::new(),
+            max_value_bytes: 100_000,
+            has_reconfigured: false,
             workload: Workload::Anything,
             server: None,
             counts_from: None,
@@ -205,6 +216,8 @@ impl Client {
         }
         let requests = if self.only_pings {
             vec![Request::Ping]
+        } else if !self.burst.is_empty() {
+            std::mem::take(&mut self.burst)
         } else if is_greedy {
             let read = |_| Request::GetData {
                 path: format!("/k{}", rng.below(SHARED_ZNODES)),
@@ -279,7 +292,7 @@ impl Client {
             _ => format!("/k{}", rng.below(SHARED_ZNODES)),
         };
         let length = match rng.below(60) {
-            0 => rng.below(100_000),
+            0 => rng.below(self.max_value_bytes),
             _ => rng.below(200),
         };
         let data = vec![rng.next_u64() as u8; length as usize];
@@ -323,7 +336,7 @@ impl Client {
             ]),
             92..95 => Request::Sync { path: Some(path) },
             95..97 => {
-                let ttl = TTLS_MS[rng.below(2) as usize];
+                let ttl = TTLS_MS[rng.below(3) as usize];
                 create(format!("/t{ttl}"), data, CreateMode::Ttl(ttl))
             }
             97..99 => match rng.below(3) {
@@ -344,6 +357,7 @@ impl Client {
         self.not_reading_until = now;
         self.stalled_until = now;
         self.greedy_until = now;
+        self.burst.clear();
     }
 
     /// Handles a lost connection. The outcome of the outstanding requests is unknown.
@@ -411,6 +425,8 @@ impl Client {
                 zxid,
             });
         }
+        self.has_reconfigured =
+            matches!(pending.request, Request::Reconfig(_)) && reply.result.is_ok();
         let awaits = match (&pending.request, &reply.result) {
             (Request::GetData { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
             (Request::Exists { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),

@@ -37,6 +37,11 @@ impl<T> EventQueue<T> {
         self.0.peek().map(|due| due.at)
     }
 
+    /// Removes the events for which `keep` returns false.
+    pub fn retain(&mut self, keep: impl Fn(&T) -> bool) {
+        self.0.retain(|due| keep(&due.what));
+    }
+
     /// Removes and returns the next event.
     pub fn take(&mut self) -> Option<T> {
         self.0.pop().map(|due| due.what)

@@ -5,8 +5,10 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
+use super::experiments::create;
 use super::network::Network;
-use super::{THINK_TIMES_MS, World, run_log};
+use super::{CLIENTS, Event, THINK_TIMES_MS, World, run_log};
+use jute::Request;
 use server::rng::Rng;
 use std::time::Duration;
 use storage::testing::{Fault, Plan};
@@ -68,17 +70,41 @@ pub enum FaultKind {
     GreedyClient,
     /// A server's fsyncs do not return.
     HungDisk,
+    /// The links of a server have little bandwidth. It may also restart and have to catch up.
+    NarrowLinks,
+    /// A machine restarts with an empty disk and the configuration file of its installation.
+    StaleFile,
+    /// A quorum of the voters restarts with empty disks.
+    EmptyQuorum,
+    /// The leader restarts more than 100 times, while one member is down.
+    Elections,
+    /// The operator changes the membership, and the leader dies once that is acknowledged.
+    FatalReconfiguration,
+    /// The operator moves the leadership to a server that has just failed.
+    FailedSuccessor,
+    /// A client writes a large value, and requests many copies of it right behind that write.
+    GrowingResponses,
 }
 
 impl FaultKind {
-    /// Returns whether the fault destroys a server's durable state.
-    fn wipes_disk(self) -> bool {
-        matches!(self, Self::EmptyDisk | Self::ForeignData)
+    /// Returns whether a run injects the fault at most once, because it is expensive to simulate.
+    fn is_expensive(self) -> bool {
+        use FaultKind::{Elections, Forgery, GreedyClient, GrowingResponses};
+        matches!(self, Elections | Forgery | GreedyClient | GrowingResponses)
+    }
+
+    /// Returns whether the fault makes a running server or a link fail.
+    fn is_failure(self) -> bool {
+        use FaultKind::{HungDisk, Isolation, Links, NarrowLinks, Pause, SlowDisk};
+        matches!(
+            self,
+            Links | Isolation | Pause | SlowDisk | HungDisk | NarrowLinks
+        )
     }
 }
 
 /// All kinds of faults. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 26] = [
+pub const KINDS: [FaultKind; 34] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -105,6 +131,14 @@ pub const KINDS: [FaultKind; 26] = [
     FaultKind::NonReadingClient,
     FaultKind::HalfRequest,
     FaultKind::GreedyClient,
+    FaultKind::HungDisk,
+    FaultKind::NarrowLinks,
+    FaultKind::StaleFile,
+    FaultKind::EmptyQuorum,
+    FaultKind::Elections,
+    FaultKind::FatalReconfiguration,
+    FaultKind::FailedSuccessor,
+    FaultKind::GrowingResponses,
 ];
 
 /// The end of a temporary fault.
@@ -114,10 +148,18 @@ pub enum End {
     Links,
     SlowDisk(u8),
     Descriptors(u8),
+    NarrowLinks(u8),
 }
 
 /// The bandwidth choices for a degraded network, in bytes per second.
 const BANDWIDTHS: [Option<u64>; 4] = [None, None, Some(2 << 20), Some(200 << 10)];
+
+/// The bandwidth choices for the links of one server, in bytes per second.
+const NARROW_BANDWIDTHS: [u64; 3] = [100 << 10, 150 << 10, 1 << 20];
+
+/// The time before and after each fault in which the clients apply their full load.
+const LOAD_BEFORE: Duration = Duration::from_millis(200);
+const LOAD_AFTER: Duration = Duration::from_millis(100);
 
 /// The ways in which a disk operation can fail.
 const DISK_FAULTS: [Fault; 4] = [
@@ -131,11 +173,19 @@ impl World {
     /// Chooses the kinds of faults for this run. Reconfiguration is always included if it is
     /// enabled.
     pub(super) fn draw_kinds(&mut self) -> Vec<FaultKind> {
+        // With few kinds, each of them occurs often and is rarely interrupted by another.
+        let rarity = [3, 6][self.plan.below(2) as usize];
+        let (reconfigures, encrypts) = (self.settings.reconfigures, self.settings.encrypts);
         loop {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
-                FaultKind::Reconfiguration => self.settings.reconfigures,
-                FaultKind::Forgery | FaultKind::NewKey if !self.settings.encrypts => false,
-                _ => self.plan.below(3) == 0,
+                FaultKind::Reconfiguration => reconfigures,
+                FaultKind::FatalReconfiguration
+                | FaultKind::FailedSuccessor
+                | FaultKind::StaleFile => reconfigures && self.plan.below(2) == 0,
+                FaultKind::Forgery | FaultKind::NewKey if !encrypts => false,
+                FaultKind::Elections => self.plan.below(30) == 0,
+                FaultKind::GreedyClient | FaultKind::GrowingResponses => self.plan.below(12) == 0,
+                _ => self.plan.below(rarity) == 0,
             });
             let drawn: Vec<FaultKind> = drawn.collect();
             if !drawn.is_empty() {
@@ -153,24 +203,45 @@ impl World {
             if self.now >= end || self.failure.is_some() || kinds.is_empty() {
                 return;
             }
-            self.advance(Duration::from_millis(20 + plan.below(2980)));
+            // Some pauses are long enough for the progress check to apply after the previous fault.
+            let least_ms = [20, 20, 2000][plan.below(3) as usize];
+            self.await_next_fault(Duration::from_millis(least_ms + plan.below(1500)));
             let kind = kinds[plan.below(kinds.len() as u64) as usize];
             let own = Rng::new(plan.next_u64());
             if self.subset.leaves_out(number) {
                 continue;
             }
-            if kind.wipes_disk() {
-                if !self.may_wipe_disk() {
-                    continue;
-                }
-                self.has_wiped_disk = true;
+            if kind.is_expensive() && self.faults.contains_key(&kind) {
+                continue;
             }
-            *self.faults.entry(kind).or_default() += 1;
             run_log::on_fault(number);
             let rng = std::mem::replace(&mut self.rng, own);
-            self.inject_random(kind);
+            let previous = self.last_fault.replace(kind);
+            if self.inject_random(kind) {
+                *self.faults.entry(kind).or_default() += 1;
+            } else {
+                self.last_fault = previous;
+            }
             self.rng = rng;
         }
+    }
+
+    /// Advances time by `gap`. Requests cost most of a run's CPU time, and they matter most when
+    /// they are in flight at a fault. A heavy load is therefore reduced in the middle of the gap,
+    /// unless the run needs a steady load.
+    fn await_next_fault(&mut self, gap: Duration) {
+        let (usual, quiet) = (
+            self.think_time_ms,
+            gap.saturating_sub(LOAD_AFTER + LOAD_BEFORE),
+        );
+        let after = gap.min(LOAD_AFTER);
+        self.advance(after);
+        if !self.has_steady_load {
+            self.think_time_ms = usual.max(LOAD_BEFORE.as_millis() as u64);
+        }
+        self.advance(quiet);
+        self.think_time_ms = usual;
+        self.advance(gap - after - quiet);
     }
 
     fn millis(&mut self, from: u64, to: u64) -> Duration {
@@ -181,13 +252,28 @@ impl World {
         1 + self.rng.below(self.machines.len() as u64) as u8
     }
 
-    fn inject_random(&mut self, kind: FaultKind) {
+    /// Injects a fault with random parameters. Returns false if the fault is not possible now.
+    fn inject_random(&mut self, kind: FaultKind) -> bool {
         let (sid, lasts) = (self.any_server(), self.millis(50, 6000));
-        self.inject_fault(kind, sid, lasts);
+        match kind {
+            FaultKind::EmptyDisk => return self.wipe_at_random(sid, false),
+            FaultKind::StaleFile => return self.wipe_at_random(sid, true),
+            FaultKind::EmptyQuorum => return self.wipe_quorum(),
+            FaultKind::FailedSuccessor => return self.move_leader_to_failed_server(),
+            FaultKind::ForeignData if !self.may_add_foreign_data(sid) => return false,
+            FaultKind::Elections if self.operator.is_busy() => return false,
+            // The effects of these faults build up slowly.
+            FaultKind::HungDisk | FaultKind::NarrowLinks => self.inject_fault(kind, sid, 3 * lasts),
+            _ => self.inject_fault(kind, sid, lasts),
+        }
+        true
     }
 
     /// Injects a fault. `sid` applies to faults of one server, and `lasts` to temporary faults.
     pub(super) fn inject_fault(&mut self, kind: FaultKind, sid: u8, lasts: Duration) {
+        if kind.is_failure() {
+            self.health.on_failure();
+        }
         match kind {
             FaultKind::DegradedNetwork => {
                 let (loss, repetition) = (self.rng.below(300), self.rng.below(200));
@@ -279,13 +365,33 @@ impl World {
                 self.note(|| format!("the clock of server {sid} is off by {skew} ms"));
                 self.machine(sid).skew_ms = skew;
             }
-            FaultKind::EmptyDisk => {
-                self.note(|| format!("server {sid} is killed, and its disk is wiped"));
-                self.kill(sid);
-                self.forget_datagrams(sid);
-                self.renew_configuration(sid);
-                self.machine(sid).empty_disk();
+            FaultKind::EmptyDisk | FaultKind::StaleFile => {
+                if kind == FaultKind::EmptyDisk {
+                    self.renew_configuration(sid);
+                }
+                self.wipe(sid);
                 self.restart_later(sid);
+            }
+            FaultKind::EmptyQuorum => _ = self.wipe_quorum(),
+            FaultKind::FailedSuccessor => _ = self.move_leader_to_failed_server(),
+            FaultKind::Elections => self.hold_elections(sid),
+            FaultKind::NarrowLinks => {
+                let bandwidth = NARROW_BANDWIDTHS[self.rng.below(3) as usize];
+                self.note(|| {
+                    format!("the links of server {sid} carry {bandwidth} bytes/s for {lasts:?}")
+                });
+                self.network.narrow.insert(sid, bandwidth);
+                self.end_later(End::NarrowLinks(sid), lasts);
+                if self.rng.below(3) > 0 {
+                    self.inject_fault(FaultKind::Kill, sid, lasts);
+                }
+            }
+            FaultKind::GrowingResponses => {
+                let number = self.rng.below(CLIENTS as u64) as usize;
+                self.note(|| format!("{kind:?}: client {number}, for {lasts:?}"));
+                self.clients[number].burst = growing_responses();
+                self.clients[number].not_reading_until = self.now + lasts;
+                self.let_client_act(number);
             }
             FaultKind::Connections => {
                 self.note(|| format!("the connections of server {sid}'s clients break"));
@@ -314,7 +420,8 @@ impl World {
             }
             FaultKind::RollingRestart => self.restart_all(),
             FaultKind::OldCopy => self.copy_or_restore(sid),
-            FaultKind::Reconfiguration => self.replace_members(),
+            FaultKind::Reconfiguration => self.replace_members(false),
+            FaultKind::FatalReconfiguration => self.replace_members(true),
             FaultKind::ForeignData => self.add_foreign_server(sid),
             FaultKind::Replay => self.repeat_datagrams(),
             FaultKind::Forgery => self.forge_datagrams(),
@@ -327,6 +434,29 @@ impl World {
                 self.end_later(End::Descriptors(sid), lasts);
             }
         }
+    }
+
+    pub(super) fn restart_later(&mut self, sid: u8) {
+        let after = Duration::from_millis(self.rng.below(4000));
+        self.schedule(after, Event::Start(sid));
+    }
+
+    pub(super) fn kill(&mut self, sid: u8) {
+        self.health.on_failure();
+        let rng = &mut self.rng;
+        if let Some(machine) = self.machines.get_mut(&sid) {
+            machine.kill(rng);
+        }
+        self.break_connections(sid);
+    }
+
+    pub(super) fn cut_power(&mut self, sid: u8) {
+        self.health.on_failure();
+        let rng = &mut self.rng;
+        if let Some(machine) = self.machines.get_mut(&sid) {
+            machine.cut_power(rng);
+        }
+        self.break_connections(sid);
     }
 
     pub(super) fn cut_all_power(&mut self) {
@@ -342,6 +472,7 @@ impl World {
             End::DegradedNetwork => self.network = self.network.without_degradation(),
             End::Links => self.network.cut.clear(),
             End::SlowDisk(sid) => self.machine(sid).flush = super::FLUSH,
+            End::NarrowLinks(sid) => _ = self.network.narrow.remove(&sid),
             End::Descriptors(sid) => {
                 let machine = self.machine(sid);
                 if std::mem::take(&mut machine.lacks_descriptors) {
@@ -357,6 +488,9 @@ impl World {
         self.rest();
         self.think_time_ms = THINK_TIMES_MS[0];
         self.reset_foreign_servers();
+        if self.health.is_monitored {
+            self.renew_stale_files();
+        }
         self.network = Network::good();
         let now = self.now;
         for machine in self.machines.values_mut() {
@@ -370,4 +504,21 @@ impl World {
             client.end_faults(now);
         }
     }
+}
+
+/// Returns a write of 100 KB, followed by reads whose responses exceed the limit of a connection
+/// together.
+fn growing_responses() -> Vec<Request> {
+    let path = || "/growing".to_owned();
+    let read = Request::GetData {
+        path: path(),
+        watch: false,
+    };
+    let mut requests = vec![create(path(), vec![0; 100_000])];
+    requests.extend(vec![Request::MultiRead(vec![read; 10]); 12]);
+    requests.push(Request::Delete {
+        path: path(),
+        version: -1,
+    });
+    requests
 }

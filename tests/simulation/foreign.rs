@@ -8,6 +8,7 @@ use service::replica::State;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
+use types::ServerId;
 use zab::EnsembleId;
 
 /// The time for which another ensemble runs before its data or datagrams are used.
@@ -40,12 +41,15 @@ impl World {
         }
     }
 
-    /// Discards the recorded datagrams of a server whose data is replaced. `spec/10-lineage.md`
+    /// Discards the datagrams of a server whose data is replaced. `spec/10-lineage.md`
     /// assumes that no datagram outlives the data of its sender or receiver.
     pub(super) fn forget_datagrams(&mut self, sid: u8) {
         self.replay
             .0
             .retain(|(from, to, _)| *from != sid && *to != sid);
+        self.events.retain(
+            |event| !matches!(event, Event::Datagram { from, to, .. } if *from == sid || *to == sid),
+        );
     }
 
     /// Delivers the recorded datagrams again.
@@ -116,6 +120,7 @@ impl World {
         let machine = self.machine(sid);
         machine.restore(copy);
         machine.foreign_data = Some(foreign);
+        self.limits.foreign.insert(ServerId(sid));
         self.restart_later(sid);
     }
 

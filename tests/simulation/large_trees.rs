@@ -175,10 +175,11 @@ impl World {
     }
 
     /// Returns whether a server follows a leader that counts it as active.
-    fn is_joined(&self, sid: u8) -> bool {
+    pub(super) fn is_joined(&self, sid: u8) -> bool {
         let zab = |sid: u8| {
             Some(
-                self.machines[&sid]
+                self.machines
+                    .get(&sid)?
                     .process
                     .as_ref()?
                     .event_loop

@@ -11,30 +11,37 @@
 
 mod client;
 mod disks;
+mod elections;
 mod event_queue;
 mod experiments;
 mod faults;
 mod foreign;
+mod health;
 mod keys;
 mod large_trees;
+mod limits;
 mod machine;
 mod network;
 mod operator;
 mod oracle;
 mod phases;
 mod port;
+mod restores;
 mod run_log;
 mod scenarios;
 mod shrink;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod wipes;
 mod write_cost;
 
 use client::Client;
 use event_queue::EventQueue;
 use faults::End;
 use foreign::Replay;
+use health::Health;
+use limits::Limits;
 use machine::{Around, Machine};
 use members::Members;
 use network::Network;
@@ -44,11 +51,12 @@ use peer::encoding::Encoding;
 use server::event_loop::EventLoop;
 use server::rng::Rng;
 use stateright::actor::Id;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use streams::Stream;
 use types::ServerId;
 use verification::Mutant;
 
@@ -57,9 +65,11 @@ pub use experiments::{
     measure_loss, move_leader, move_leader_under_faults, one_fault, resynchronize,
     sweep_power_loss, work, write_large,
 };
-pub use faults::FaultKind;
+pub use faults::{FaultKind, KINDS};
+pub use health::Coverage;
 pub use large_trees::on_large_tree;
 pub use machine::Settings;
+pub use phases::Report;
 pub use run_log::MARKS;
 pub use scenarios::{SCENARIOS, Scenario};
 pub use shrink::{Subset, shrink};
@@ -102,29 +112,6 @@ pub struct Options {
     pub subset: Subset,
 }
 
-/// The statistics of a successful run.
-#[derive(Clone, Debug)]
-pub struct Report {
-    /// The total simulated time.
-    pub simulated: Duration,
-    /// The number of completed client requests.
-    pub completed: u64,
-    /// The number of session expirations that clients observed.
-    pub expirations: u64,
-    /// The number of injected faults of each kind.
-    pub faults: BTreeMap<FaultKind, u64>,
-    /// The time from the end of the faults until every client was served again.
-    pub recovered: Duration,
-    /// The time from the end of the faults until a server served again, in ticks.
-    pub leaderless: u64,
-    /// The most bytes that a server buffered for one peer.
-    pub kept: usize,
-    /// The number of times that the run reached each coverage mark.
-    pub marks: BTreeMap<&'static str, u64>,
-    /// A hash of the delivered datagrams. Identical runs have the same fingerprint.
-    pub fingerprint: u64,
-}
-
 /// A failed run.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -143,6 +130,11 @@ pub struct Failure {
 /// # Errors
 /// Fails if a server or a response violates a check, or the ensemble does not recover.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Failure> {
+    let draw = || Settings::draw_for_faults(&mut Rng::new(!seed), options);
+    let options = &Options {
+        settings: Some(options.settings.clone().unwrap_or_else(draw)),
+        ..options.clone()
+    };
     let (report, marks) = simulate(seed, options, |world| {
         world.run(options.fault_duration);
         world.report()
@@ -225,25 +217,8 @@ enum Event {
     /// A server notices that the key file has changed.
     Keys(u8),
     End(End),
-}
-
-/// A client connection.
-struct Stream {
-    client: usize,
-    sid: u8,
-    /// The server process that accepted the connection.
-    process_id: u64,
-    /// Whether the server has read the connect request.
-    is_established: bool,
-    /// The messages that the server has not read, in order. `None` is the end of the stream.
-    in_flight: VecDeque<Option<Vec<u8>>>,
-    /// The number of those messages that have arrived but wait because of backpressure.
-    held: usize,
-    /// The messages that the client has not read, in order. `None` is the end of the stream.
-    /// Each has the number of bytes that the server holds for it.
-    responses: VecDeque<(Option<Vec<u8>>, usize)>,
-    /// The sum of those numbers.
-    unread_bytes: usize,
+    /// The periodic checks of a random run are due.
+    Sample,
 }
 
 /// The whole simulated system: machines, network, clients, operator and oracle.
@@ -274,14 +249,19 @@ struct World {
     /// The initial membership.
     initial_members: Members,
     operator: Operator,
-    /// Whether a server's disk was wiped or replaced in this run.
-    has_wiped_disk: bool,
+    health: Health,
+    limits: Limits,
+    last_fault: Option<FaultKind>,
+    /// The number of elections in a row that the run has forced.
+    elections: u64,
     replay: Replay,
     /// The keys in the key file. Servers use the first one.
     keys: Vec<u8>,
     subset: Subset,
     /// The maximum time between two actions of a client.
     think_time_ms: u64,
+    /// Whether the load stays the same between faults.
+    has_steady_load: bool,
     failure: Option<String>,
     recovered: Duration,
     leaderless: Duration,
@@ -355,11 +335,15 @@ impl World {
                 .expect("the initial membership is valid"),
             settings,
             operator: Operator::new(now),
-            has_wiped_disk: false,
+            health: Health::default(),
+            limits: Limits::default(),
+            last_fault: None,
+            elections: 0,
             replay: Replay::default(),
             keys: Vec::new(),
             subset: options.subset.clone(),
             think_time_ms: THINK_TIMES_MS[0],
+            has_steady_load: false,
             failure: None,
             recovered: Duration::ZERO,
             leaderless: Duration::ZERO,
@@ -476,6 +460,7 @@ impl World {
             Event::Operator => self.on_operator(),
             Event::Keys(sid) => self.on_keys(sid),
             Event::End(end) => self.on_end(end),
+            Event::Sample => self.on_sample(),
         }
     }
 
@@ -555,9 +540,20 @@ impl World {
         let saves = std::mem::take(&mut io.saves);
         let (process_id, flush) = (process.process_id, machine.flush);
         let writes = process.queue(saves);
+        if writes && flush > FLUSH {
+            machine.slow_flush_ends = now + flush;
+        }
         let state = process.event_loop.state();
         self.oracle.now = elapsed;
         let checked = match machine.foreign_data {
+            None if self.health.is_monitored => {
+                let actor = (process.event_loop.replica(), state);
+                let limit = self.settings.memory_limit.unwrap_or(usize::MAX);
+                let checked = self
+                    .limits
+                    .observe((sid, process_id), actor, limit, &self.oracle);
+                checked.and_then(|()| self.oracle.observe(sid, state))
+            }
             None => self.oracle.observe(sid, state),
             Some(foreign) => foreign.check(sid, state),
         };
@@ -625,27 +621,6 @@ impl World {
             Ok(()) => self.iterate(sid, |_| ()),
             Err(error) => self.fail(format!("server {sid} does not start: {error}")),
         }
-    }
-
-    fn restart_later(&mut self, sid: u8) {
-        let after = Duration::from_millis(self.rng.below(4000));
-        self.schedule(after, Event::Start(sid));
-    }
-
-    fn kill(&mut self, sid: u8) {
-        let rng = &mut self.rng;
-        if let Some(machine) = self.machines.get_mut(&sid) {
-            machine.kill(rng);
-        }
-        self.break_connections(sid);
-    }
-
-    fn cut_power(&mut self, sid: u8) {
-        let rng = &mut self.rng;
-        if let Some(machine) = self.machines.get_mut(&sid) {
-            machine.cut_power(rng);
-        }
-        self.break_connections(sid);
     }
 
     fn write_snapshot_later(&mut self, sid: u8) {

@@ -36,7 +36,8 @@ use zab::{StepOutcome, Storage};
 
 /// The peer port of every server.
 const PORT: u16 = 2888;
-/// The interval at which a hung fsync checks whether the fault has ended.
+/// The interval at which the fsync of a hung disk or a paused server checks whether the fault has
+/// ended.
 const HUNG_DISK_RETRY: Duration = Duration::from_millis(20);
 
 /// Returns the peer address of a server.
@@ -77,6 +78,9 @@ pub struct Settings {
     pub retain: Option<usize>,
     /// Overrides the limits in bytes on the log for learners and on a learner's unsaved data.
     pub memory_limit: Option<usize>,
+    /// The value of `db.autocreate`. If it is false, `bootstrapWait` is `forever`, and the initial
+    /// servers get an `initialize` file.
+    pub autocreates: bool,
     /// The bug to inject into the protocol, if any.
     pub variant: Mutant,
 }
@@ -96,6 +100,7 @@ impl Settings {
         max_counter: u32::MAX,
         retain: None,
         memory_limit: None,
+        autocreates: true,
         variant: Mutant::Unmodified,
     };
 
@@ -116,12 +121,32 @@ impl Settings {
             memory_limit: None,
             loopback: false,
             variant: options.variant,
+            ..Self::PLAIN
         };
         Self {
             max_counter: options.max_counter.unwrap_or(drawn.max_counter),
             logs_apart: options.logs_apart.unwrap_or(drawn.logs_apart),
             ..drawn
         }
+    }
+
+    /// Chooses the settings of a run with random faults. Unlike [`Self::draw`], it includes small
+    /// limits, and ensembles that grow from one or two servers.
+    pub fn draw_for_faults(rng: &mut Rng, options: &Options) -> Self {
+        let mut settings = Self::draw(rng, options);
+        if rng.below(4) == 0 {
+            settings.servers = [1, 1, 2][rng.below(3) as usize];
+            (settings.observers, settings.reconfigures) = (0, true);
+        }
+        settings.retain = (settings.snap_count == 50 || rng.below(4) == 0).then_some(10);
+        settings.memory_limit = Some([32 << 10, 1 << 20][rng.below(2) as usize]);
+        settings.autocreates = rng.below(3) > 0;
+        settings
+    }
+
+    /// Returns whether a single server is an ensemble (`standaloneEnabled=false`).
+    pub fn allows_one_voter(&self) -> bool {
+        self.servers == 1 && self.reconfigures
     }
 
     /// Returns the address at which a server sends and receives datagrams.
@@ -235,6 +260,10 @@ pub struct Machine {
     pub flush: Duration,
     /// No fsync returns before this time.
     pub disk_hangs_until: Instant,
+    /// The time at which the latest slow fsync returns.
+    pub slow_flush_ends: Instant,
+    /// Whether its disk holds the ensemble's data. Only random runs keep this up to date.
+    pub has_data: bool,
     journals: Option<PathBuf>,
     /// Whether the operator has shut it down permanently.
     pub is_retired: bool,
@@ -255,6 +284,9 @@ impl Machine {
         let root = root.join(format!("server{sid}"));
         let dir = root.join("0");
         fs::create_dir_all(&dir).expect("the run directory is writable");
+        if !settings.autocreates && sid <= settings.servers {
+            fs::write(dir.join("initialize"), "").expect("the run directory is writable");
+        }
         Self {
             sid,
             settings: settings.clone(),
@@ -269,6 +301,8 @@ impl Machine {
             skew_ms: 0,
             flush: super::FLUSH,
             disk_hangs_until: now,
+            slow_flush_ends: now,
+            has_data: false,
             journals: journals.map(|dir| dir.join(format!("server{sid}"))),
             is_retired: false,
             foreign_data: None,
@@ -295,6 +329,12 @@ impl Machine {
         );
         if self.settings.logs_apart {
             text += &format!("dataLogDir={}\n", dir.join("logs").display());
+        }
+        if !self.settings.autocreates {
+            text += "db.autocreate=false\nbootstrapWait=forever\n";
+        }
+        if self.settings.allows_one_voter() {
+            text += "standaloneEnabled=false\n";
         }
         if self.settings.compresses {
             text += "snapshot.compression.method=snappy\n";
@@ -421,6 +461,12 @@ impl Machine {
         let dir = self.root.join((self.generation + 1).to_string());
         fs::create_dir_all(&dir).expect("the run directory is writable");
         self.use_next(&dir);
+        self.has_data = false;
+    }
+
+    /// Treats the current content of the directory as durable, after a tool has changed it.
+    pub fn remount(&mut self) {
+        self.disk = Arc::new(Faults::new(&self.dir(), Plan::None));
     }
 
     /// Copies the data of a stopped machine to a new directory.
@@ -433,6 +479,7 @@ impl Machine {
         let dir = self.root.join((self.generation + 1).to_string());
         copy(from, &dir).expect("the run directory is writable");
         self.use_next(&dir);
+        self.has_data = false;
     }
 
     /// Moves the data of a stopped machine away, as `keepright reset-data` does.
@@ -440,8 +487,8 @@ impl Machine {
         let layout = storage::Layout::from(&self.configure());
         let moved = layout.move_aside();
         moved.expect("the directory of a stopped server is not locked");
-        self.disk = Arc::new(Faults::new(&self.dir(), Plan::None));
-        self.foreign_data = None;
+        self.remount();
+        (self.foreign_data, self.has_data) = (None, false);
     }
 
     /// Returns whether the server serves in `epoch`, has applied `last`, and has no pending saves.
@@ -489,12 +536,13 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
 impl World {
     /// Completes the log write that a server has in progress.
     pub(super) fn on_flushed(&mut self, sid: u8) {
+        run_log::set_moment(self.now - self.began, sid);
         let now = self.now;
         let machine = self.machine(sid);
         let Some(process) = &mut machine.process else {
             return;
         };
-        if now < machine.disk_hangs_until {
+        if now < machine.disk_hangs_until.max(machine.paused_until) {
             let process_id = process.process_id;
             return self.schedule(HUNG_DISK_RETRY, Event::Flushed { sid, process_id });
         }

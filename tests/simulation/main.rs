@@ -4,9 +4,10 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use console::{errln, outln};
 use simulation::{
-    Failure, MARKS, Options, Report, SCENARIOS, SINGLE_FAULTS, Shard, Slowdown, Subset,
-    count_dropped_followers, exhaust_zxids, measure_late_quorum, measure_loss, on_large_tree,
-    one_fault, resynchronize, run, shrink, sweep_power_loss, work, write_cost, write_large,
+    Coverage, Failure, FaultKind, KINDS, MARKS, Options, Report, SCENARIOS, SINGLE_FAULTS, Shard,
+    Slowdown, Subset, count_dropped_followers, exhaust_zxids, measure_late_quorum, measure_loss,
+    on_large_tree, one_fault, resynchronize, run, shrink, sweep_power_loss, work, write_cost,
+    write_large,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -37,6 +38,15 @@ struct Arguments {
     /// Split the runs into N parts, and run only part I (1 to N)
     #[arg(long, value_name = "I/N", requires = "from", conflicts_with = "seed")]
     shard: Option<Shard>,
+    /// Skip the seeds that do not enable this kind of fault, such as HungDisk
+    #[arg(long, value_name = "KIND", conflicts_with = "seed", value_parser = fault_kind)]
+    with: Option<FaultKind>,
+    /// Stop at the first run that fails
+    #[arg(long, conflicts_with = "seed")]
+    fail_fast: bool,
+    /// Do not search for a smaller run with the same failure
+    #[arg(long, conflicts_with = "seed")]
+    no_shrink: bool,
     /// Simulated seconds of fault injection in each run
     #[arg(long, value_name = "N", default_value_t = 30)]
     seconds: u64,
@@ -110,6 +120,7 @@ fn main() -> ExitCode {
         subset: Subset {
             faults: arguments.faults.clone().map(BTreeSet::from_iter),
             clients: arguments.clients,
+            required: arguments.with,
         },
         ..Options::default()
     };
@@ -211,6 +222,12 @@ fn single_faults(seed: u64) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Looks up a kind of fault by name.
+fn fault_kind(name: &str) -> Result<FaultKind, String> {
+    let found = KINDS.into_iter().find(|kind| format!("{kind:?}") == name);
+    found.ok_or_else(|| format!("the kinds of faults are {KINDS:?}"))
+}
+
 /// Looks up a protocol mutant by name.
 fn variant(name: &str) -> Result<Mutant, String> {
     let plain = |name: &str| name.replace('_', "").to_lowercase();
@@ -239,7 +256,7 @@ fn run_batch(arguments: &Arguments, options: &Options) -> ExitCode {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let is_found = arguments.mutant.is_some()
+                    let is_found = (arguments.fail_fast || arguments.mutant.is_some())
                         && !failures
                             .lock()
                             .unwrap_or_else(PoisonError::into_inner)
@@ -248,6 +265,7 @@ fn run_batch(arguments: &Arguments, options: &Options) -> ExitCode {
                         return;
                     }
                     match run(seed, options) {
+                        Ok(report) if report.simulated.is_zero() => {} // `--with` skipped it.
                         Ok(report) => reports
                             .lock()
                             .unwrap_or_else(PoisonError::into_inner)
@@ -274,7 +292,10 @@ fn run_batch(arguments: &Arguments, options: &Options) -> ExitCode {
         outln!("FAILED: {} of {runs} runs failed", failures.len());
         return ExitCode::FAILURE;
     }
-    if !missed.is_empty() && reports.len() as u64 >= MIN_RUNS_FOR_COVERAGE {
+    if !missed.is_empty()
+        && arguments.with.is_none()
+        && reports.len() as u64 >= MIN_RUNS_FOR_COVERAGE
+    {
         outln!("FAILED: no run reached these coverage marks: {missed:?}");
         return ExitCode::FAILURE;
     }
@@ -289,6 +310,9 @@ fn report_failure(arguments: &Arguments, options: &Options, failure: &Failure) {
         "seed {seed}: {what}\n    {}",
         command(arguments, options, *seed)
     );
+    if arguments.no_shrink {
+        return;
+    }
     let (shrunk, smaller) = shrink(options, failure);
     outln!(
         "seed {seed}, shrunk from {} faults to {}: {}\n    {}",
@@ -365,6 +389,21 @@ fn summarize(reports: &[Report], took: Duration) -> Vec<&'static str> {
         "largest buffer for one peer: {} KB",
         kept.unwrap_or_default() >> 10
     );
+    let mut coverage = Coverage::default();
+    reports
+        .iter()
+        .for_each(|report| coverage += report.coverage);
+    let percent =
+        |time: Duration| 100.0 * time.as_secs_f64() / coverage.total.as_secs_f64().max(1.0);
+    outln!(
+        "a healthy quorum was connected for {:.0} % of the time with faults; the progress check was enforced for {:.0} %, and for {:.0} % with a faulty voter or link; longest stall {:?}",
+        percent(coverage.with_quorum),
+        percent(coverage.enforced),
+        percent(coverage.enforced_with_fault),
+        coverage.longest_stall
+    );
+    let elections = reports.iter().map(|report| report.elections).max();
+    outln!("most elections in a row: {}", elections.unwrap_or_default());
     outln!("faults: {faults:?}");
     outln!("coverage marks: {marks:?}");
     let missed = MARKS.iter().filter(|mark| !marks.contains_key(*mark));

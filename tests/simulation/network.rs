@@ -60,6 +60,14 @@ impl Network {
         }
     }
 
+    /// Returns whether all links are worse than those of a network without faults.
+    pub fn is_degraded(&self) -> bool {
+        let good = Self::good();
+        self.loss + self.repetition + self.corruption > 0
+            || self.delay + self.jitter > good.delay + good.jitter
+            || self.bandwidth.is_some()
+    }
+
     /// Returns the queuing and transmission delay of a datagram, or `None` if the link's queue is
     /// full.
     fn wait(&mut self, now: Instant, link: (u8, u8), length: usize) -> Option<Duration> {

@@ -5,21 +5,23 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
+use super::faults::End;
 use super::machine::{Machine, line};
 use super::{CLIENTS, Event, World};
 use jute::Reconfiguration;
 use members::Members;
-use service::reconfig;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use types::ServerId;
-use zab::DiskState;
+use types::quorum::{Membership, ServerSet};
 
 /// The interval at which the operator checks its current step.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The operator abandons a procedure if one step takes longer than this.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// The duration of an fsync on a busy machine.
+const BUSY_FLUSH: Duration = Duration::from_millis(100);
 /// The maximum number of machines.
 const MAX_MACHINES: usize = 7;
 
@@ -34,6 +36,8 @@ pub enum Step {
     Copy(u8),
     /// Restore the copy on a server, once all other servers are up to date.
     Restore(u8),
+    /// Wait until a joining server is in contact with the leader.
+    AwaitContact(u8),
     /// Send the request until the ensemble has this membership.
     Replace(Box<(Members, Reconfiguration)>),
     /// Shut down a server that has been removed.
@@ -51,6 +55,14 @@ pub struct Operator {
     since: Instant,
     /// The latest copy of a directory.
     copy: Option<PathBuf>,
+    /// The memberships that it has requested since its last successful request. Any of them may
+    /// still be committed.
+    pub requested: Vec<Membership>,
+    /// The server with an empty disk that the current request adds, if it is in contact with the
+    /// leader.
+    pub new_voter: Option<u8>,
+    /// Whether the leader dies as soon as the current request is acknowledged.
+    pub loses_leader: bool,
 }
 
 impl Operator {
@@ -59,6 +71,9 @@ impl Operator {
             steps: VecDeque::new(),
             since: now,
             copy: None,
+            requested: Vec::new(),
+            new_voter: None,
+            loses_leader: false,
         }
     }
 
@@ -66,14 +81,34 @@ impl Operator {
     pub fn is_busy(&self) -> bool {
         !self.steps.is_empty()
     }
+
+    /// Returns whether it is waiting for a reconfiguration.
+    pub fn is_changing_members(&self) -> bool {
+        matches!(
+            self.steps.front(),
+            Some(Step::AwaitContact(_) | Step::Replace(_))
+        )
+    }
 }
 
 impl World {
     /// Returns the committed membership, or the initial one if there is no commit yet.
     pub(super) fn members(&self) -> Members {
-        let tree = self.oracle.tree(self.oracle.last());
-        let agreed = tree.and_then(reconfig::agreed);
-        agreed.unwrap_or_else(|| self.initial_members.clone())
+        let [latest, _] = &self.oracle.memberships;
+        latest.as_ref().unwrap_or(&self.initial_members).clone()
+    }
+
+    /// Returns the committed memberships of which a decision needs a quorum: two during a
+    /// reconfiguration, and otherwise one.
+    pub(super) fn committed_memberships(&self) -> Vec<Membership> {
+        let count = if self.oracle.is_membership_active() {
+            1
+        } else {
+            2
+        };
+        let all = self.oracle.memberships.iter().take(count);
+        let all = all.map(|members| members.as_ref().unwrap_or(&self.initial_members));
+        all.map(|members| members.membership().clone()).collect()
     }
 
     /// Returns whether a server is a member.
@@ -84,32 +119,6 @@ impl World {
     /// Returns whether a server is a member and holds this ensemble's data.
     fn is_valid_member(&self, sid: u8) -> bool {
         self.is_member(sid) && self.machines[&sid].foreign_data.is_none()
-    }
-
-    /// Returns whether the ensemble can tolerate a wiped disk now.
-    ///
-    /// This is allowed once per run, if the other voters form a quorum, remain members, and have
-    /// intact disks. A voter that has just joined does not count as intact, because it started with
-    /// an empty disk.
-    pub(super) fn may_wipe_disk(&self) -> bool {
-        let members = self.members();
-        let voters = members.membership().voters;
-        !self.has_wiped_disk
-            && voters.len() > 2
-            && !self.operator.is_busy()
-            && self.oracle.is_membership_active()
-            && self.all_disks_intact(&members)
-    }
-
-    /// Returns whether all voters are running with intact disks.
-    fn all_disks_intact(&self, members: &Members) -> bool {
-        let mut voters = members.membership().voters.iter();
-        voters.all(|sid| {
-            let process = self.machines[&sid.0].process.as_ref();
-            process.is_some_and(|process| {
-                process.event_loop.state().zab().storage().disk_state == DiskState::Intact
-            })
-        })
     }
 
     /// Starts a procedure, unless another one is in progress.
@@ -140,6 +149,7 @@ impl World {
     /// Abandons the current procedure.
     pub(super) fn rest(&mut self) {
         self.operator.steps.clear();
+        (self.operator.new_voter, self.operator.loses_leader) = (None, false);
         if let Some(administrator) = self.clients.get_mut(CLIENTS) {
             administrator.want(None);
         }
@@ -154,6 +164,7 @@ impl World {
                 true
             }
             Step::Await(sid) => self.machines[sid].serves(),
+            Step::AwaitContact(sid) => self.is_joined(*sid),
             Step::Copy(sid) => {
                 self.stop(*sid);
                 let dir = self.root.path().join(format!("copy{}", self.sequence));
@@ -167,8 +178,12 @@ impl World {
             Step::Replace(change) => {
                 let (wanted, request) = &**change;
                 if self.members().servers() == wanted.servers() {
+                    self.operator.requested.clear();
                     return true;
                 }
+                // The leader adds a server that it does not know to be running without waiting.
+                let voter = self.operator.new_voter;
+                self.operator.new_voter = voter.filter(|sid| self.is_joined(*sid));
                 self.clients[CLIENTS].want(Some(request));
                 false
             }
@@ -191,7 +206,17 @@ impl World {
 
     /// Stops a server cleanly.
     pub(super) fn stop(&mut self, sid: u8) {
+        let machine = &self.machines[&sid];
+        if machine.process.is_none() {
+            return self.break_connections(sid);
+        }
+        if machine.defect(self.now).is_some() && self.health.is_monitored {
+            // A server that cannot finish its work does not stop in time.
+            self.note(|| format!("server {sid} is stopped by force"));
+            return self.kill(sid);
+        }
         self.note(|| format!("server {sid} is stopped"));
+        self.health.on_failure();
         self.iterate(sid, |server| {
             server.end_iteration();
             server.send_shutdown_notice();
@@ -235,7 +260,14 @@ impl World {
 
     /// Copies a server's directory, or restores the previous copy if there is one.
     pub(super) fn copy_or_restore(&mut self, sid: u8) {
-        if !self.is_valid_member(sid) {
+        // A sole voter would serve from an old copy, and a copy of a blank disk would be a wipe.
+        let voters = self.members().membership().voters;
+        let is_settled = self.oracle.is_membership_active() && self.operator.requested.is_empty();
+        if !self.is_member(sid)
+            || voters.len() < 2
+            || !is_settled
+            || !self.blank_servers().is_empty()
+        {
             return;
         }
         match self.operator.copy {
@@ -245,23 +277,25 @@ impl World {
     }
 
     /// Starts a random reconfiguration: adds, removes or replaces a member, or switches one between
-    /// voter and observer.
-    pub(super) fn replace_members(&mut self) {
+    /// voter and observer. If `loses_leader` is true, the leader dies once the change is
+    /// acknowledged.
+    pub(super) fn replace_members(&mut self, loses_leader: bool) {
         let members = self.members();
-        // A joining server has an empty disk. Combined with a wiped one, it could leave no quorum
-        // of intact disks.
-        if self.operator.is_busy() || self.has_wiped_disk && !self.all_disks_intact(&members) {
+        if self.operator.is_busy() {
             return;
         }
         let present: Vec<u8> = members.servers().keys().map(|id| id.0).collect();
         let any = present[self.rng.below(present.len() as u64) as usize];
-        let (joins, leaves) = [(true, false), (false, true), (true, true), (false, false)]
-            [self.rng.below(4) as usize];
+        // A small ensemble usually grows.
+        let grows = members.membership().voters.len() < 3 && self.rng.below(3) > 0;
+        let choice = if grows { 0 } else { self.rng.below(4) };
+        let (joins, leaves) =
+            [(true, false), (false, true), (true, true), (false, false)][choice as usize];
         let joiner = if joins { self.outsider() } else { None };
         if joins && joiner.is_none() {
             return;
         }
-        let observes = self.rng.below(4) == 0;
+        let observes = !grows && self.rng.below(4) == 0;
         let joining = match joiner {
             Some(sid) => line(sid, observes),
             None if leaves => String::new(),
@@ -279,11 +313,30 @@ impl World {
         let Ok(wanted) = members.change(&lists[0], &lists[1]) else {
             return; // The change would leave no voter.
         };
-        // With only two voters, every quorum would include the wiped server.
-        let least = if self.has_wiped_disk { 3 } else { 2 };
-        if wanted.membership().voters.len() < least {
+        let membership = wanted.membership();
+        if membership.voters.len() < 2 && !self.settings.allows_one_voter() {
             return;
         }
+        // The leader checks that a joining server has caught up. It may not know yet that a member
+        // has lost its disk.
+        let joiners: ServerSet = joiner.map(ServerId).into_iter().collect();
+        let lost = self.blank_servers().difference(&joiners);
+        if !membership.is_quorum(&membership.voters.difference(&lost)) {
+            return;
+        }
+        let is_blank = |sid: &u8| {
+            self.machines
+                .get(sid)
+                .is_none_or(|machine| !machine.has_data)
+        };
+        let new = joiner.filter(is_blank);
+        if let Some(sid) = new
+            && self.could_bootstrap(joiners, Some((sid, &with_itself(&members, sid, &joining))))
+        {
+            return;
+        }
+        self.operator.requested.push(membership.clone());
+        (self.operator.new_voter, self.operator.loses_leader) = (new, loses_leader);
         self.note(|| format!("joins: `{joining}`; leaves: `{leaving}`"));
         if let Some(sid) = joiner {
             self.install(sid, &members, &joining);
@@ -296,11 +349,18 @@ impl World {
         };
         let replaces = Step::Replace(Box::new((wanted, request)));
         let goes = leaves && self.rng.below(2) == 0;
-        self.instruct(
-            [replaces]
-                .into_iter()
-                .chain(goes.then_some(Step::Retire(any))),
-        );
+        let awaits = joiner.filter(|_| loses_leader || self.rng.below(2) == 0);
+        if let Some(sid) = awaits.filter(|_| loses_leader) {
+            // On a busy machine, the new server is still catching up when the request arrives.
+            self.machine(sid).flush = BUSY_FLUSH;
+            self.end_later(End::SlowDisk(sid), 8 * BUSY_FLUSH);
+        }
+        let steps = [
+            awaits.map(Step::AwaitContact),
+            Some(replaces),
+            goes.then_some(Step::Retire(any)),
+        ];
+        self.instruct(steps.into_iter().flatten());
     }
 
     /// Chooses a removed machine or a new one to join. Returns `None` if no machine is available.
@@ -334,9 +394,12 @@ impl World {
 
     /// Writes the current membership to the `zoo.cfg` of a server that has lost its data.
     pub(super) fn renew_configuration(&mut self, sid: u8) {
-        let members = self.members();
-        let own = line(sid, false);
-        self.machine(sid).members = with_itself(&members, sid, &own);
+        self.machine(sid).members = self.current_file(sid);
+    }
+
+    /// Returns the `server.N` lines that an up-to-date `zoo.cfg` of a server has.
+    pub(super) fn current_file(&self, sid: u8) -> String {
+        with_itself(&self.members(), sid, &line(sid, false))
     }
 }
 

@@ -8,6 +8,7 @@
 use super::client::WatchKind;
 use super::run_log;
 use jute::{MultiResult, Reply, Request, Response};
+use members::Members;
 use service::replica::State;
 use service::{ZooKeeper, reconfig};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use std::ops::Bound::Excluded;
 use std::sync::Arc;
 use std::time::Duration;
 use types::{Epoch, Zxid};
-use zab::{Broadcast, Change, Entry, History};
+use zab::{Broadcast, Change, Entry, History, Payload};
 use znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TreeEventKind, Txn, TxnBody};
 
 /// A committed transaction, with the resulting tree and the simulated time of the commit.
@@ -38,6 +39,13 @@ pub struct Oracle {
     leaders: BTreeMap<Epoch, u8>,
     /// Whether a new membership has been proposed but not yet activated.
     changes_members: bool,
+    /// The last two memberships that were committed, latest first. `None` stands for the initial
+    /// one.
+    pub memberships: [Option<Members>; 2],
+    /// The time at which the last transaction of a client was committed.
+    pub last_write: Duration,
+    /// Whether the history has ended because a backup was restored. Nothing is checked afterwards.
+    pub has_ended: bool,
     /// For each path, the transactions that created, deleted or set the znode.
     changes: BTreeMap<String, Vec<Zxid>>,
     /// For each path, the transactions that changed its list of children.
@@ -93,6 +101,18 @@ impl Oracle {
             .map_or(Epoch(0), |(epoch, _)| *epoch)
     }
 
+    /// Returns the leader of the latest established epoch.
+    pub fn leader(&self) -> Option<u8> {
+        self.leaders.values().next_back().copied()
+    }
+
+    /// Returns the size of the transactions that were committed after `zxid`.
+    pub fn bytes_after(&self, zxid: Zxid) -> usize {
+        let entries = self.commits.iter().rev().map(|commit| &commit.entry);
+        let later = entries.take_while(|entry| entry.zxid > zxid);
+        later.map(|entry| ZooKeeper::weight(&entry.txn)).sum()
+    }
+
     /// Returns the servers that have been leaders.
     pub fn leaders(&self) -> BTreeSet<u8> {
         self.leaders.values().copied().collect()
@@ -106,6 +126,9 @@ impl Oracle {
 
     /// Checks a server after a step against the committed history, and appends its new commits.
     pub fn observe(&mut self, sid: u8, state: &State) -> Result<(), String> {
+        if self.has_ended {
+            return Ok(());
+        }
         let zab = state.zab();
         // Count only established epochs. A leader that has exhausted its zxid counter keeps serving
         // while its next epoch is merely proposed.
@@ -201,9 +224,15 @@ impl Oracle {
             changes.entry(event.path).or_default().push(entry.zxid);
         }
         match reconfig::change(&entry.txn.body) {
-            Some(Change::Propose(_)) => self.changes_members = true,
+            Some(Change::Propose(_)) => {
+                self.changes_members = true;
+                self.memberships = [reconfig::agreed(&tree), self.memberships[0].take()];
+            }
             Some(Change::Activate) => self.changes_members = false,
             None => {}
+        }
+        if entry.txn.session != SessionId(0) {
+            self.last_write = self.now;
         }
         self.indices.insert(entry.zxid, self.commits.len());
         let (entry, at) = (entry.clone(), self.now);

@@ -5,11 +5,12 @@
 //! Spec: `spec/11-simulation.md`.
 
 use super::client::Client;
+use super::experiments::create;
 use super::machine::Machine;
-use super::{Report, THINK_TIMES_MS, World};
+use super::{Coverage, FaultKind, THINK_TIMES_MS, World};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use types::{Epoch, ServerId};
+use types::{Epoch, ServerId, Zxid};
 use znode::{Lifetime, Node, SessionId};
 
 /// The number of requests that each client must complete after the faults have ended.
@@ -19,25 +20,101 @@ const RECOVERY_REQUESTS: u64 = 20;
 /// tree, or of one second of writes.
 const MAX_PEER_BUFFER_BYTES: usize = 4 << 20;
 
+/// The time within which a new ensemble must commit its first transaction.
+const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
+
+/// The maximum size of a value in the runs without large values.
+const SMALL_VALUE_BYTES: u64 = 3000;
+
+/// The size of a znode that makes a snapshot take seconds on a narrow link.
+const BALLAST_BYTES: usize = 300_000;
+
 /// The client that disappears at the end of a run, so that its session expires.
 const VANISHING_CLIENT: usize = 0;
+
+/// The statistics of a successful run.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The total simulated time.
+    pub simulated: Duration,
+    /// The number of completed client requests.
+    pub completed: u64,
+    /// The number of session expirations that clients observed.
+    pub expirations: u64,
+    /// The number of injected faults of each kind.
+    pub faults: BTreeMap<FaultKind, u64>,
+    /// The time from the end of the faults until every client was served again.
+    pub recovered: Duration,
+    /// The time from the end of the faults until a server served again, in ticks.
+    pub leaderless: u64,
+    /// The most bytes that a server buffered for one peer.
+    pub kept: usize,
+    /// The number of times that the run reached each coverage mark.
+    pub marks: BTreeMap<&'static str, u64>,
+    /// The time that the progress check covered.
+    pub coverage: Coverage,
+    /// The number of elections in a row that the run forced.
+    pub elections: u64,
+    /// A hash of the delivered datagrams. Identical runs have the same fingerprint.
+    pub fingerprint: u64,
+}
 
 impl World {
     pub(super) fn run(&mut self, fault_duration: Duration) {
         // Clients must act often enough to keep their sessions alive.
         let longest = self.session_timeout.as_millis() as u64 / 4;
         self.think_time_ms = THINK_TIMES_MS[self.rng.below(3) as usize].min(longest);
-        self.advance(Duration::from_secs(2));
-        let kinds = self.draw_kinds();
+        let mut kinds = self.draw_kinds();
         self.note(|| format!("enabled faults: {kinds:?}"));
+        if self
+            .subset
+            .required
+            .is_some_and(|kind| !kinds.contains(&kind))
+        {
+            return;
+        }
+        // In these runs, the leader takes several snapshots while it transfers one.
+        let has_slow_transfers =
+            kinds.contains(&FaultKind::NarrowLinks) && self.settings.snap_count == 50;
+        self.has_steady_load = has_slow_transfers
+            || kinds.contains(&FaultKind::HungDisk) && self.settings.snap_count == 50;
+        let has_large_values = self.plan.below(3) == 0 && !has_slow_transfers;
+        if !has_large_values {
+            for client in &mut self.clients {
+                client.max_value_bytes = SMALL_VALUE_BYTES;
+            }
+        }
+        if self.has_steady_load {
+            self.think_time_ms = THINK_TIMES_MS[0];
+        }
+        if has_slow_transfers {
+            kinds.extend([FaultKind::NarrowLinks; 2]);
+            self.ask(0, create("/ballast".to_owned(), vec![0; BALLAST_BYTES]));
+        }
+        let restores = self.plan.below(16) == 0 && !has_large_values;
+        // Empty servers first search for an existing ensemble.
+        while self.failure.is_none() && self.oracle.last() == Zxid::ZERO {
+            self.advance(Duration::from_millis(50));
+            if self.now - self.began > FIRST_START_LIMIT {
+                self.fail("the first start takes too long".to_owned());
+            }
+        }
+        self.start_monitoring();
+        self.advance(Duration::from_millis(500));
+        self.health.is_measured = true;
         self.inject_faults(kinds, fault_duration);
+        self.health.is_measured = false;
         if self.kept > MAX_PEER_BUFFER_BYTES {
             let kept = self.kept;
             self.fail(format!("a server buffered {kept} bytes for one peer"));
         }
         self.heal();
         self.recover();
+        self.stop_monitoring();
         self.finish();
+        if restores && self.failure.is_none() {
+            self.restore_backup();
+        }
     }
 
     /// Waits until all members serve and all clients make progress. Fails the run after a time
@@ -109,6 +186,12 @@ impl World {
         // A replaced leader may need `syncLimit` (five ticks) to notice. A session lasts four
         // ticks.
         self.advance(self.session_timeout * 2 + Duration::from_secs(3));
+        // A transaction for a TTL znode may be in flight.
+        for _ in 0..5 {
+            if self.check_servers().is_err() {
+                self.advance(Duration::from_millis(7));
+            }
+        }
         let checks = [
             self.check_sessions(&before),
             self.check_time(&before, time),
@@ -131,10 +214,12 @@ impl World {
                 continue;
             }
             let process = machine.process.as_ref();
-            let applied = process.map(|process| process.event_loop.state().service().applied());
-            if applied != Some(last) {
+            let state = process.map(|process| process.event_loop.state());
+            let applied = state.map(|state| state.service().applied());
+            let logged = state.map(|state| state.zab().storage().history.last_zxid());
+            if applied != Some(last) || logged != Some(last) {
                 return Err(format!(
-                    "in the end server {sid} is at {applied:?}, and the ensemble at {last}"
+                    "in the end server {sid} has applied {applied:?} and logged {logged:?}, and the ensemble is at {last}"
                 ));
             }
         }
@@ -272,6 +357,8 @@ impl World {
             leaderless: self.leaderless.as_millis() as u64 / self.settings.tick_ms,
             kept: self.kept,
             marks: BTreeMap::new(),
+            coverage: self.health.coverage,
+            elections: self.elections,
             fingerprint: self.fingerprint,
         }
     }

@@ -24,7 +24,7 @@ pub const HOLE: &str = "a sector is missing";
 /// The coverage marks: rare branches that a few hundred runs must reach.
 ///
 /// Each mark is a fragment of a log line, or of the reason for which the actor ignored an input.
-pub const MARKS: [&str; 22] = [
+pub const MARKS: [&str; 28] = [
     "left by an interrupted write",
     "failed to write snapshot",
     "history replaced by a snapshot",
@@ -47,6 +47,12 @@ pub const MARKS: [&str; 22] = [
     "the peer's history has diverged",
     "duplicate",
     "an earlier message is missing",
+    "the leader retains its log for a learner",
+    "a wiped server has a stale configuration file",
+    "a disk is wiped during a reconfiguration",
+    "gets its original disk back",
+    "dies after a reconfiguration",
+    "a backup is restored",
 ];
 
 thread_local! {

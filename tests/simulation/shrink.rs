@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
-use super::{CLIENTS, Failure, Options, run};
+use super::{CLIENTS, Failure, FaultKind, Options, run};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ pub struct Subset {
     pub faults: Option<BTreeSet<u64>>,
     /// The number of ordinary clients. The administrator client is always included.
     pub clients: Option<usize>,
+    /// A kind of fault. A run that does not enable it ends at once.
+    pub required: Option<FaultKind>,
 }
 
 impl Subset {

@@ -6,7 +6,7 @@
 
 use super::client::Step;
 use super::port::{MAX_UNREAD_BYTES, connection};
-use super::{CLIENT_DELAY, CLIENTS, Event, Stream, World};
+use super::{CLIENT_DELAY, CLIENTS, Event, World};
 use service::{ClientInput, ClientOutput};
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,6 +17,25 @@ use znode::AuthId;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The interval at which a server checks whether backpressure on a stream has ended.
 const READ_RETRY: Duration = Duration::from_millis(5);
+
+/// A client connection.
+pub struct Stream {
+    pub client: usize,
+    pub sid: u8,
+    /// The server process that accepted the connection.
+    process_id: u64,
+    /// Whether the server has read the connect request.
+    is_established: bool,
+    /// The messages that the server has not read, in order. `None` is the end of the stream.
+    in_flight: VecDeque<Option<Vec<u8>>>,
+    /// The number of those messages that have arrived but wait because of backpressure.
+    held: usize,
+    /// The messages that the client has not read, in order. `None` is the end of the stream.
+    /// Each has the number of bytes that the server holds for it.
+    responses: VecDeque<(Option<Vec<u8>>, usize)>,
+    /// The sum of those numbers.
+    unread_bytes: usize,
+}
 
 impl World {
     /// Encodes a server's output and sends it to the client.
@@ -103,6 +122,9 @@ impl World {
             Ok(messages) => self.send_all(stream, messages),
             Err(error) => self.fail(error),
         }
+        if std::mem::take(&mut self.clients[number].has_reconfigured) {
+            self.on_reconfigured();
+        }
     }
 
     /// Removes a stream and informs the server's scheduler.
@@ -134,6 +156,11 @@ impl World {
     pub(super) fn on_client(&mut self, number: usize) {
         let thinks = Duration::from_millis(1 + self.rng.below(self.think_time_ms));
         self.schedule(thinks, Event::Client(number));
+        self.let_client_act(number);
+    }
+
+    /// Carries out a client's next action.
+    pub(super) fn let_client_act(&mut self, number: usize) {
         let (now, floor) = (self.now, self.oracle.seen);
         match self.clients[number].act(now, &mut self.rng, floor) {
             Step::Idle => {}

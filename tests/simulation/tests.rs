@@ -1,6 +1,7 @@
 //! Runs each kind of simulation briefly, and checks that runs are deterministic.
 
 mod peer_links;
+mod progress;
 
 use super::*;
 
@@ -22,15 +23,23 @@ fn the_same_seed_gives_the_same_run() {
 fn random_faults_lose_no_acknowledged_write_and_the_ensemble_recovers() {
     // Add five seeds that differ in every test run.
     let fresh = u64::from(getrandom::u32().expect("the system provides random numbers"));
+    let mut coverage = Coverage::default();
     for seed in (0..20).chain(fresh..fresh + 5) {
-        if let Err(failure) = run(seed, &short()) {
-            panic!(
+        match run(seed, &short()) {
+            Ok(report) if seed < 20 => coverage += report.coverage,
+            Ok(_) => {}
+            Err(failure) => panic!(
                 "keepright-simulate --seconds 20 --seed {seed}: {}\n{}",
                 failure.what,
                 failure.log.join("\n")
-            );
+            ),
         }
     }
+    // The progress check means little unless it applies often, also while a voter is faulty.
+    let percent = |time: Duration| 100 * time.as_millis() / coverage.total.as_millis();
+    assert!(percent(coverage.with_quorum) >= 50, "{coverage:?}");
+    assert!(percent(coverage.enforced) >= 20, "{coverage:?}");
+    assert!(percent(coverage.enforced_with_fault) >= 3, "{coverage:?}");
 }
 
 #[test]
@@ -40,6 +49,7 @@ fn skipping_faults_does_not_change_the_others() {
         subset: Subset {
             faults: Some([2].into()),
             clients: Some(1),
+            required: None,
         },
         ..short()
     };

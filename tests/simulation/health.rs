@@ -1,0 +1,283 @@
+//! The progress check: a healthy, connected quorum must commit a write within two seconds.
+//!
+//! "Healthy" and "connected" follow from the faults that the simulator has injected, and not from
+//! what the servers believe. If the clients are idle or stuck on faulty servers, the check submits
+//! writes of its own.
+//!
+//! Spec: `spec/11-simulation.md`.
+
+use super::machine::Machine;
+use super::{Event, FLUSH, World};
+use bytes::Bytes;
+use jute::ConnectRequest;
+use service::{ClientInput, Input};
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+use types::quorum::{Membership, ServerSet};
+use types::{ServerId, Zxid};
+use znode::SessionId;
+
+/// The longest time for which a healthy, connected quorum may commit no write.
+pub const MAX_STALL: Duration = Duration::from_secs(2);
+/// The interval at which the check runs.
+pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+/// The time without a commit after which the check submits its own writes.
+const PROBE_AFTER: Duration = Duration::from_millis(500);
+
+/// The simulated time that the progress check has covered while faults were injected.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Coverage {
+    /// The time during which faults were injected.
+    pub total: Duration,
+    /// The part of `total` in which a healthy, connected quorum existed.
+    pub with_quorum: Duration,
+    /// The part of `with_quorum` in which the last failure was at least two seconds old. A stall at
+    /// such a time fails the run.
+    pub enforced: Duration,
+    /// The part of `enforced` in which a voter was unhealthy or a link had failed.
+    pub enforced_with_fault: Duration,
+    /// The longest time for which such a quorum committed nothing.
+    pub longest_stall: Duration,
+}
+
+impl std::ops::AddAssign for Coverage {
+    fn add_assign(&mut self, other: Self) {
+        self.total += other.total;
+        self.with_quorum += other.with_quorum;
+        self.enforced += other.enforced;
+        self.enforced_with_fault += other.enforced_with_fault;
+        self.longest_stall = self.longest_stall.max(other.longest_stall);
+    }
+}
+
+/// The state of the progress check.
+#[derive(Default)]
+pub struct Health {
+    /// Whether the checks of a random run apply. Scenarios and experiments have their own limits.
+    pub is_monitored: bool,
+    /// Whether faults are being injected, so that the time counts toward the coverage.
+    pub is_measured: bool,
+    /// The time since which a healthy quorum has been connected and nothing new has failed.
+    since: Option<Instant>,
+    /// The open connections of the check's own writes, as server, process id and connection id.
+    probes: Vec<(u8, u64, u64)>,
+    pub coverage: Coverage,
+}
+
+impl Health {
+    /// Restarts the time limit, because a server or a link has just failed. No protocol makes
+    /// progress if each new leader fails before its first commit.
+    pub fn on_failure(&mut self) {
+        self.since = None;
+    }
+}
+
+impl Machine {
+    /// Returns why this machine cannot do its work at `now`, or `None` if it can.
+    pub(super) fn defect(&self, now: Instant) -> Option<&'static str> {
+        if self.process.is_none() {
+            Some("is down")
+        } else if now < self.paused_until {
+            Some("is paused")
+        } else if now < self.disk_hangs_until {
+            Some("has a hung disk")
+        } else if self.flush > FLUSH || now < self.slow_flush_ends {
+            Some("has a slow disk")
+        } else if self.foreign_data.is_some() {
+            Some("has foreign data")
+        } else {
+            None
+        }
+    }
+}
+
+impl World {
+    /// Starts the checks of a random run.
+    pub(super) fn start_monitoring(&mut self) {
+        self.health.is_monitored = true;
+        self.schedule(SAMPLE_INTERVAL, Event::Sample);
+    }
+
+    /// Stops the checks of a random run.
+    pub(super) fn stop_monitoring(&mut self) {
+        self.health.is_monitored = false;
+        self.close_probes();
+    }
+
+    /// Runs the periodic checks.
+    pub(super) fn on_sample(&mut self) {
+        if !self.health.is_monitored {
+            return;
+        }
+        self.schedule(SAMPLE_INTERVAL, Event::Sample);
+        self.machines.values_mut().for_each(Machine::update_data);
+        let memberships = self.deciding_memberships();
+        let quorum = self.healthy_quorum(&memberships);
+        let stable_for = match quorum {
+            Some(_) => Some(self.now - *self.health.since.get_or_insert(self.now)),
+            None => {
+                self.health.since = None;
+                None
+            }
+        };
+        let is_enforced = stable_for.is_some_and(|time| time >= MAX_STALL);
+        if self.health.is_measured {
+            let is_whole = |quorum: ServerSet| {
+                let mut voters = memberships.iter().map(|membership| membership.voters);
+                voters.all(|voters| voters.difference(&quorum).is_empty())
+            };
+            let has_fault = !quorum.is_some_and(is_whole);
+            let time = |counts: bool| SAMPLE_INTERVAL * u32::from(counts);
+            let coverage = &mut self.health.coverage;
+            coverage.total += SAMPLE_INTERVAL;
+            coverage.with_quorum += time(quorum.is_some());
+            coverage.enforced += time(is_enforced);
+            coverage.enforced_with_fault += time(is_enforced && has_fault);
+        }
+        self.check_lease(quorum.is_some(), is_enforced);
+        self.excuse_snapshots();
+        self.close_probes();
+        if let (Some(quorum), Some(stable_for)) = (quorum, stable_for) {
+            self.check_progress(quorum, stable_for);
+        }
+    }
+
+    fn check_progress(&mut self, quorum: ServerSet, stable_for: Duration) {
+        let stall = stable_for.min(self.now - self.began - self.oracle.last_write);
+        let longest = &mut self.health.coverage.longest_stall;
+        *longest = stall.max(*longest);
+        if stall >= MAX_STALL {
+            let faults = self.describe_faults();
+            self.fail(format!(
+                "no write commits for {MAX_STALL:?}, although the servers {quorum:?} are a healthy, connected quorum{faults}"
+            ));
+        } else if stall >= PROBE_AFTER {
+            quorum.iter().for_each(|sid| self.probe(sid.0));
+        }
+    }
+
+    /// Returns the memberships of which a commit may need a quorum: the committed ones, and those
+    /// that a running server has logged since.
+    fn deciding_memberships(&self) -> Vec<Membership> {
+        let mut memberships = self.committed_memberships();
+        let running = self.machines.values().filter(|m| m.foreign_data.is_none());
+        for process in running.filter_map(|machine| machine.process.as_ref()) {
+            let changes = process.event_loop.state().zab().storage().history.changes();
+            for (zxid, change) in changes {
+                if let zab::Change::Propose(membership) = change
+                    && *zxid > self.oracle.last()
+                {
+                    memberships.push(membership.clone());
+                }
+            }
+        }
+        memberships
+    }
+
+    /// Returns healthy servers that are connected to each other and suffice for a commit.
+    pub(super) fn healthy_quorum(&self, memberships: &[Membership]) -> Option<ServerSet> {
+        if self.network.is_degraded() {
+            return None;
+        }
+        let is_healthy = |machine: &&Machine| {
+            machine.defect(self.now).is_none() && !self.network.narrow.contains_key(&machine.sid)
+        };
+        let healthy = self.machines.values().filter(is_healthy);
+        let healthy: Vec<ServerId> = healthy.map(|machine| ServerId(machine.sid)).collect();
+        let (blank, everyone) = (self.blank_servers(), (1_u32 << healthy.len()) - 1);
+        let suffices = |servers: &ServerSet| {
+            let with_data = servers.difference(&blank);
+            memberships.iter().all(|membership| {
+                // One of two voters was in every quorum, so it has every committed transaction.
+                let is_pair = memberships.len() == 1
+                    && membership.voters.len() == 2
+                    && membership.is_quorum(servers)
+                    && !membership.voters.intersection(&with_data).is_empty()
+                    && membership.voters.iter().all(|sid| self.knows_voters(sid.0));
+                membership.is_quorum(&with_data) || is_pair
+            })
+        };
+        let is_connected = |servers: &ServerSet| {
+            let mut cuts = self.network.cut.iter().filter(|(from, to)| from != to);
+            !cuts.any(|(from, to)| {
+                servers.contains(ServerId(*from)) && servers.contains(ServerId(*to))
+            })
+        };
+        let subset = |mask: u32| {
+            let chosen = (0..).zip(&healthy).filter(|(bit, _)| mask >> bit & 1 == 1);
+            chosen.map(|(_, sid)| *sid).collect::<ServerSet>()
+        };
+        if !suffices(&subset(everyone)) {
+            return None;
+        }
+        let mut subsets = (1..=everyone).rev().map(subset);
+        subsets.find(|servers| is_connected(servers) && suffices(servers))
+    }
+
+    /// Describes the current faults and the latest injected one, for failure messages.
+    fn describe_faults(&self) -> String {
+        let mut text = String::new();
+        for machine in self.machines.values() {
+            let is_narrow = self.network.narrow.contains_key(&machine.sid);
+            let defect = machine
+                .defect(self.now)
+                .or(is_narrow.then_some("has narrow links"))
+                .or((!machine.has_data).then_some("has lost its data or is new"));
+            if let Some(defect) = defect {
+                text += &format!("; server {} {defect}", machine.sid);
+            }
+        }
+        if !self.network.cut.is_empty() {
+            text += &format!("; failed links: {:?}", self.network.cut);
+        }
+        if let Some(kind) = self.last_fault {
+            text += &format!("; last fault: {kind:?}");
+        }
+        text
+    }
+
+    /// Asks a server for a new session, which is a write. Does nothing if it does not serve.
+    pub(super) fn probe(&mut self, sid: u8) {
+        let machine = &self.machines[&sid];
+        let Some(process) = machine.process.as_ref().filter(|_| machine.serves()) else {
+            return;
+        };
+        self.next_stream += 1;
+        let stream = self.next_stream;
+        self.health.probes.push((sid, process.process_id, stream));
+        let input = ClientInput::Connect {
+            request: ConnectRequest {
+                protocol_version: 0,
+                last_zxid_seen: Zxid::ZERO,
+                timeout_ms: 1,
+                session: SessionId(0),
+                password: Bytes::from_static(&[0; 16]),
+                read_only: None,
+            },
+            from: Ipv4Addr::LOCALHOST.into(),
+            auth_ids: Vec::new(),
+        };
+        self.submit(sid, stream, input);
+    }
+
+    /// Closes the connections of earlier probes. Their sessions then expire.
+    fn close_probes(&mut self) {
+        for (sid, process_id, stream) in std::mem::take(&mut self.health.probes) {
+            if !self.is_running(sid, process_id) {
+                continue;
+            }
+            if self.remaining_pause(sid).is_some() {
+                self.health.probes.push((sid, process_id, stream));
+            } else {
+                self.submit(sid, stream, ClientInput::Disconnected);
+            }
+        }
+    }
+
+    fn submit(&mut self, sid: u8, stream: u64, input: ClientInput) {
+        self.iterate(sid, |server| {
+            server.update_clock();
+            server.step(Input::Client(stream, input));
+        });
+    }
+}
