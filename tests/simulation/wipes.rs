@@ -112,9 +112,10 @@ impl World {
         if has_foreign_data || self.is_discovering() || !self.survives_wipe(sid) {
             return false;
         }
-        let file = match is_stale {
-            true => self.machines[&sid].members.clone(),
-            false => self.current_file(sid),
+        let file = if is_stale {
+            self.machines[&sid].members.clone()
+        } else {
+            self.current_file(sid)
         };
         let victim = ServerSet::of(ServerId(sid));
         let needs_evidence = self.could_bootstrap(victim, Some((sid, &file)));
