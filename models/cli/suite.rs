@@ -29,6 +29,7 @@ const QUICK_EXTRAS: &[&str] = &[
     "ensemble (3,2,1,0)",
     "ensemble (2,1,2,0) reconfigure 1=2,3",
     "alone (3,2,0,0) wipes 1",
+    "health (3,1,0,0) link failures 1",
     "unbounded 3 servers; in flight: 2",
     "service ttl (3,1,0,0,0) sweeps 2",
     "paxos proposers 2, acceptors 3, crashes 1",

@@ -87,10 +87,10 @@ pub const ALL: &[Case] = &[
             "joining",
             Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
         )
-        .violates("reconfiguration_survives_leader"),
+        .violates("reconfig_survives_leader"),
     case("acknowledged_while_joint", Mutant::AcknowledgedWhileJoint)
         .within("joining", REPLACE_ONE_VOTER)
-        .violates("reconfiguration_survives_leader"),
+        .violates("reconfig_survives_leader"),
     case("no_new_epoch", Mutant::NoNewEpoch)
         .within("zab", Bounds::new(3, 0, 1, 0))
         .violates("leadership2"),
@@ -112,12 +112,9 @@ pub const ALL: &[Case] = &[
     case("promise_before_saved", Mutant::PromiseBeforeSaved)
         .within("zab", Bounds::new(3, 0, 0, 0).with(PENDING))
         .violates("durable_before_sent"),
-    case(
-        "log_kept_for_stalled_learner",
-        Mutant::LogKeptForStalledLearner,
-    )
-    .within("progress", Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS))
-    .violates("retained_log_bounded"),
+    case("unlimited_learner_log", Mutant::UnlimitedLearnerLog)
+        .within("progress", Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS))
+        .violates("retained_log_bounded"),
     case("no_trunc", Mutant::NoTrunc)
         .within("zab", Bounds::new(3, 2, 2, 0))
         .violates("prefix_consistency"),
@@ -196,12 +193,9 @@ pub const ALL: &[Case] = &[
     case("late_voter_ignored", Mutant::LateVoterIgnored)
         .within("health", Bounds::new(3, 0, 0, 0))
         .violates("writes_resume"),
-    case(
-        "transfer_waits_for_successor",
-        Mutant::TransferWaitsForSuccessor,
-    )
-    .within("health", Bounds::new(3, 0, 0, 0))
-    .violates("writes_resume"),
+    case("only_successor_stands", Mutant::OnlySuccessorStands)
+        .within("health", Bounds::new(3, 0, 0, 0))
+        .violates("writes_resume"),
     case("epoch_below_round", Mutant::EpochBelowRound)
         .within("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE))
         .violates("writes_resume"),

@@ -108,6 +108,9 @@ mod tests {
         assert_eq!(
             names,
             [
+                "joiner_not_awaited",
+                "acknowledged_while_joint",
+                "unlimited_learner_log",
                 "empty_disks_vote",
                 "stale_commit_readmits",
                 "bootstrap_without_search",
@@ -115,7 +118,7 @@ mod tests {
                 "lineage_gap_ignored",
                 "epoch_ids_ignored"
             ],
-            "only the mutants about replaced disks need a bounded model"
+            "only the mutants about empty disks and flow control need a bounded model"
         );
     }
 }

@@ -291,7 +291,7 @@ fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
     [
         "committed_survives",
         "reconfigured_by_both",
-        "reconfiguration_survives_leader",
+        "reconfig_survives_leader",
     ]
     .contains(&invariant.id)
 }

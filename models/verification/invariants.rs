@@ -624,7 +624,7 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         one_ensemble_serves of Pair / ensemble_found of Pair,
         member_never_rejected of Pair / member_missed_forgotten_epoch of Pair,
         activated_after_commit of Server / membership_activated of Server,
-        reconfiguration_survives_leader of Ensemble / leader_dispensable of Server,
+        reconfig_survives_leader of Ensemble / leader_dispensable of Server,
         one_leader_per_round of Ensemble / leader_supported of Ensemble,
         highest_vote_wins of Record / leader_elected of Pair,
     ]

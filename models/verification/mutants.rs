@@ -128,7 +128,7 @@ StalledDiskLeads,
 /// A prospective leader waits for initLimit although another voter cannot join it.
 LateVoterIgnored,
 /// During a leadership transfer, no server except the successor is a candidate.
-TransferWaitsForSuccessor,
+OnlySuccessorStands,
 /// A prospective leader may propose an epoch that one of its voters has already accepted.
 EpochBelowRound,
         /// A server that leaves its role truncates its history to its commit point.
@@ -141,7 +141,7 @@ EpochBelowRound,
         /// The leader counts acknowledgements from earlier epochs.
         StaleAckCounts,
 /// The leader keeps every transaction that an active learner has not acknowledged, without a limit.
-LogKeptForStalledLearner,
+UnlimitedLearnerLog,
 
         // The following mutants reproduce historical bugs; see `spec/bugs.md`.
 

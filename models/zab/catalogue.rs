@@ -354,7 +354,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 1, 3),
             Bounds::new(2, 2, 0, 0).with_reconfiguration(2, 1, 3),
         ],
-        invariants: &[DISK_FAULT_INVARIANTS, &["reconfiguration_survives_leader"]],
+        invariants: &[DISK_FAULT_INVARIANTS, &["reconfig_survives_leader"]],
     },
     Spec {
         setting: BOOTSTRAP,

@@ -10,6 +10,7 @@ use crate::keys::{self, DYNAMIC_FILE};
 use crate::properties;
 use members::{Draft, Endpoint, Members};
 use std::fs::{self, File, Permissions};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use types::ServerId;
@@ -20,6 +21,8 @@ pub struct ConfigFile {
     path: PathBuf,
     /// A command-line key that would conflict with a rewritten file at the next start.
     conflict: Option<String>,
+    /// Whether a rewritten file needs `quorumListenOnAllIPs`.
+    listens_on_all_ips: bool,
 }
 
 impl ConfigFile {
@@ -31,16 +34,23 @@ impl ConfigFile {
         Self {
             path: path.to_owned(),
             conflict: conflict.map(str::to_owned),
+            listens_on_all_ips: false,
         }
     }
 
+    /// Makes each rewrite set `quorumListenOnAllIPs`. A server that listed itself as 0.0.0.0 needs
+    /// it, because the member list names the server by an address that may not be a local one.
+    pub fn keep_listening_on_all_ips(&mut self) {
+        self.listens_on_all_ips = true;
+    }
     /// Returns the path of the static file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Makes the files name `members`, unless they already do. The list must contain the server
-    /// `me`. `client` is the address at which that server accepts plaintext clients.
+    /// `me`. `client` is the address at which that server accepts plaintext clients. Without one,
+    /// that server's line gets no client address.
     ///
     /// The first rewrite copies the static file to `zoo.cfg.bak`.
     ///
@@ -65,7 +75,12 @@ impl ConfigFile {
         let dynamic = with_suffix(&self.path, &format!(".dynamic.{version:x}"));
         let dynamic = std::path::absolute(dynamic)?;
         let list = members.lines();
-        let mut lines: Vec<&str> = list.lines().collect();
+        let own = format!("server.{me}=");
+        let without_client = |line| match str::split_once(line, ';') {
+            Some((peer, _)) if client.is_none() && peer.starts_with(&own) => peer,
+            Some(_) | None => line,
+        };
+        let mut lines: Vec<&str> = list.lines().map(without_client).collect();
         lines.sort_unstable();
 
         let old = fs::read_to_string(&self.path)?;
@@ -73,13 +88,18 @@ impl ConfigFile {
             .servers()
             .get(&me)
             .and_then(|own| own.client.as_ref());
-        let new = static_text(&old, &dynamic, listed, client);
+        let mut new = static_text(&old, &dynamic, listed, client);
+        let has = |key| {
+            properties::parse(&old)
+                .iter()
+                .any(|found| keys::canonical(&found.key) == key)
+        };
+        if self.listens_on_all_ips && !has("quorumListenOnAllIPs") {
+            new += "quorumListenOnAllIPs=true\n";
+        }
         let write = |path: &Path, text: &str| replace_file(path, text, Some(&permissions));
         write(&dynamic, &lines.join("\n"))?;
-        if !properties::parse(&old)
-            .iter()
-            .any(|found| found.key == DYNAMIC_FILE)
-        {
+        if !has(DYNAMIC_FILE) {
             write(&with_suffix(&self.path, ".bak"), &old)?;
         }
         write(&self.path, &new)
@@ -139,10 +159,11 @@ pub fn replace_file(path: &Path, text: &str, permissions: Option<&Permissions>) 
     if fs::read(path).is_ok_and(|found| found == text.as_bytes()) {
         return Ok(());
     }
-    // Several servers may share one configuration file.
-    let temporary = with_suffix(path, &format!(".{}.tmp", std::process::id()));
+    // Several servers may share one configuration file. In containers, they may also share a pid.
+    let unique = RandomState::new().hash_one(std::process::id());
+    let temporary = with_suffix(path, &format!(".{unique:x}.tmp"));
     let replace = || {
-        let mut file = File::create(&temporary)?;
+        let mut file = File::create_new(&temporary)?;
         // The text may contain passwords, so the permissions come first.
         permissions.map_or(Ok(()), |wanted| file.set_permissions(wanted.clone()))?;
         file.write_all(text.as_bytes())?;
@@ -214,6 +235,24 @@ mod tests {
         }
     }
 
+    #[test]
+    fn rewrite_keeps_a_wildcard_bind_and_a_disabled_plaintext_port() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("zoo.cfg");
+        fs::write(&path, "server.1=0.0.0.0:1:2\n").unwrap();
+        let mut file = ConfigFile::new(&path, &[]);
+        file.keep_listening_on_all_ips();
+        for version in [1, 2] {
+            file.write_members(&list(";6", version), ME, None).unwrap();
+        }
+        let text = fs::read_to_string(&path).unwrap();
+        assert_eq!(text.matches("quorumListenOnAllIPs=true\n").count(), 1);
+        let dynamic = fs::read_to_string(dir.path().join("zoo.cfg.dynamic.2")).unwrap();
+        assert!(
+            dynamic.contains("server.1=a:1:2:participant\n"),
+            "{dynamic}"
+        );
+    }
     #[test]
     fn client_host_stays_if_the_line_names_none() {
         let (host, old) = (String::new(), "clientPort=5\nclientPortAddress=a\\");

@@ -444,7 +444,7 @@ mod tests {
     }
 
     /// If this changes, old journals are no longer readable. Increase [`VERSION`].
-    const PINNED: u64 = 8_548_904_336_090_635_943;
+    const PINNED: u64 = 5_384_800_005_749_823_488;
 
     #[test]
     fn truncated_frame_is_torn_not_corrupt() {

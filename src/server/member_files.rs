@@ -120,6 +120,8 @@ pub(crate) struct MemberFiles {
     file: Option<ConfigFile>,
     /// The address at which this server accepts plaintext clients.
     client: Option<Endpoint>,
+    /// Whether the files disable the plaintext client port that the history lists for this server.
+    is_plaintext_disabled: bool,
     /// The member list that was last handed to a writer.
     written: Option<Members>,
     /// The snapshot, the last membership change and the number of moves at the last check.
@@ -134,7 +136,7 @@ impl MemberFiles {
     /// `None` for a standalone server.
     pub(crate) fn open(
         config: &mut Config,
-        file: ConfigFile,
+        mut file: ConfigFile,
         history: &History<ZooKeeper>,
     ) -> Option<Self> {
         let listed = config.members.as_ref()?.servers().clone();
@@ -154,8 +156,20 @@ impl MemberFiles {
             record.write(&record_path);
         }
         log_outdated(&listed, &used, &record_path);
-        if let Some(own) = used.get(&config.my_id) {
-            listen_at(config, own, &listed[&config.my_id], &record);
+        // The stored address of a server that listed itself as 0.0.0.0 may not be a local one. That
+        // stays true after the history has been reset.
+        let me = config.my_id;
+        let was_wildcard = |(id, address): &(ServerId, Address)| *id == me && address.is_wildcard();
+        if record.known.iter().any(was_wildcard) {
+            config.peers.listen_on_all_ips |=
+                !used.get(&me).unwrap_or(&listed[&me]).peer().is_wildcard();
+            file.keep_listening_on_all_ips();
+        }
+        // An operator who allows only TLS must never get a plaintext port back.
+        let own = used.get(&me).filter(|own| own.client.is_some());
+        let is_plaintext_disabled = own.is_some() && config.client_port.is_none();
+        if let Some(own) = own.filter(|_| !is_plaintext_disabled) {
+            listen_at(config, own, &listed[&me]);
         }
         Some(Self {
             me: config.my_id,
@@ -163,6 +177,7 @@ impl MemberFiles {
             record_path,
             file: config.service.reconfig.then_some(file),
             client: client_address(config),
+            is_plaintext_disabled,
             written: None,
             checked: None,
             writer: None,
@@ -209,9 +224,10 @@ impl MemberFiles {
             self.record.remember(server, address);
         }
         let own = members.servers().get(&self.me);
-        self.client = own
-            .and_then(|own| own.client.clone())
-            .or(self.client.take());
+        if !self.is_plaintext_disabled {
+            let listed = own.and_then(|own| own.client.clone());
+            self.client = listed.or(self.client.take());
+        }
         self.written = Some(members.clone());
         // A server cannot start from a list that lacks its own line.
         self.write(own.is_some().then(|| members.clone()));
@@ -273,13 +289,8 @@ fn log_outdated(listed: &Servers, used: &Servers, path: &Path) {
     }
 }
 
-/// Makes `config` listen on the addresses in the line `own`, which replaces `configured`.
-fn listen_at(config: &mut Config, own: &PeerAddress, configured: &PeerAddress, record: &Record) {
-    let me = config.my_id;
-    // The stored address of a server that listed itself as 0.0.0.0 may not be a local one.
-    let was_wildcard = |(id, address): &(ServerId, Address)| *id == me && address.is_wildcard();
-    config.peers.listen_on_all_ips |=
-        !own.peer().is_wildcard() && record.known.iter().any(was_wildcard);
+/// Makes `config` accept clients at the address in the line `own`, which replaces `configured`.
+fn listen_at(config: &mut Config, own: &PeerAddress, configured: &PeerAddress) {
     if let Some(Endpoint { host, port }) = &own.client {
         config.client_port = Some(*port);
         let had_host = configured

@@ -401,8 +401,9 @@ pub fn actor_configs(
 ) -> (zab::Config, service::Config) {
     let zab = zab::Config {
         heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
-        peer_timeout: config.tick_time * config.sync_limit,
-        establish_timeout: config.tick_time * config.init_limit,
+        // A standalone server accepts limits of 0, but a timer needs a positive duration.
+        peer_timeout: config.tick_time * config.sync_limit.max(1),
+        establish_timeout: config.tick_time * config.init_limit.max(1),
         disk_timeout: config.disk_stall_threshold,
         // With short ticks, syncLimit would turn every brief stall of all disks into an election.
         commit_timeout: (config.tick_time * config.sync_limit)

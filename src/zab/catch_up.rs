@@ -224,6 +224,9 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(flow) = self.zab.config.flow_control else {
             return StepOutcome::Ignored(Ignored::Gap);
         };
+        if entry.zxid <= after {
+            return StepOutcome::Ignored(Ignored::Malformed);
+        }
         let is_disk_behind = self.is_disk_behind();
         let gap = self.open_gap(flow, entry.zxid, committed);
         if is_disk_behind {

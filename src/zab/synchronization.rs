@@ -238,11 +238,16 @@ impl<P: Payload> Step<'_, '_, P> {
             return self.reject_leader(peer, epoch, divergence);
         }
 
+        let has_promised = self.follower().promised;
         let storage = self.storage_mut();
         storage.current_epoch = epoch;
         storage.lineage = lineage;
         if !counts {
             storage.disk_state = DiskState::Wiped;
+        } else if has_promised && storage.disk_state == DiskState::Wiped {
+            // The leader has counted this disk's promise, so the epoch may depend on it. If the
+            // disk stayed wiped and the leader failed now, no later epoch could start.
+            storage.disk_state = DiskState::New;
         }
         self.save_synchronized();
         mutant!(self.hooks, epoch_adopted(self, peer, last_zxid));

@@ -159,6 +159,25 @@ fn empty_disk_and_lagging_server_are_not_a_quorum() {
 }
 
 #[test]
+fn wiped_servers_that_start_an_epoch_can_outlive_its_leader() {
+    let mut sim = ensemble(config(3, 0));
+    begin(&mut sim, 1, 1, 1, &[1], &[91]);
+    for id in [2, 3] {
+        let node = sim.cluster.nodes.get_mut(&s(id));
+        node.expect("the server exists").disk.disk_state = DiskState::Wiped;
+    }
+    start(&mut sim, &[1, 2, 3]);
+    // Crash the leader as soon as the others have durably adopted its epoch.
+    sim.until("servers 2 and 3 adopt the epoch", |sim| {
+        let has_adopted = |id| sim.cluster.mark(s(id)).current_epoch > Epoch(1);
+        has_adopted(2) && has_adopted(3)
+    });
+    sim.crash(s(1), 0);
+    sim.until("server 2 or 3 leads", |sim| leads(sim, &[2, 3]));
+    assert_eq!((has(&sim, 2), has(&sim, 3)), (vec![91], vec![91]));
+}
+
+#[test]
 fn recovering_voter_counts_after_a_later_commit_without_it() {
     let mut sim = ensemble(config(3, 0));
     for id in [1, 3] {

@@ -72,6 +72,23 @@ fn fetch(sim: &mut Sim, epoch: u32, after: u32) -> Effects {
 }
 
 #[test]
+fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
+    let mut sim = ensemble();
+    let (zxid, txn) = (z(1, 1), 7);
+    let message = Message::Propose(zab::Proposal {
+        epoch: Epoch(1),
+        after: z(1, 2),
+        entry: zab::Entry { zxid, txn },
+    });
+    let (src, dst) = (LEADER, s(1));
+    sim.cluster.deliver(&Envelope { src, dst, message });
+    write(&mut sim, 3);
+    sim.until("the learner has the real writes", |sim| {
+        sim.cluster.delivered(s(1)) == [1, 2, 3]
+    });
+}
+
+#[test]
 fn learner_fetches_a_gap_before_the_next_heartbeat() {
     for learner in [1, 4] {
         let mut sim = ensemble();

@@ -346,7 +346,7 @@ const UNDETECTABLE: [Mutant; 32] = [
     Mutant::LinkChangeStepsDown,
     Mutant::StalledDiskLeads,
     Mutant::LateVoterIgnored,
-    Mutant::TransferWaitsForSuccessor,
+    Mutant::OnlySuccessorStands,
     Mutant::EpochBelowRound,
     Mutant::RemovedGivesNoSupport,
     Mutant::LaterPromiseIgnored,

@@ -503,6 +503,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "strict",
         "alone",
         "links",
+        "health",
         "progress",
         "unbounded",
         "service",

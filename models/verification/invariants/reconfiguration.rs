@@ -102,7 +102,7 @@ pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// A quorum of the new membership has the activation on disk, so no election needs the old
 /// membership. If the leader's learners were a quorum of the new membership, so are those of them
 /// that count in a discovery.
-pub fn reconfiguration_survives_leader<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+pub fn reconfig_survives_leader<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for proposal in acknowledged(e) {
         let (name, next) = (entry::<P>(proposal.entry), &proposal.next);
         let mut later = e

@@ -412,7 +412,7 @@ impl<P: Payload> Hooks<P> for Mutant {
 
     fn learner_log_limit(&self, real: usize) -> usize {
         match self {
-            Self::LogKeptForStalledLearner => usize::MAX,
+            Self::UnlimitedLearnerLog => usize::MAX,
             _ => real,
         }
     }
@@ -508,7 +508,7 @@ impl<P: Payload> Hooks<P> for Mutant {
     }
 
     fn declines_leadership(&self, real: bool, state: &State<P>) -> bool {
-        real || (*self == Self::TransferWaitsForSuccessor && state.yields)
+        real || (*self == Self::OnlySuccessorStands && state.yields)
     }
 
     fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch {

@@ -81,9 +81,6 @@ pub const SUBJECTS: &[Subject] = &[
         files: &[
             "src/peer/transport/**",
             "src/peer/link_layer/mod.rs",
-            "src/peer/link_layer/send_filter.rs",
-            "src/peer/link_layer/gap_repair.rs",
-            "src/peer/resend.rs",
         ],
         suites: TRANSPORT_SUITES,
     },
@@ -145,7 +142,6 @@ const TRANSPORT_SUITES: &[Suite] = &[
         arguments: &[
             "transport::",
             "link_layer::",
-            "resend::",
             "--skip",
             FLOODS[0],
             "--skip",

@@ -129,7 +129,7 @@ fn health_scenarios_detect_their_mutants() {
     for (name, mutant) in [
         ("first-save-hangs", Mutant::StalledDiskLeads),
         ("hung-leader-is-replaced", Mutant::StalledDiskLeads),
-        ("successor-hangs", Mutant::TransferWaitsForSuccessor),
+        ("successor-hangs", Mutant::OnlySuccessorStands),
         ("third-server-is-admitted", Mutant::LateVoterIgnored),
     ] {
         let scenario = super::SCENARIOS
