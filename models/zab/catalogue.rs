@@ -154,6 +154,8 @@ const REPLACED_DISK_INVARIANTS: &[&str] = &["leadership1", "leadership2", "histo
 /// Additional invariants that hold after one server has run standalone.
 const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
 
+const JOINING_INVARIANTS: &[&str] = &["reconfig_survives_leader"];
+
 /// The invariants of flow control, and those that it could break.
 const PROGRESS_INVARIANTS: &[&str] = &[
     "retained_log_bounded",
@@ -354,7 +356,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 1, 3),
             Bounds::new(2, 2, 0, 0).with_reconfiguration(2, 1, 3),
         ],
-        invariants: &[DISK_FAULT_INVARIANTS, &["reconfig_survives_leader"]],
+        invariants: &[DISK_FAULT_INVARIANTS, JOINING_INVARIANTS],
     },
     Spec {
         setting: BOOTSTRAP,

@@ -26,7 +26,7 @@ impl World {
 }
 
 impl Machine {
-    /// Checks that the directory of this stopped machine is valid and ends at `last`.
+    /// Checks that the directory of this stopped machine is valid and reaches `last`.
     fn examine(&self, last: Zxid) -> Result<(), String> {
         let config = self.configure();
         let layout = storage::Layout::from(&config);
@@ -49,7 +49,9 @@ impl Machine {
         // ZooKeeper starts only if these epochs are in order.
         let epochs = [last.epoch(), storage.current_epoch, storage.accepted_epoch];
         let own = storage.history.last_zxid();
-        if own == last && epochs.is_sorted() {
+        // While the servers stop, the leader may still propose a transaction for the TTL znodes.
+        let is_complete = own >= last && own.epoch() == last.epoch();
+        if is_complete && epochs.is_sorted() {
             return Ok(());
         }
         Err(format!(
