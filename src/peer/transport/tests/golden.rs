@@ -297,9 +297,18 @@ fn messages() -> Vec<PeerMsg> {
             ticks_ago: 1,
         },
         PeerMsg::DeclineLeadership { epoch: EPOCH },
+        PeerMsg::LeaderAddress {
+            shown: client_address("0.0.0.0"),
+            used: client_address("10.0.0.1"),
+        },
     ];
     let zab = zab_messages().into_iter().map(PeerMsg::Zab);
     zab.chain(forwards).chain(others).collect()
+}
+
+fn client_address(host: &str) -> members::Address {
+    let (host, port) = (host.to_owned(), 2181);
+    members::Address::Clients(members::Endpoint { host, port })
 }
 
 fn datagrams() -> Vec<Vec<u8>> {
