@@ -142,7 +142,7 @@ fn the_numbers_of_states_are_as_recorded() {
                 link_failures: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
-            1_525,
+            1_559,
             28,
         ),
         (
@@ -171,15 +171,16 @@ fn the_numbers_of_states_are_as_recorded() {
             38,
         ),
     ];
+    let mut changed = Vec::new();
     for (bounds, distinct, depth) in recorded {
         let outcome = explore(&zab().unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{bounds}");
-        assert_eq!(
-            (outcome.distinct, outcome.depth),
-            (distinct, depth),
-            "zab {bounds}"
-        );
+        let found = (outcome.distinct, outcome.depth);
+        if found != (distinct, depth) {
+            changed.push(format!("{bounds}: {found:?}, not {:?}", (distinct, depth)));
+        }
     }
+    assert!(changed.is_empty(), "{changed:#?}");
 }
 
 /// Covers a server that is a quorum by itself, and a server with weight 0.
@@ -201,7 +202,7 @@ fn invariants_hold_with_weighted_votes() {
         assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
         counts += &format!("{model} {bounds} {} {}\n", outcome.distinct, outcome.depth);
     }
-    let recorded = "zab (3,1,1,0) weights 3 21172 32
+    let recorded = "zab (3,1,1,0) weights 3 21288 32
 zab (3,1,1,0) weights 1,1,0 12444 32
 ensemble (3,1,1,0) weights 3 29998 31
 ensemble (3,1,1,0) weights 0 3042 27

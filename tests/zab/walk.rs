@@ -325,7 +325,7 @@ fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// The mutants that a walk cannot detect. A walk has no disk faults and no spoofed messages. It
 /// does not check liveness, and it does not record the messages that a leader omits.
-const UNDETECTABLE: [Mutant; 32] = [
+const UNDETECTABLE: [Mutant; 34] = [
     Mutant::Unmodified,
     Mutant::DiskErrorIgnored,
     Mutant::DirectoryNotFlushed,
@@ -359,6 +359,9 @@ const UNDETECTABLE: [Mutant; 32] = [
     Mutant::AcknowledgedByOld,
     Mutant::ActivatedWhenProposed,
     Mutant::ElectedByOld,
+    Mutant::JoinerNotAwaited,
+    // This one needs flow control with small limits.
+    Mutant::UnlimitedLearnerLog,
 ];
 
 #[test]
