@@ -152,6 +152,14 @@ fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
         let mut violated = violated_by(mutant_named(mutant), SMALL);
         violated.extend(violated_by(mutant_named(mutant), SLOW));
         for (id, _) in rows.iter().filter(|(_, by)| *by == mutant) {
+            if !violated.contains(id) {
+                // The mutant violates other lemmas in an earlier batch.
+                let report = run(Options {
+                    mutant: mutant_named(mutant),
+                    ..Options::of(SMALL)
+                });
+                violated.extend(report.violations.into_keys());
+            }
             assert!(
                 violated.contains(id),
                 "{mutant} breaks {violated:?}, not {id}"

@@ -89,7 +89,10 @@ pub const ALL: &[Case] = &[
         )
         .violates("reconfig_survives_leader"),
     case("acknowledged_while_joint", Mutant::AcknowledgedWhileJoint)
-        .within("joining", REPLACE_ONE_VOTER)
+        .within(
+            "joining",
+            Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
+        )
         .violates("reconfig_survives_leader"),
     case("no_new_epoch", Mutant::NoNewEpoch)
         .within("zab", Bounds::new(3, 0, 1, 0))

@@ -354,7 +354,7 @@ fn reductions_preserve_counterexample_lengths() {
     println!("{compared} of {} were compared", cases.len());
     assert_eq!(
         (compared, cases.len()),
-        (51, 70),
+        (61, 81),
         "the others have too many states"
     );
 }

@@ -5,7 +5,7 @@ use crate::unbounded::model::{SearchCache, spec};
 use crate::unbounded::quotient::Retain;
 use crate::unbounded::{Unbounded, unmodified};
 use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
-use crate::zab::model::Action;
+use crate::zab::model::{Action, Environment};
 use crate::zab::state::{Budget, HashSums, Inbox, Process, World, Writes};
 use crate::zab::{catalogue, transaction};
 use search::engine::{self, End, Expand, Limits, Progress};
@@ -13,9 +13,9 @@ use search::intern::fingerprint;
 use stateright::Model;
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
-use types::{Round, Zxid};
+use types::{Epoch, Round, Zxid};
 use verification::invariants::Record;
-use zab::{Entry, History, Lineage, Message, Role, Snapshot, Storage};
+use zab::{Entry, History, Lineage, Message, Role, Snapshot, Stage, Storage};
 
 /// Explores a model and returns one state for each value of `key`.
 fn one_of_each<M>(model: &M, key: impl Fn(&World) -> u64 + Sync) -> Vec<World>
@@ -159,9 +159,41 @@ fn contains_outcomes_with_observers_and_reconfiguration() {
     assert_contained(replaced, 2);
 }
 
-/// Clears the fields of a server that only the election reads.
+/// Returns the highest epoch known to a prospective leader that has received no FollowerInfo. It
+/// comes from the leader's own promise or from the round of its election.
+fn epoch_from_election(process: &Process) -> Option<Epoch> {
+    let leader = process.state.as_ref()?.leading()?;
+    match leader.stage {
+        Stage::Discovery { highest } if leader.active.is_empty() => Some(highest),
+        _ => None,
+    }
+}
+
+/// Returns the action with which the oracle's server matches an action of `process`. A prospective
+/// leader learns the epoch of its election round from the first FollowerInfo instead.
+fn with_reported_epoch(oracle: &Environment, process: &Process, action: Action) -> Action {
+    let (Action::Deliver(by), Some(highest)) = (action, epoch_from_election(process)) else {
+        return action;
+    };
+    let mut envelope = (*by).clone();
+    if let Message::FollowerInfo(info) = &mut envelope.message {
+        info.accepted_epoch = info.accepted_epoch.max(highest);
+    }
+    Action::Deliver(oracle.intern_envelopes(smallvec::smallvec![envelope])[0])
+}
+
+/// Clears the fields of a server that only the election reads, and the epoch that a prospective
+/// leader has taken from its election round.
 fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
     let mut process = process.clone();
+    if let Some(known) = epoch_from_election(&process) {
+        let state = process.state.as_ref().expect("it is up");
+        let highest = state.storage().accepted_epoch;
+        assert!(known >= highest, "the round can only raise the epoch");
+        if let Some(Role::Leading(leader)) = process.role_mut() {
+            leader.stage = Stage::Discovery { highest };
+        }
+    }
     match process.role_mut() {
         Some(Role::Following(follower)) => follower.round = Round::default(),
         Some(Role::Leading(leader)) => leader.round = Round::default(),
@@ -172,7 +204,8 @@ fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
 }
 
 /// This refinement implies that invariants checked with the oracle also hold with the real
-/// election.
+/// election, if the check lets a FollowerInfo report any epoch. The unbounded model and the
+/// induction do.
 #[test]
 fn real_election_refines_the_oracle() {
     let replaced = budgets::Bounds {
@@ -209,7 +242,11 @@ fn real_election_refines_the_oracle() {
                     _ => matches!(action, Action::Finalize(_)),
                 };
                 let same = match leader {
-                    _ if !is_of_election => Some(action),
+                    _ if !is_of_election => Some(with_reported_epoch(
+                        &oracle,
+                        &world.server(step.server),
+                        action,
+                    )),
                     Some(leader) if before != after => {
                         elected += 1;
                         let server = step.server;

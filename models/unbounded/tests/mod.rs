@@ -225,6 +225,18 @@ impl Shadow<'_> {
         }
     }
 
+    /// Returns whether a server has lost its role in `world`, has rejoined the same epoch, and is
+    /// only delivering again what it has delivered in this run, where it has kept the role.
+    fn has_delivered(&self, world: &World, server: ServerId) -> bool {
+        let (Some(ours), Some(theirs)) = (self.world.state(server), world.state(server)) else {
+            return false;
+        };
+        self.lost.contains_key(&server)
+            && follows(&self.world, server) == follows(world, server)
+            && ours.serving()
+            && ours.committed() >= theirs.committed()
+    }
+
     /// Simulates step number `index` of the bounded run.
     fn follow(&mut self, run: &Run, index: usize, epoch_starts: &[EpochStart]) {
         let (action, after) = &run[index];
@@ -264,6 +276,7 @@ impl Shadow<'_> {
                 }
                 Message::FollowerInfo(_) | Message::AckEpoch(_) => {}
                 _ if after.server(server) == run[index - 1].1.server(server) => {}
+                Message::Commit(_) if self.has_delivered(after, server) => {}
                 _ => {
                     // Intern the same message in the unbounded model.
                     let again = smallvec::smallvec![(**by).clone()];
