@@ -30,9 +30,9 @@ fn checked(model: &str, bounds: Bounds, mutant: Mutant) -> ConvergenceModel {
 fn every_state_converges_within_the_recorded_rounds() {
     let recorded = [
         ("zab", Bounds::new(3, 1, 1, 0), 20),
-        ("ensemble", Bounds::new(2, 1, 1, 0), 12),
+        ("ensemble", Bounds::new(2, 1, 1, 0), 13),
         // In this configuration, a server waits for a better vote.
-        ("ensemble", Bounds::new(3, 1, 1, 0), 22),
+        ("ensemble", Bounds::new(3, 1, 1, 0), 23),
         ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 25),
     ];
     for (model, bounds, most) in recorded {

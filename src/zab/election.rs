@@ -133,8 +133,9 @@ impl<P: Payload> Step<'_, '_, P> {
                 // A peer that already follows our candidate has voted for it.
                 if round == own_round && leader == candidate {
                     self.add_supporter(peer);
-                } else if leader == self.me {
-                    // The peer has elected this server, which has since restarted or changed its vote.
+                } else if leader == self.me && round > own_round {
+                    // This server has restarted since the peer elected it. In any other round, its
+                    // vote informs the peer, and a notice could end the peer's next attempt.
                     self.send(peer, Message::Notice(Notice::NotLeading(None)));
                 }
                 StepOutcome::Handled

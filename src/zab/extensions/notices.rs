@@ -5,6 +5,7 @@
 //! Here a learner leaves when it receives one of these messages from its leader:
 //!
 //! * a vote that the leader cast after it was elected;
+//! * a vote of the same round for another candidate, which may need the learner's support;
 //! * [`Notice::NotLeading`], the response to a status message that the sender no longer expects.
 //!
 //! Conversely, a prospective leader takes no part in elections, and its learners may be unable to
@@ -82,7 +83,8 @@ impl<P: Payload> Step<'_, '_, P> {
                 self.send(peer, Message::Notice(response));
             }
             (Role::Leading(leader), Notice::Leading { round, .. })
-                if round > leader.round || !self.is_quorum_with_me(&leader.active) =>
+                if leader.is_overdue
+                    && (round > leader.round || !self.is_quorum_with_me(&leader.active)) =>
             {
                 self.give_way_to(peer);
             }
@@ -100,6 +102,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 // its own epoch, and has entered no round below the first one of that epoch since.
                 let has_left = match follower.epoch {
                     Some(epoch) => round >= Round::first(epoch),
+                    None if round == follower.round => self.is_needed_elsewhere(peer, notification),
                     None => round > follower.round,
                 };
                 if has_left {
@@ -114,7 +117,8 @@ impl<P: Payload> Step<'_, '_, P> {
                     }
                     _ => true,
                 };
-                if is_usable {
+                // Until it proposes an epoch, the leader loses nothing by joining the later round.
+                if is_usable && (leader.is_overdue || leader.epoch().is_none()) {
                     self.give_way_to(peer);
                 }
             }
@@ -122,11 +126,22 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
+    /// Learner: returns whether its `leader` has changed its vote to a candidate that may need this
+    /// server's support. Otherwise a new round would only interrupt the election of that candidate.
+    fn is_needed_elsewhere(&self, leader: ServerId, notification: &Notification) -> bool {
+        let PeerState::Looking(vote) = notification.peer_state else {
+            return false;
+        };
+        let supporters = ServerSet::of(leader).union(&ServerSet::of(vote.leader));
+        vote.leader != leader
+            && self.zab.reachable_voters(self.state).contains(vote.leader)
+            && !self.is_quorum(&supporters)
+    }
+
     /// Leader: abandons its attempt to become established, so that the voter `peer` can take part
-    /// in the next one. It does not interrupt an attempt that has just begun, or a state transfer.
+    /// in the next one. It does not interrupt a state transfer.
     fn give_way_to(&mut self, peer: ServerId) {
         let gives_way = self.is_establishing()
-            && self.leader().is_overdue
             && !self.needs_more_time()
             && self.is_voter(peer)
             && self.may_cooperate_with(peer);
@@ -140,8 +155,8 @@ impl<P: Payload> Step<'_, '_, P> {
         !self.is_unreachable(server) && !self.state.diverged.contains_key(&server)
     }
 
-    /// Leader: records that it may give way from now on. Most leaders are established by now, and
-    /// every voter can join an established leader.
+    /// Leader: records that it may give way in any phase from now on. Most leaders are established
+    /// by now, and every voter can join an established leader.
     pub(crate) fn on_overdue_timeout(&mut self) -> StepOutcome {
         if !self.state.is_leading() {
             return StepOutcome::Ignored(Ignored::Obsolete);
