@@ -7,7 +7,7 @@ use types::quorum::ServerSet;
 use types::{Epoch, Round};
 use zab::{
     DiskHealth, ElectionReason, Ignored, Message, Msg, Notice, Notification, PeerState, Role,
-    StepOutcome, Timer,
+    StepOutcome, Timer, Vote,
 };
 
 const STALLED: Msg<Numbers> = Msg::Disk(DiskHealth::Stalled);
@@ -190,6 +190,60 @@ fn elected_server_that_restarts_in_an_earlier_round_releases_its_followers() {
                 .all(|notice| starts(&cluster.deliver(notice), Timer::Abandon))
         );
     }
+}
+
+/// Returns the vote of a LOOKING server.
+fn vote_of(cluster: &Cluster, id: u8) -> Vote {
+    let Role::Looking(election) = cluster.state(s(id)).role() else {
+        panic!("server {id} is LOOKING");
+    };
+    election.vote
+}
+
+fn in_first_round(peer_state: PeerState) -> Message<Numbers> {
+    let round = Round::first(Epoch(0));
+    Message::Notification(Notification { round, peer_state })
+}
+
+#[test]
+fn follower_of_an_outvoted_server_leaves_only_if_the_candidate_may_need_it() {
+    for (size, links, leaves) in [
+        (5, &[2, 3][..], true),
+        (5, &[2, 4], false),
+        (3, &[2, 3], false),
+    ] {
+        let mut cluster = Cluster::new(config(size, 0));
+        for id in 1..=3 {
+            cluster.start(s(id));
+        }
+        let [own, better] = [2, 3].map(|id| PeerState::Looking(vote_of(&cluster, id)));
+        cluster.input(s(1), Msg::Links(set(links)));
+        let leading = PeerState::Leading { established: false };
+        send(&mut cluster, 2, 1, in_first_round(leading));
+        for (vote, expected) in [(own, false), (better, leaves)] {
+            let effects = send(&mut cluster, 2, 1, in_first_round(vote));
+            assert_eq!(
+                starts(&effects, Timer::Abandon),
+                expected,
+                "{size} {links:?}"
+            );
+        }
+
+        send(&mut cluster, 3, 2, in_first_round(better));
+        let following = in_first_round(PeerState::Following(s(2)));
+        assert!(send(&mut cluster, 1, 2, following).sent.is_empty());
+    }
+}
+
+#[test]
+fn prospective_leader_without_an_epoch_gives_way_to_a_later_round_at_once() {
+    let mut cluster = Cluster::new(config(3, 0));
+    cluster.start(s(3));
+    let vote = in_first_round(PeerState::Looking(vote_of(&cluster, 3)));
+    send(&mut cluster, 1, 3, vote);
+    cluster.fire(s(3), Timer::Finalize);
+    let effects = send(&mut cluster, 1, 3, asking(Round::first(Epoch(5))));
+    assert!(starts(&effects, Timer::Abandon));
 }
 
 #[test]

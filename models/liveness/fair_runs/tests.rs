@@ -62,7 +62,7 @@ fn sizes(outcome: Outcome) -> [usize; 3] {
 fn unmodified_protocol_is_live() {
     assert_eq!(
         sizes(report(Mutant::Unmodified, None)),
-        [1_082, 190_316, 645_931]
+        [1_082, 181_224, 616_896]
     );
 }
 
@@ -102,7 +102,7 @@ fn with_elections(mutant: Mutant, max_states: Option<usize>) -> Outcome {
 #[test]
 fn unmodified_protocol_is_live_with_the_real_election() {
     let outcome = with_elections(Mutant::Unmodified, None);
-    assert_eq!(sizes(outcome), [119_410, 175_863, 1_559_794]);
+    assert_eq!(sizes(outcome), [99_556, 148_765, 1_287_619]);
 }
 
 /// Covers ZOOKEEPER-1419, ZOOKEEPER-1514, ZOOKEEPER-3769 and ZOOKEEPER-975.
