@@ -524,9 +524,12 @@ impl<'a> RoundRunner<'a> {
             pending_saves: true,
             on_handled: &|_, _, _| {},
         };
-        let handle = |input| match self.hangs {
-            true => Some(hung.handle(process, &[input])?.0),
-            false => Some(model.handle(id, process, &[input])?.0),
+        let handle = |input| {
+            if self.hangs {
+                Some(hung.handle(process, &[input])?.0)
+            } else {
+                Some(model.handle(id, process, &[input])?.0)
+            }
         };
         let step = match event {
             Event::Start => model.start(id, &process.disk),

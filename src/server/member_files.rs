@@ -46,13 +46,13 @@ impl Record {
         };
         let record = serde_json::from_slice(&bytes).map_err(|error| error.to_string());
         let is_empty = |one: &Move| one.to == Address::Peers(Vec::new());
-        let record =
-            record.and_then(
-                |record: Self| match record.moves.as_slice().iter().any(is_empty) {
-                    true => Err("a server has no peer address".to_owned()),
-                    false => Ok(record),
-                },
-            );
+        let record = record.and_then(|record: Self| {
+            if record.moves.as_slice().iter().any(is_empty) {
+                Err("a server has no peer address".to_owned())
+            } else {
+                Ok(record)
+            }
+        });
         record.unwrap_or_else(|error| {
             tracing::warn!(file = %path.display(), %error, "ignoring corrupt address record; using the addresses in the configuration file");
             Self::default()

@@ -114,9 +114,12 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
         let (broadcast, committed) = (self.broadcast(), self.state.committed);
-        let acked = |id: ServerId| match id == self.me {
-            true => Some(self.state.durable.last_zxid),
-            false => broadcast.acked.get(&id).copied(),
+        let acked = |id: ServerId| {
+            if id == self.me {
+                Some(self.state.durable.last_zxid)
+            } else {
+                broadcast.acked.get(&id).copied()
+            }
         };
         let mut receivers = self.transfer_peers().iter();
         if receivers.any(|peer| acked(peer) < Some(committed)) {
