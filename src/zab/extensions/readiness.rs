@@ -126,7 +126,8 @@ mod tests {
     #[test]
     fn membership_waits_only_for_running_servers_that_it_depends_on() {
         use Readiness::{CatchingUp, NoQuorum, Ready};
-        let cases: [(&[u8], &[u8], &[u8], Readiness); 9] = [
+        type Ids = &'static [u8];
+        let cases: [(Ids, Ids, Ids, Readiness); 9] = [
             (&[1, 2], &[1], &[], NoQuorum),
             (&[1, 2], &[1], &[2], CatchingUp),
             (&[1, 2], &[1, 2], &[2], CatchingUp),
