@@ -123,14 +123,14 @@ mutants! {
         VotesForUnreachable,
         /// A server leaves its role whenever any of its links changes.
         LinkChangeStepsDown,
-/// A server whose disk is stalled remains a candidate, and keeps leading.
-StalledDiskLeads,
-/// A prospective leader waits for initLimit although another voter cannot join it.
-LateVoterIgnored,
-/// During a leadership transfer, no server except the successor is a candidate.
-OnlySuccessorStands,
-/// A prospective leader may propose an epoch that one of its voters has already accepted.
-EpochBelowRound,
+        /// A server whose disk is stalled remains a candidate, and keeps leading.
+        StalledDiskLeads,
+        /// A prospective leader waits for initLimit although another voter cannot join it.
+        LateVoterIgnored,
+        /// During a leadership transfer, no server except the successor is a candidate.
+        OnlySuccessorStands,
+        /// A prospective leader may propose an epoch that one of its voters has already accepted.
+        EpochBelowRound,
         /// A server that leaves its role truncates its history to its commit point.
         TruncateToCommitted,
         /// A server that its own history has removed from the voters supports no candidate,
@@ -140,8 +140,8 @@ EpochBelowRound,
         ReportCountsAsAck,
         /// The leader counts acknowledgements from earlier epochs.
         StaleAckCounts,
-/// The leader keeps every transaction that an active learner has not acknowledged, without a limit.
-UnlimitedLearnerLog,
+        /// The leader keeps every transaction that an active learner has not acknowledged.
+        UnlimitedLearnerLog,
 
         // The following mutants reproduce historical bugs; see `spec/bugs.md`.
 

@@ -36,7 +36,7 @@ const UNBOUNDED_STATES: &str = "30000";
 
 /// The arguments of each run, longest run first. Each run uses one thread, because concurrent
 /// threads would lose counts.
-const RUNS: [&[&str]; 12] = [
+const RUNS: [&[&str]; 16] = [
     &["run", "zab"],
     &["run", "unbounded"],
     &["live", "zab"],
@@ -45,6 +45,10 @@ const RUNS: [&[&str]; 12] = [
     &["run", "replaced"],
     &["run", "joining"],
     &["run", "alone"],
+    &["run", "bootstrap"],
+    &["run", "strict"],
+    &["run", "progress"],
+    &["live", "health"],
     &["live", "ensemble"],
     &["live", "election"],
     &["live", "replaced"],
