@@ -399,7 +399,10 @@ pub const ALL: &[Spec] = &[
     Spec {
         setting: HEALTH,
         about: "all four phases, with right or wrong reports about disks and transfers",
-        bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
+        bounds: &[
+            Bounds::new(3, 1, 0, 0).with(LINK_FAILURE),
+            Bounds::new(3, 0, 1, 0),
+        ],
         invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
     },
     Spec {

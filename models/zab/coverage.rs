@@ -47,7 +47,6 @@ named! {
         Inform => "Inform",
         Fetch => "Fetch",
         Reject => "Reject",
-        Notice => "Notice",
         Saved => "saved",
         Write => "client write",
         Snapshot => "snapshot",
@@ -107,7 +106,8 @@ impl Input {
 
     fn of_message(message: &Message<Writes>) -> Self {
         match message {
-            Message::Notification(_) => Self::Notification,
+            // A notice only starts a timer, which does not count as an effect.
+            Message::Notification(_) | Message::Notice(_) => Self::Notification,
             Message::FollowerInfo(_) => Self::FollowerInfo,
             Message::NewEpoch(_) => Self::NewEpoch,
             Message::AckEpoch(_) => Self::AckEpoch,
@@ -123,7 +123,6 @@ impl Input {
             Message::Inform(_) => Self::Inform,
             Message::Fetch(_) => Self::Fetch,
             Message::Reject(_) => Self::Reject,
-            Message::Notice(_) => Self::Notice,
         }
     }
 
