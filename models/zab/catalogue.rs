@@ -386,8 +386,10 @@ pub const ALL: &[Spec] = &[
     Spec {
         setting: ALONE,
         about: "the model zab, with one server that runs standalone for a while",
-        // With a timeout, this search has not been seen to finish. See `spec/10-lineage.md`.
-        bounds: &[Bounds::new(3, 2, 0, 0).with(WIPE)],
+        bounds: &[
+            Bounds::new(3, 2, 0, 0).with(WIPE),
+            Bounds::new(3, 1, 1, 0).with(WIPE),
+        ],
         invariants: &[DISK_FAULT_INVARIANTS, STANDALONE_INVARIANTS],
     },
     Spec {

@@ -122,11 +122,11 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let (follower, storage) = (self.follower(), &self.state.storage);
         let summary = self.reported_summary();
-        // In the paper, every learner sends its whole history. Here, only a learner that is ahead
         let is_ahead = summary > follower.leader_summary;
         if is_ahead && self.state.congested.contains(follower.leader) {
             return; // The previous copy of the history is still in transit.
         }
+        // In the paper, every learner sends its whole history. Here, only a learner that is ahead
         // of the leader sends data, and usually only the transactions that the leader lacks.
         let newer = is_ahead.then(|| {
             let history = &storage.history;
@@ -186,17 +186,8 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(leader) = self.state.leading() else {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
-        if leader.epoch().is_none() && self.state.diverged.contains_key(&peer) {
-            // The peer has forgotten the rejection, and only NewEpoch repeats the comparison. If it
-            // did not count, it could wait for an epoch that this leader never proposes.
-            self.state.to_mut().diverged.remove(&peer);
-            return self.on_follower_info(peer, info);
-        }
         if self.state.diverged.contains_key(&peer) {
-            // A rejected peer does not count. Its history may have been replaced since, and its
-            // response to NewEpoch will show that.
-            self.announce_epoch(ServerSet::of(peer));
-            return StepOutcome::Ignored(Ignored::Diverged);
+            return self.on_rejected_learner(peer, info.accepted_epoch);
         }
         // The accepted epoch of a non-voter is irrelevant, because no quorum needs its promise.
         let is_voter = self.is_voter(peer);

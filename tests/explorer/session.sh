@@ -64,12 +64,6 @@ dump "$url@8"
 expect 'role="status">a client sends a write to leader 1' "an earlier state of the path"
 expect "server 2 receives Propose(epoch 1, 1.1=w1 after 0) from server 1" "the steps enabled in that state"
 
-dump "http://localhost:$PORT/stateright#/steps/0/0"
-expect "zab (3,1,1,0), mutant keep_own_history</span>" "the name of the model in stateright's own explorer"
-expect 'class="path-list" start="0"' "steps with the same numbers there"
-
-# With keep_own_history, the search does not finish. See the model `alone` in spec/10-lineage.md.
-load zab mutants gap_accepted
 python3 -c 'import sys, urllib.request as web; web.urlopen(web.Request(sys.argv[1], method="POST"))' "http://localhost:$PORT/.search"
 for _ in 1 2 3 4 5 6 7 8 9 10; do
     dump "$url"
@@ -77,6 +71,10 @@ for _ in 1 2 3 4 5 6 7 8 9 10; do
     sleep 1
 done
 expect ">counterexample</a>" "a link to the result of the search"
+
+dump "http://localhost:$PORT/stateright#/steps/0/0"
+expect "zab (3,1,1,0), mutant keep_own_history</span>" "the name of the model in stateright's own explorer"
+expect 'class="path-list" start="0"' "steps with the same numbers there"
 
 load ensemble bugs zk975
 expect "server 3</text>" "the diagram's lane for each server"

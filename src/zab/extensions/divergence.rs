@@ -176,6 +176,27 @@ impl<P: Payload> Step<'_, '_, P> {
         self.exclude(peer, summary, rejection.divergence)
     }
 
+    /// Leader: handles the FollowerInfo of a rejected peer, which does not count toward a quorum.
+    ///
+    /// The peer may have restarted and forgotten the rejection, or its history may have been
+    /// replaced. NewEpoch makes it compare the histories again. The leader proposes an epoch even
+    /// if only rejected peers complete its quorum, because they would otherwise keep electing it.
+    pub(crate) fn on_rejected_learner(&mut self, peer: ServerId, accepted: Epoch) -> StepOutcome {
+        let leader = self.leader();
+        if let Stage::Discovery { highest } = leader.stage
+            && self.is_quorum_with_me(&leader.active.union(&self.rejected_peers()))
+        {
+            self.propose_epoch(highest.max(accepted));
+            return StepOutcome::Handled;
+        }
+        self.announce_epoch(ServerSet::of(peer));
+        StepOutcome::Ignored(Ignored::Diverged)
+    }
+
+    fn rejected_peers(&self) -> ServerSet {
+        self.state.diverged.keys().copied().collect()
+    }
+
     /// Records that `peer` has diverged, and steps down if the current role depends on it.
     fn exclude(
         &mut self,
@@ -189,7 +210,7 @@ impl<P: Payload> Step<'_, '_, P> {
             summary,
             round: state.role.round(),
         };
-        state.diverged.insert(peer, diverged);
+        let is_new = state.diverged.insert(peer, diverged).is_none();
         let needs_peer = match &mut state.role {
             Role::Looking(_) => false,
             Role::Following(follower) => follower.leader == peer,
@@ -204,10 +225,12 @@ impl<P: Payload> Step<'_, '_, P> {
                         broadcast.acked.remove(&peer);
                     }
                 }
-                let rejected: ServerSet = state.diverged.keys().copied().collect();
-                let remaining = self.voter_config().voters().difference(&rejected);
+                let voters = self.voter_config().voters();
+                // If the leader was elected in spite of an earlier rejection, stepping down could
+                // repeat the same election without a pause.
+                let is_futile = is_new && !self.is_quorum(&voters.difference(&self.rejected_peers()));
                 // The timeout of a rejected peer has no effect, so check the quorum here.
-                !self.is_quorum(&remaining) || (was_active && self.has_lost_quorum())
+                is_futile || (was_active && self.has_lost_quorum())
             }
         };
         if needs_peer {

@@ -231,3 +231,25 @@ fn server_steps_down_if_its_role_needs_the_rejected_peer() {
     let rejected: ServerSet = server.state.diverged.keys().copied().collect();
     assert_eq!(rejected, set(&[2, 3]));
 }
+
+/// A leader that forgot the rejection or stepped down again could start epochs in an endless loop.
+#[test]
+fn leader_that_only_rejected_peers_follow_proposes_one_epoch() {
+    let mut server = rejecting_2();
+    let _ = exclude(&mut server, 3);
+    server.step().lead(round(4));
+    let mut receive_follower_info = || {
+        let accepted_epoch = Epoch(5);
+        let info = crate::FollowerInfo { accepted_epoch };
+        let _ = server.step().on_follower_info(ServerId(2), info);
+        let is_new_epoch = |message: &Message<_>| matches!(message, Message::NewEpoch(_));
+        let has_sent_epoch = server.sent().any(is_new_epoch);
+        let _ = server.step().on_saved(1);
+        has_sent_epoch
+    };
+    assert!(!receive_follower_info(), "the promise is not durable yet");
+    assert!(receive_follower_info());
+    assert_eq!(server.state.diverged.len(), 2);
+    assert_eq!(exclude(&mut server, 2), StepOutcome::Handled);
+    assert_eq!(server.state.epoch(), Some(Epoch(6)));
+}
