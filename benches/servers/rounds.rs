@@ -12,6 +12,9 @@ pub struct Rounds<T>(Vec<Vec<T>>);
 
 impl<T> Rounds<T> {
     /// Measures each ensemble `count` times. Each round starts with a different ensemble.
+    ///
+    /// A failure of the first ensemble, which is this build, is an error. A failed measurement of
+    /// another one is reported and repeated once, so that one lost request does not end a long run.
     pub fn of(
         ensembles: &[Ensemble],
         count: u16,
@@ -21,8 +24,15 @@ impl<T> Rounds<T> {
         for round in 0..usize::from(count) {
             for turn in 0..ensembles.len() {
                 let index = (round + turn) % ensembles.len();
-                let named = |error| format!("{}: {error}", ensembles[index].name());
-                samples[index].push(measure(&ensembles[index]).map_err(named)?);
+                let ensemble = &ensembles[index];
+                let attempt = || measure(ensemble).map_err(|e| format!("{}: {e}", ensemble.name()));
+                samples[index].push(match attempt() {
+                    Err(error) if index > 0 => {
+                        eprintln!("{error}; repeating the measurement");
+                        attempt()?
+                    }
+                    result => result?,
+                });
             }
         }
         Ok(Self(samples))
