@@ -3,8 +3,8 @@
 //! Spec: `spec/0-assumptions.md`.
 
 use crate::extensions::bootstrap::Bootstrap;
-use crate::history::Payload;
 use crate::hooks::Hooks;
+use history::Payload;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::ServerId;

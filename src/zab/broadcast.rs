@@ -18,13 +18,13 @@
 //! Spec: `spec/4-broadcast.md`.
 
 use crate::actor::Timer;
-use crate::history::{Entry, Payload};
 use crate::message::{Ack, Commit, Inform, Message, Proposal};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::retransmission::Window;
 use crate::state::Broadcast;
 use crate::step::Step;
+use history::{Entry, Payload};
 use types::{Epoch, ServerId, Zxid};
 
 /// The leader's side of broadcast.

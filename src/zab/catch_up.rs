@@ -14,11 +14,11 @@
 //! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D136 in `spec/deviations.toml`.
 
 use crate::actor::{FlowControl, Timer, Zab};
-use crate::history::{Entry, Payload};
 use crate::message::{Fetch, Message};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
+use history::{Entry, Payload};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use types::{Epoch, ServerId, Zxid};

@@ -4,14 +4,13 @@
 //! Spec: `spec/1-election.md` to `spec/4-broadcast.md`.
 
 use crate::actor::{Out, Timer, Zab};
-use crate::history::Payload;
 use crate::message::{Message, Msg};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
-use crate::storage::{StateSummary, Storage};
 use crate::vote::{Election, Vote};
+use history::{Payload, StateSummary, Storage};
 use stateright::actor::{Actor, Id};
 use std::borrow::Cow;
 use types::{Round, ServerId, Zxid};

@@ -18,14 +18,13 @@
 
 use crate::actor::{Elections, Timer, Zab};
 use crate::extensions::disk_health::DiskHealth;
-use crate::history::Payload;
 use crate::message::{Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
-use crate::storage::StateSummary;
 use crate::vote::{Election, Notification, PeerState, Penalty, Vote};
+use history::{Payload, StateSummary};
 use std::cmp::Ordering;
 use types::{Round, ServerId};
 

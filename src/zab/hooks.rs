@@ -7,15 +7,15 @@
 //!
 //! You do not need this module to understand the protocol.
 
-use crate::extensions::lineage::{Divergence, Lineage};
-use crate::extensions::membership::VoterConfig;
-use crate::history::{Difference, History, Payload};
 use crate::message::Proposal;
 use crate::outcome::StepOutcome;
 use crate::state::{Broadcast, State};
 use crate::step::Step;
-use crate::storage::{DiskState, DurableMark, StateSummary, Storage};
 use crate::vote::Vote;
+use history::{
+    Difference, DiskState, Divergence, DurableMark, History, Lineage, Payload, StateSummary,
+    Storage, VoterConfig,
+};
 use std::any::Any;
 use std::fmt::Debug;
 use types::quorum::{Membership, ServerSet};

@@ -164,12 +164,9 @@ mod step;
 
 // Data types.
 pub mod display;
-mod entries;
-mod history;
 mod message;
 mod outcome;
 mod state;
-mod storage;
 mod vote;
 
 #[cfg(test)]
@@ -178,10 +175,8 @@ mod testing;
 pub use actor::{Config, Elections, FlowControl, Out, Timer, Zab};
 pub use extensions::bootstrap::{Bootstrap, Contact, Search};
 pub use extensions::disk_health::DiskHealth;
-pub use extensions::lineage::{self, Divergence, EnsembleId, EpochRecord, Lineage};
-pub use extensions::membership::{Change, VoterConfig};
 pub use extensions::readiness::Readiness;
-pub use history::{Difference, Entry, History, Payload, Snapshot, retained};
+pub use history::*;
 pub use message::{
     Ack, AckEpoch, Commit, Fetch, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice,
     Proposal, Rejection, SyncStep,
@@ -189,5 +184,4 @@ pub use message::{
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{Broadcast, Diverged, Follower, Leader, Report, Role, Stage, State};
 pub use step::Step;
-pub use storage::{DiskState, DurableMark, StateSummary, Storage};
 pub use vote::{Election, Notification, PeerState, Penalty, Vote};

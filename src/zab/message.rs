@@ -9,10 +9,8 @@
 
 use crate::extensions::bootstrap::Contact;
 use crate::extensions::disk_health::DiskHealth;
-use crate::extensions::lineage::{Divergence, Lineage};
-use crate::history::{Difference, Entry, Payload, Snapshot};
-use crate::storage::{DiskState, StateSummary};
 use crate::vote::Notification;
+use history::{Difference, DiskState, Divergence, Entry, Lineage, Payload, Snapshot, StateSummary};
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};

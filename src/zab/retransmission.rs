@@ -9,12 +9,12 @@
 //! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
-use crate::history::Payload;
 use crate::message::{Fetch, FollowerInfo, Inform, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Role, Stage};
 use crate::step::Step;
+use history::Payload;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 

@@ -8,12 +8,13 @@
 use crate::catch_up::Inflow;
 use crate::extensions::bootstrap::Search;
 use crate::extensions::disk_health::DiskHealth;
-use crate::extensions::lineage::{Divergence, HistoryId, Lineage};
-use crate::history::{Difference, Payload};
 use crate::message::AckEpoch;
 use crate::progress::Progress;
-use crate::storage::{DiskState, DurableMark, StateSummary, Storage};
 use crate::vote::Election;
+use history::lineage::HistoryId;
+use history::{
+    Difference, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use types::quorum::ServerSet;

@@ -18,15 +18,13 @@
 //! Spec: `spec/3-synchronization.md`.
 
 use crate::actor::Timer;
-use crate::extensions::lineage::EpochRecord;
 use crate::extensions::recovering::NOT_CAUGHT_UP;
-use crate::history::{Difference, History, Payload};
 use crate::message::{Message, NewLeader, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Broadcast, Stage};
 use crate::step::Step;
-use crate::storage::DiskState;
+use history::{Difference, DiskState, EpochRecord, History, Payload};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/1-election.md`.
 
-use crate::storage::StateSummary;
+use history::StateSummary;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;

@@ -7,6 +7,6 @@ for word; do
     before=$word
 done
 case "$crate" in
-types | zab | verification | search | explore | checker | check) exec "$@" -C instrument-coverage ;;
+types | history | zab | verification | search | explore | checker | check) exec "$@" -C instrument-coverage ;;
 *) exec "$@" -C instrument-coverage -C opt-level=0 ;;
 esac

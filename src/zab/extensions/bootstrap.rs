@@ -21,17 +21,16 @@
 //! Spec: `spec/15-bootstrap.md`. Departs from ZooKeeper: D121 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
-use crate::history::Payload;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
-use crate::storage::{DiskState, Storage};
 use crate::vote::PeerState;
+use history::{DiskState, Payload};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId, Zxid};
+use types::{ServerId, Zxid};
 
 /// The time limits of the search for an existing ensemble.
 ///
@@ -87,22 +86,6 @@ impl Search {
         } else {
             Self::Running { left, silent }
         }
-    }
-}
-
-impl<P: Payload> Storage<P> {
-    /// Returns whether this storage proves that an ensemble exists. It does if it has a
-    /// transaction, or if it records that an epoch was established.
-    pub fn has_data(&self) -> bool {
-        let was_established = self.disk_state == DiskState::Intact && self.current_epoch > Epoch(0);
-        was_established || self.history.last_zxid() > Zxid::ZERO
-    }
-
-    /// Returns whether the server is a full member of an ensemble or of an attempt to start one.
-    /// Until then, the bootstrap rule applies to it.
-    fn has_joined(&self) -> bool {
-        let has_begun = self.current_epoch > Epoch(0) || self.has_data();
-        has_begun && self.disk_state.has_all_promises(self.current_epoch)
     }
 }
 

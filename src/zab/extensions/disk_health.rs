@@ -21,11 +21,11 @@
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D140 in `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
-use crate::history::Payload;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
+use history::Payload;
 use serde::{Deserialize, Serialize};
 use types::ServerId;
 use types::quorum::ServerSet;

@@ -1,22 +1,21 @@
 //! Rejection of peers whose histories have diverged.
 //!
 //! Synchronization normally truncates a learner's history to match the leader's. If the
-//! [`lineage`](super::lineage) shows that this could discard acknowledged writes, the two servers
+//! [`lineage`](history::lineage) shows that this could discard acknowledged writes, the two servers
 //! reject each other instead. Neither votes for, follows or counts the other, and both report the
 //! divergence so that an operator can decide which data to keep. A rejected peer is readmitted when
 //! its history changes.
 //!
 //! Spec: `spec/10-lineage.md`.
 
-use super::lineage::{Divergence, HistoryId, Lineage, Reason};
-use crate::history::Payload;
 use crate::message::{Message, NewEpoch, Rejection};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Diverged, Role, Stage};
 use crate::step::Step;
-use crate::storage::StateSummary;
 use crate::vote::Vote;
+use history::lineage::{HistoryId, Reason};
+use history::{Divergence, Lineage, Payload, StateSummary};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
 
@@ -228,7 +227,8 @@ impl<P: Payload> Step<'_, '_, P> {
                 let voters = self.voter_config().voters();
                 // If the leader was elected in spite of an earlier rejection, stepping down could
                 // repeat the same election without a pause.
-                let is_futile = is_new && !self.is_quorum(&voters.difference(&self.rejected_peers()));
+                let is_futile =
+                    is_new && !self.is_quorum(&voters.difference(&self.rejected_peers()));
                 // The timeout of a rejected peer has no effect, so check the quorum here.
                 is_futile || (was_active && self.has_lost_quorum())
             }

@@ -7,10 +7,10 @@
 //!
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D88 in `spec/deviations.toml`.
 
-use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::Role;
 use crate::step::Step;
+use history::Payload;
 use std::time::Duration;
 
 /// The factor by which the wait for a better vote is longer if the best known candidate yields. The

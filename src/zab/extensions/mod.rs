@@ -7,10 +7,10 @@
 //!
 //! | problem | modules |
 //! | --- | --- |
-//! | Two servers have different transactions with the same zxid. | [`lineage`], [`divergence`] |
+//! | Two servers have different transactions with the same zxid. | [`divergence`] |
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
 //! | Empty servers could start a second ensemble. | [`bootstrap`] |
-//! | Servers are added or removed. | [`membership`], [`reconfiguration`], [`readiness`] |
+//! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
 //! | The best candidate cannot reach a quorum, or must not lead. | [`links`] |
 //! | A disk is slow or hangs. | [`disk_health`] |
 //! | An operator wants a different leader. | [`leadership_transfer`] |
@@ -21,9 +21,7 @@ pub mod bootstrap;
 pub mod disk_health;
 pub mod divergence;
 pub mod leadership_transfer;
-pub mod lineage;
 pub mod links;
-pub mod membership;
 pub mod notices;
 pub mod readiness;
 pub mod reconfiguration;

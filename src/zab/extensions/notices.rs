@@ -21,13 +21,13 @@
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
 use crate::actor::{Elections, Timer};
-use crate::history::Payload;
 use crate::message::{Ack, AckEpoch, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::Role;
 use crate::step::Step;
 use crate::vote::{Notification, PeerState};
+use history::Payload;
 use types::quorum::ServerSet;
 use types::{Round, ServerId};
 

@@ -15,13 +15,12 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`. Departs from ZooKeeper: D44 in `spec/deviations.toml`.
 
-use super::membership::{Change, VoterConfig};
 use crate::actor::Zab;
-use crate::history::{History, Payload};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
+use history::{Change, History, Payload, VoterConfig};
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 
@@ -112,5 +111,17 @@ impl<P: Payload> Step<'_, '_, P> {
             return self.step_down(ElectionReason::Removed);
         }
         StepOutcome::Handled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{PROPOSE_9, at, history};
+    use types::Zxid;
+
+    #[test]
+    fn last_change_ignores_ordinary_transactions() {
+        assert_eq!(history(&[1, PROPOSE_9, 3]).last_change(), at(2));
+        assert_eq!(history(&[1]).last_change(), Zxid::ZERO);
     }
 }

@@ -14,14 +14,12 @@
 //!
 //! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52, D122 in `spec/deviations.toml`.
 
-use super::lineage::Lineage;
 use crate::actor::Zab;
-use crate::history::{History, Payload};
 use crate::message::{AckEpoch, Message};
 use crate::mutant;
 use crate::state::{Report, Stage, State};
 use crate::step::Step;
-use crate::storage::DiskState;
+use history::{DiskState, History, Lineage, Payload};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 

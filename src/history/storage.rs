@@ -2,8 +2,8 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::extensions::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
-use crate::history::{History, Payload};
+use crate::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
+use crate::log::{History, Payload};
 use serde::{Deserialize, Serialize};
 use types::{Epoch, EpochId, ServerId, Zxid};
 
@@ -75,6 +75,20 @@ impl<P: Payload> Storage<P> {
         })
     }
 
+    /// Returns whether this storage proves that an ensemble exists. It does if it has a
+    /// transaction, or if it records that an epoch was established.
+    pub fn has_data(&self) -> bool {
+        let was_established = self.disk_state == DiskState::Intact && self.current_epoch > Epoch(0);
+        was_established || self.history.last_zxid() > Zxid::ZERO
+    }
+
+    /// Returns whether the server is a full member of an ensemble or of an attempt to start one.
+    /// Until then, the bootstrap rule (`spec/15-bootstrap.md`) applies to it.
+    pub fn has_joined(&self) -> bool {
+        let has_begun = self.current_epoch > Epoch(0) || self.has_data();
+        has_begun && self.disk_state.has_all_promises(self.current_epoch)
+    }
+
     /// Returns the id of this server's ensemble, or `None` while no id is binding.
     pub fn ensemble(&self) -> Option<EnsembleId> {
         self.history_id().ensemble()
@@ -103,7 +117,7 @@ impl<P: Payload> Default for Storage<P> {
 }
 
 /// Whether a disk holds everything that its server has ever promised and acknowledged. See
-/// [`recovering`](crate::extensions::recovering).
+/// `spec/10-lineage.md`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum DiskState {
     /// The disk holds everything, and an epoch has been established since the disk was new.
@@ -122,7 +136,7 @@ pub enum DiskState {
 impl DiskState {
     /// Returns whether a disk in this state holds all promises of its server. A new disk does once
     /// it has adopted an epoch without being classified as wiped.
-    pub(crate) fn has_all_promises(self, current_epoch: Epoch) -> bool {
+    pub fn has_all_promises(self, current_epoch: Epoch) -> bool {
         match self {
             Self::Intact => true,
             Self::New => current_epoch > Epoch(0),

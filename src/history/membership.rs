@@ -1,11 +1,11 @@
 //! The memberships that a history contains, and the voter configuration that follows from them.
 //!
 //! The result depends only on the history and, before its first membership, on the configured
-//! membership. [`reconfiguration`](super::reconfiguration) describes how the protocol uses it.
+//! membership. The protocol uses it to decide which servers form a quorum.
 //!
 //! Spec: `spec/9-reconfiguration.md`.
 
-use crate::history::{Entry, History, Payload};
+use crate::log::{Entry, History, Payload};
 use serde::{Deserialize, Serialize};
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
@@ -157,24 +157,12 @@ impl<P: Payload> History<P> {
     }
 
     /// Returns the zxid of the last membership change after the snapshot, or zero.
-    pub(crate) fn last_change(&self) -> Zxid {
+    pub fn last_change(&self) -> Zxid {
         self.changes().last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 
     /// Returns whether this history contains a membership, which overrides the configured one.
-    pub(crate) fn has_membership(&self) -> bool {
+    pub fn has_membership(&self) -> bool {
         self.membership_log.is_some()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{PROPOSE_9, at, history};
-
-    #[test]
-    fn last_change_ignores_ordinary_transactions() {
-        assert_eq!(history(&[1, PROPOSE_9, 3]).last_change(), at(2));
-        assert_eq!(history(&[1]).last_change(), Zxid::ZERO);
     }
 }

@@ -67,7 +67,7 @@ impl EpochRecord {
     }
 
     /// Returns whether this epoch may have the given id. A missing id matches any id.
-    pub(crate) fn may_have_id(&self, id: EpochId) -> bool {
+    pub fn may_have_id(&self, id: EpochId) -> bool {
         self.id == EpochId::NONE || id == EpochId::NONE || self.id == id
     }
 }
@@ -224,7 +224,7 @@ impl Lineage {
     }
 
     /// Returns the record of the epoch that wrote the transaction `zxid`, if it is known.
-    pub(crate) fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
+    pub fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
         self.records()
             .iter()
             .rev()

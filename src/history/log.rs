@@ -6,7 +6,7 @@
 //! Spec: `spec/0-assumptions.md`. Departs from ZooKeeper: D08 in `spec/deviations.toml`.
 
 use crate::entries::Entries;
-use crate::extensions::membership::{Change, MembershipLog};
+use crate::membership::{Change, MembershipLog};
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 use std::hash::Hash;

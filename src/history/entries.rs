@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::history::Entry;
+use crate::log::Entry;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};

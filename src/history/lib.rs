@@ -1,0 +1,29 @@
+//! The durable state of a Zab server, as plain data structures.
+//!
+//! This crate contains no messages, roles or timers. The crate `keepright-zab` has the protocol that
+//! changes this state, and exports the same types.
+//!
+//! | type | meaning |
+//! | --- | --- |
+//! | [`Storage`] | Everything that survives a crash: the two epochs, the history and its lineage. |
+//! | [`History`] | The transactions in zxid order, of which the oldest may be in a snapshot. |
+//! | [`Difference`] | A step that brings one history closer to another: DIFF, TRUNC or SNAP. |
+//! | [`VoterConfig`] | The voters that follow from the membership changes in a history. |
+//! | [`Lineage`] | The epochs that wrote a history, which show whether two histories diverge. |
+//!
+//! Spec: `spec/0-assumptions.md`.
+
+// The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
+
+pub mod display;
+mod entries;
+pub mod lineage;
+mod log;
+mod membership;
+mod storage;
+
+pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
+pub use log::{Difference, Entry, History, Payload, Snapshot, retained};
+pub use membership::{Change, VoterConfig};
+pub use storage::{DiskState, DurableMark, StateSummary, Storage};
