@@ -185,7 +185,10 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
         if self.state.diverged.contains_key(&peer) {
-            return self.on_rejected_learner(peer, info.accepted_epoch);
+            // A rejected peer does not count. Its history may have been replaced since, and its
+            // response to NewEpoch will show that.
+            self.announce_epoch(ServerSet::of(peer));
+            return StepOutcome::Ignored(Ignored::Diverged);
         }
         // The accepted epoch of a non-voter is irrelevant, because no quorum needs its promise.
         let is_voter = self.is_voter(peer);

@@ -143,7 +143,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 StepOutcome::Ignored(Ignored::NoData)
             }
             PeerState::Leading { established } => {
-                if self.still_rejects_leader(peer, round) {
+                if self.still_rejects_leader(peer, round, established) {
                     return StepOutcome::Ignored(Ignored::Diverged);
                 }
                 // A server that starts late may be several rounds ahead or behind, so it joins an
@@ -171,7 +171,7 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Handled;
         }
         if self.state.diverged.contains_key(&vote.leader) {
-            return StepOutcome::Ignored(Ignored::Diverged);
+            return self.on_vote_for_rejected(peer, vote.leader);
         }
         if !self.may_support(vote.leader) {
             return StepOutcome::Ignored(Ignored::NoData);

@@ -81,10 +81,7 @@ impl<P: Payload> State<P> {
             Role::Looking(_) => ServerSet::EMPTY,
             Role::Following(follower) => ServerSet::of(follower.leader),
             // A rejected peer still receives NewEpoch, because its history may have been replaced.
-            Role::Leading(leader) => {
-                let rejected = self.diverged.keys().copied().collect();
-                leader.active.union(&rejected)
-            }
+            Role::Leading(leader) => leader.active.union(&self.rejected_peers()),
         }
     }
 }

@@ -148,7 +148,7 @@ impl LinkLayer {
         state: &State<ZooKeeper>,
     ) -> Option<Arrival> {
         while let Some(contact) = self.transport.contacts.take() {
-            if state.search().is_some() {
+            if state.is_relevant(contact) {
                 return Some(Arrival::Contact(contact));
             }
         }

@@ -49,7 +49,7 @@ pub struct Bootstrap {
 pub struct Contact {
     /// The other server. It need not be a member.
     pub peer: ServerId,
-    /// Whether that server [has data](Storage::has_data).
+    /// Whether that server [has data](history::Storage::has_data).
     pub has_data: bool,
 }
 
@@ -93,6 +93,11 @@ impl<P: Payload> State<P> {
     /// Returns the search for an existing ensemble, or `None` once this server has joined one.
     pub fn search(&self) -> Option<Search> {
         self.search.as_deref().copied()
+    }
+
+    /// Returns whether `contact` can have an effect. The runtime need not report it otherwise.
+    pub fn is_relevant(&self, contact: Contact) -> bool {
+        self.search.is_some() || self.is_reset(contact)
     }
 
     /// Returns the servers that this server's search has found to have data.
@@ -151,7 +156,12 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Records whether a peer has data.
-    pub(crate) fn on_contact(&mut self, Contact { peer, has_data }: Contact) -> StepOutcome {
+    pub(crate) fn on_contact(&mut self, contact: Contact) -> StepOutcome {
+        let Contact { peer, has_data } = contact;
+        if self.state.is_reset(contact) {
+            self.readmit(peer);
+            return StepOutcome::Handled;
+        }
         let Some(search) = self.state.search() else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };

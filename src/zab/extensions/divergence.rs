@@ -6,12 +6,17 @@
 //! divergence so that an operator can decide which data to keep. A rejected peer is readmitted when
 //! its history changes.
 //!
+//! A third server may not know of the rejection, and may vote for either of the two. A server
+//! therefore declines leadership if the voters that it has not rejected are not a quorum.
+//!
 //! Spec: `spec/10-lineage.md`.
 
+use super::bootstrap::Contact;
+use crate::actor::Elections;
 use crate::message::{Message, NewEpoch, Rejection};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::{Diverged, Role, Stage};
+use crate::state::{Diverged, Role, Stage, State};
 use crate::step::Step;
 use crate::vote::Vote;
 use history::lineage::{HistoryId, Reason};
@@ -120,6 +125,20 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 }
 
+impl<P: Payload> State<P> {
+    /// Returns the peers whose histories have diverged from this server's.
+    pub(crate) fn rejected_peers(&self) -> ServerSet {
+        self.diverged.keys().copied().collect()
+    }
+
+    /// Returns whether `contact` shows that a rejected peer no longer has its transactions. Such a
+    /// peer is not a candidate, so no vote can show the change.
+    pub(crate) fn is_reset(&self, contact: Contact) -> bool {
+        let rejected = self.diverged.get(&contact.peer);
+        !contact.has_data && rejected.is_some_and(|it| it.summary.last_zxid > Zxid::ZERO)
+    }
+}
+
 /// Rejection and readmission.
 impl<P: Payload> Step<'_, '_, P> {
     /// Notifies `peer` that its history, described by `summary`, has diverged, and excludes it.
@@ -130,6 +149,25 @@ impl<P: Payload> Step<'_, '_, P> {
         summary: StateSummary,
         divergence: Divergence,
     ) -> StepOutcome {
+        self.send_rejection(peer, epoch, divergence);
+        self.exclude(peer, summary, divergence)
+    }
+
+    /// Ignores a vote for a rejected `candidate`. If the candidate itself has sent the vote, repeats
+    /// the rejection, which the candidate may have missed or lost in a restart.
+    pub(crate) fn on_vote_for_rejected(
+        &mut self,
+        peer: ServerId,
+        candidate: ServerId,
+    ) -> StepOutcome {
+        if peer == candidate {
+            let divergence = self.state.diverged[&peer].divergence;
+            self.send_rejection(peer, self.state.storage.accepted_epoch, divergence);
+        }
+        StepOutcome::Ignored(Ignored::Diverged)
+    }
+
+    fn send_rejection(&mut self, peer: ServerId, epoch: Epoch, divergence: Divergence) {
         let own = self.state.summary();
         let rejection = Rejection {
             epoch,
@@ -138,7 +176,6 @@ impl<P: Payload> Step<'_, '_, P> {
             divergence,
         };
         self.send(peer, Message::Reject(rejection));
-        self.exclude(peer, summary, divergence)
     }
 
     /// Learner: rejects the leader during synchronization.
@@ -158,7 +195,12 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Handles a peer's notice that the two histories have diverged.
     pub(crate) fn on_rejection(&mut self, peer: ServerId, rejection: Rejection) -> StepOutcome {
         let is_current = match &self.state.role {
-            Role::Looking(_) => false,
+            // A delayed rejection may concern a history that this server no longer has.
+            Role::Looking(_) => {
+                let Divergence { last, other, .. } = rejection.divergence;
+                self.zab.config.elections == Elections::Held
+                    && [last, other].contains(&self.state.summary().last_zxid)
+            }
             Role::Following(follower) => follower.leader == peer && !follower.serving,
             Role::Leading(leader) => leader.epoch() == Some(rejection.epoch),
         };
@@ -175,27 +217,6 @@ impl<P: Payload> Step<'_, '_, P> {
         self.exclude(peer, summary, rejection.divergence)
     }
 
-    /// Leader: handles the FollowerInfo of a rejected peer, which does not count toward a quorum.
-    ///
-    /// The peer may have restarted and forgotten the rejection, or its history may have been
-    /// replaced. NewEpoch makes it compare the histories again. The leader proposes an epoch even
-    /// if only rejected peers complete its quorum, because they would otherwise keep electing it.
-    pub(crate) fn on_rejected_learner(&mut self, peer: ServerId, accepted: Epoch) -> StepOutcome {
-        let leader = self.leader();
-        if let Stage::Discovery { highest } = leader.stage
-            && self.is_quorum_with_me(&leader.active.union(&self.rejected_peers()))
-        {
-            self.propose_epoch(highest.max(accepted));
-            return StepOutcome::Handled;
-        }
-        self.announce_epoch(ServerSet::of(peer));
-        StepOutcome::Ignored(Ignored::Diverged)
-    }
-
-    fn rejected_peers(&self) -> ServerSet {
-        self.state.diverged.keys().copied().collect()
-    }
-
     /// Records that `peer` has diverged, and steps down if the current role depends on it.
     fn exclude(
         &mut self,
@@ -203,15 +224,22 @@ impl<P: Payload> Step<'_, '_, P> {
         summary: StateSummary,
         divergence: Divergence,
     ) -> StepOutcome {
+        let before = self.candidacy();
         let state = self.state.to_mut();
         let diverged = Diverged {
             divergence,
             summary,
             round: state.role.round(),
         };
-        let is_new = state.diverged.insert(peer, diverged).is_none();
+        state.diverged.insert(peer, diverged);
         let needs_peer = match &mut state.role {
-            Role::Looking(_) => false,
+            Role::Looking(election) => {
+                let (round, candidate) = (election.round, election.vote.leader);
+                if candidate == peer || self.candidacy() != before {
+                    self.look_for_leader(round);
+                }
+                false
+            }
             Role::Following(follower) => follower.leader == peer,
             Role::Leading(leader) => {
                 let was_active = leader.active.remove(peer);
@@ -224,13 +252,8 @@ impl<P: Payload> Step<'_, '_, P> {
                         broadcast.acked.remove(&peer);
                     }
                 }
-                let voters = self.voter_config().voters();
-                // If the leader was elected in spite of an earlier rejection, stepping down could
-                // repeat the same election without a pause.
-                let is_futile =
-                    is_new && !self.is_quorum(&voters.difference(&self.rejected_peers()));
                 // The timeout of a rejected peer has no effect, so check the quorum here.
-                is_futile || (was_active && self.has_lost_quorum())
+                self.zab.is_isolated(self.me, self.state) || (was_active && self.has_lost_quorum())
             }
         };
         if needs_peer {
@@ -245,17 +268,33 @@ impl<P: Payload> Step<'_, '_, P> {
             && vote.leader == peer
             && diverged.summary != StateSummary::from(*vote)
         {
-            self.state.to_mut().diverged.remove(&peer);
+            self.readmit(peer);
         }
     }
 
-    /// Returns whether `leader` remains rejected. A leader that has won a later round is
-    /// readmitted, because its history may have changed. Discovery then compares the histories
-    /// again.
-    pub(crate) fn still_rejects_leader(&mut self, leader: ServerId, round: Round) -> bool {
+    /// Forgets the rejection of `peer`, which may make this server a candidate again.
+    pub(crate) fn readmit(&mut self, peer: ServerId) {
+        let before = self.candidacy();
+        self.state.to_mut().diverged.remove(&peer);
+        if let Role::Looking(election) = &self.state.role
+            && self.candidacy() != before
+        {
+            self.look_for_leader(election.round);
+        }
+    }
+
+    /// Returns whether `leader` remains rejected. A leader that is established in a later round
+    /// is readmitted, because its history may have changed. Discovery then compares the histories
+    /// again. A prospective leader could step down before that, and win this server's vote again.
+    pub(crate) fn still_rejects_leader(
+        &mut self,
+        leader: ServerId,
+        round: Round,
+        established: bool,
+    ) -> bool {
         match self.state.diverged.get(&leader) {
             None => false,
-            Some(diverged) if diverged.round < round => {
+            Some(diverged) if established && diverged.round < round => {
                 self.state.to_mut().diverged.remove(&leader);
                 false
             }

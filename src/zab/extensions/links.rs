@@ -56,14 +56,25 @@ impl<P: Payload> Zab<P> {
             .map_or(voters, |links| voters.intersection(&links))
     }
 
-    /// Returns whether a server must not lead, because its service forbids it or because it has no
-    /// links to a quorum.
+    /// Returns whether a server must not lead, because its service forbids it or because it cannot
+    /// get a quorum.
     fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
-        let is_isolated = state.links.is_some_and(|links| {
-            !self.is_quorum(self.voter_config(state), &links.union(&ServerSet::of(me)))
-        });
+        state.service_declines || self.is_isolated(me, state) || self.must_not_bootstrap(state)
+    }
+
+    /// Returns whether the voters that a server can reach and has not rejected are too few for a
+    /// quorum.
+    pub(crate) fn is_isolated(&self, me: ServerId, state: &State<P>) -> bool {
+        if state.links.is_none() && state.diverged.is_empty() {
+            return false;
+        }
+        let peers = self
+            .reachable_voters(state)
+            .difference(&state.rejected_peers());
+        let is_isolated =
+            !self.is_quorum(self.voter_config(state), &peers.union(&ServerSet::of(me)));
         mutant!(self.hooks, is_isolated = is_isolated());
-        state.service_declines || is_isolated || self.must_not_bootstrap(state)
+        is_isolated
     }
 }
 

@@ -6,10 +6,11 @@
 
 use super::super::client::Workload;
 use super::super::experiments::of;
-use super::super::foreign::run_foreign_ensemble;
+use super::super::foreign::{Foreign, run_foreign_ensemble};
 use super::super::oracle::Oracle;
 use super::super::{Settings, World, run_log};
 use super::{SECOND, SOON};
+use std::path::PathBuf;
 
 /// A follower runs standalone for a while. Then the whole ensemble restarts with it.
 pub fn ran_standalone(world: &mut World) {
@@ -40,6 +41,46 @@ pub fn grown_to_three(world: &mut World) {
     world.machine(sid).empty_disk();
     run_standalone(world, sid);
     come_back(world, sid);
+}
+
+/// Two of five voters have rejected a diverged server with the best vote, and one voter is down. The
+/// last voter has restarted and knows nothing of the rejection, so it would support that server.
+pub fn rejection_is_forgotten(world: &mut World) {
+    diverge(world, &[2, 3]);
+    // The diverged server forgets too, so only the other two can end the stalemate.
+    world.kill(1);
+    world.start(1);
+    world.start(4);
+    await_leader(world);
+    world.kill(1);
+    world.machine(1).adopt();
+}
+
+/// Two voters have rejected each other, and the operator resets one of them.
+pub fn rejected_voter_is_reset(world: &mut World) {
+    diverge(world, &[2]);
+    world.kill(1);
+    world.machine(1).adopt();
+    world.start(1);
+    await_leader(world);
+}
+
+/// Stops all servers, and starts server 1 with another ensemble's data and a later epoch. The
+/// `others` start too. They elect server 1 and then reject it.
+fn diverge(world: &mut World, others: &[u8]) {
+    let (copy, foreign) = newer_foreign_data(world);
+    world.stop_all();
+    foreign.inspect(|foreign| world.start_with_foreign_data(1, &copy, *foreign));
+    world.start(1);
+    others.iter().for_each(|sid| world.start(*sid));
+    world.advance(SOON);
+}
+
+fn await_leader(world: &mut World) {
+    world.within(2 * SECOND, "a leader serves", |world| {
+        let mut machines = world.machines.values();
+        machines.any(|machine| machine.leads() && machine.serves())
+    });
 }
 
 /// Runs a stopped server standalone for a second, with its own clients. The ensemble then runs for
@@ -103,15 +144,22 @@ pub fn foreign_joiner_at_restart(world: &mut World) {
 }
 
 fn bring_joiner(world: &mut World) {
-    let (seed, copy) = (world.rng.next_u64(), world.root.path().join("joiner"));
+    let (copy, foreign) = newer_foreign_data(world);
+    foreign.inspect(|foreign| world.start_with_foreign_data(4, &copy, *foreign));
+}
+
+/// Returns the directory with the data of another ensemble whose epoch is higher.
+fn newer_foreign_data(world: &mut World) -> (PathBuf, Option<Foreign>) {
+    let (seed, copy) = (world.rng.next_u64(), world.root.path().join("foreign"));
     let options = of(Settings {
         max_counter: 50,
         ..Settings::PLAIN
     });
-    match run_log::unrecorded(|| run_foreign_ensemble(seed, &options, &copy)) {
-        Some(foreign) => world.start_with_foreign_data(4, &copy, foreign),
-        None => world.fail("the other ensemble did not start".to_owned()),
+    let foreign = run_log::unrecorded(|| run_foreign_ensemble(seed, &options, &copy));
+    if foreign.is_none() {
+        world.fail("the other ensemble did not start".to_owned());
     }
+    (copy, foreign)
 }
 
 /// One follower lags, the other loses its disk, and the leader, which alone has the whole history,

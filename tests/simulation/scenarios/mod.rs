@@ -87,6 +87,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("grown-to-three", SHORT_TICKS, histories::grown_to_three),
     scenario("foreign-joiner", RECONFIGURABLE, histories::foreign_joiner),
     scenario("foreign-joiner-at-restart", RECONFIGURABLE, histories::foreign_joiner_at_restart),
+    scenario("rejection-is-forgotten", health::FIVE, histories::rejection_is_forgotten),
+    scenario("rejected-voter-is-reset", bootstrap::TWO_VOTERS, histories::rejected_voter_is_reset),
     scenario("wiped-voter", SHORT_TICKS, histories::wiped_voter),
     scenario("stale-and-wiped", RECONFIGURABLE, histories::stale_and_wiped),
     scenario("wiped-founder-joins", RECONFIGURABLE, bootstrap::founder_wiped),

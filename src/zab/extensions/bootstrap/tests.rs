@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::{TestServer, at, set};
 use crate::{Message, Notification, StateSummary, Vote};
+use types::Epoch;
 use types::Round;
 
 /// Returns an empty server that listens for one heartbeat and waits for `wait` heartbeats.

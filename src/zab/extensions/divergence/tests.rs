@@ -89,18 +89,20 @@ fn vote_for_a_rejected_peer_is_ignored() {
 }
 
 #[test]
-fn rejected_leader_is_readmitted_in_a_later_round() {
-    let check = |leader, count| {
+fn rejected_leader_is_readmitted_once_established_in_a_later_round() {
+    let check = |leader, count, established| {
         let mut server = rejecting_2();
-        let rejects = server
-            .step()
-            .still_rejects_leader(ServerId(leader), round(count));
+        let rejects =
+            server
+                .step()
+                .still_rejects_leader(ServerId(leader), round(count), established);
         (rejects, server.state.diverged.len())
     };
-    assert_eq!(check(2, 2), (true, 1));
-    assert_eq!(check(2, 3), (true, 1));
-    assert_eq!(check(2, 4), (false, 0));
-    assert_eq!(check(3, 4), (false, 1));
+    assert_eq!(check(2, 2, true), (true, 1));
+    assert_eq!(check(2, 3, true), (true, 1));
+    assert_eq!(check(2, 4, true), (false, 0));
+    assert_eq!(check(2, 4, false), (true, 1));
+    assert_eq!(check(3, 4, true), (false, 1));
 }
 
 #[test]
@@ -232,24 +234,46 @@ fn server_steps_down_if_its_role_needs_the_rejected_peer() {
     assert_eq!(rejected, set(&[2, 3]));
 }
 
-/// A leader that forgot the rejection or stepped down again could start epochs in an endless loop.
 #[test]
-fn leader_that_only_rejected_peers_follow_proposes_one_epoch() {
-    let mut server = rejecting_2();
-    let _ = exclude(&mut server, 3);
-    server.step().lead(round(4));
-    let mut receive_follower_info = || {
-        let accepted_epoch = Epoch(5);
-        let info = crate::FollowerInfo { accepted_epoch };
-        let _ = server.step().on_follower_info(ServerId(2), info);
-        let is_new_epoch = |message: &Message<_>| matches!(message, Message::NewEpoch(_));
-        let has_sent_epoch = server.sent().any(is_new_epoch);
-        let _ = server.step().on_saved(1);
-        has_sent_epoch
+fn rejection_is_repeated_only_to_the_candidate() {
+    let is_repeated = |sender| {
+        let peer_state = crate::PeerState::Looking(vote(2, SUMMARY));
+        let round = round(1);
+        let mut server = rejecting_2();
+        let notification = crate::Notification { round, peer_state };
+        let _ = server
+            .step()
+            .on_notification(ServerId(sender), notification);
+        server.sent().any(|it| matches!(it, Message::Reject(_)))
     };
-    assert!(!receive_follower_info(), "the promise is not durable yet");
-    assert!(receive_follower_info());
-    assert_eq!(server.state.diverged.len(), 2);
-    assert_eq!(exclude(&mut server, 2), StepOutcome::Handled);
-    assert_eq!(server.state.epoch(), Some(Epoch(6)));
+    assert!(is_repeated(2) && !is_repeated(3));
+}
+
+#[test]
+fn candidate_declines_while_rejections_deny_it_a_quorum() {
+    let may_lead = |server: &TestServer| server.zab.may_lead(ServerId(1), &server.state);
+    let rejection = |last| Rejection {
+        epoch: Epoch(1),
+        current_epoch: SUMMARY.current_epoch,
+        last_zxid: SUMMARY.last_zxid,
+        divergence: Divergence {
+            last,
+            other: SUMMARY.last_zxid,
+            ..DIVERGENCE
+        },
+    };
+    let mut server = rejecting_2();
+    let _ = server.step().on_rejection(ServerId(3), rejection(at(9)));
+    assert!(may_lead(&server), "the rejection concerns another history");
+    let _ = server
+        .step()
+        .on_rejection(ServerId(3), rejection(Zxid::ZERO));
+    assert!(!may_lead(&server) && server.sent().next().is_some());
+
+    for has_data in [true, false] {
+        let peer = ServerId(3);
+        let _ = server.step().on_contact(Contact { peer, has_data });
+        assert_eq!(may_lead(&server), !has_data);
+    }
+    assert!(server.sent().next().is_some(), "the server votes again");
 }
