@@ -4,8 +4,8 @@
 //! shards, so the set needs no locks. A shard (`visited/slots.rs`) uses 6 to 8 bytes per state, and
 //! 5 more while it records parents.
 //!
-//! Half a hash is enough to reconstruct a path: [`Visited::candidate_parents`] returns all candidate
-//! parents, and replaying their actions identifies the real one.
+//! Half a hash is enough to reconstruct a path: [`Visited::candidate_parents`] returns all
+//! candidate parents, and replaying their actions identifies the real one.
 
 mod slots;
 

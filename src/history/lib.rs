@@ -1,7 +1,7 @@
 //! The durable state of a Zab server, as plain data structures.
 //!
-//! This crate contains no messages, roles or timers. The crate `keepright-zab` has the protocol that
-//! changes this state, and exports the same types.
+//! This crate contains no messages, roles or timers. The crate `keepright-zab` has the protocol
+//! that changes this state, and exports the same types.
 //!
 //! | type | meaning |
 //! | --- | --- |

@@ -30,8 +30,8 @@ use znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
 /// By default, a new ensemble starts this many epochs after its data. The old ensemble would have
 /// needed an election every 30 seconds for a month to get that far.
 const EPOCH_GAP: u32 = 100_000;
-/// The highest epoch in which a new ensemble may start. Clients compare zxids as signed numbers, and
-/// the first leader needs one more epoch.
+/// The highest epoch in which a new ensemble may start. Clients compare zxids as signed numbers,
+/// and the first leader needs one more epoch.
 pub(crate) const MAX_FIRST_EPOCH: Epoch = Epoch(i32::MAX as u32 - 1);
 
 /// A description of a new ensemble, for the operator.

@@ -1,10 +1,10 @@
 //! Decides when a server retransmits its clients' forwarded writes to the leader.
 //!
-//! The service retransmits a limited number of writes whenever its `Retransmit` timer fires. A fixed
-//! period would repeat writes that are only slow, and each gap would cost a whole period. This
-//! module therefore schedules the timer from the leader's acknowledgements and their latency, like
-//! TCP. The model checker covers every schedule, because its timers may fire at any time. A timeout
-//! always applies, so a lost acknowledgement cannot stall the stream.
+//! The service retransmits a limited number of writes whenever its `Retransmit` timer fires. A
+//! fixed period would repeat writes that are only slow, and each gap would cost a whole period.
+//! This module therefore schedules the timer from the leader's acknowledgements and their latency,
+//! like TCP. The model checker covers every schedule, because its timers may fire at any time. A
+//! timeout always applies, so a lost acknowledgement cannot stall the stream.
 //!
 //! Spec: `spec/6-server.md`.
 
