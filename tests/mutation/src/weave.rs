@@ -197,6 +197,9 @@ impl VisitMut for Weaver<'_> {
     /// Skips constants, which cannot check the active mutant at run time.
     fn visit_item_const_mut(&mut self, _: &mut syn::ItemConst) {}
 
+    /// Skips associated constants for the same reason.
+    fn visit_impl_item_const_mut(&mut self, _: &mut syn::ImplItemConst) {}
+
     /// Skips the length in `[value; length]`, which is also a constant.
     fn visit_expr_repeat_mut(&mut self, repeat: &mut syn::ExprRepeat) {
         self.visit_expr_mut(&mut repeat.expr);
