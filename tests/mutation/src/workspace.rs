@@ -162,7 +162,7 @@ impl Workspace {
         write(&selector, SELECTOR_SOURCE.as_bytes())?;
         let root = fs::read_to_string(plain.join(mutated))?;
         let root = woven.entry(mutated.to_owned()).or_insert(root);
-        *root = format!("#![allow(warnings)]\n{root}\npub mod mutant;\n");
+        *root = format!("#![allow(warnings, missing_docs)]\n{root}\npub mod mutant;\n");
         mirror(plain, &self.folder, &|path| {
             let file = path.strip_prefix(plain).ok()?.to_str()?;
             woven.get(file).cloned()
