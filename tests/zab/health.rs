@@ -284,3 +284,21 @@ fn init_limit_is_extended_during_and_after_a_transfer_that_matters() {
         assert!(matches!(cluster.state(s(id)).role(), Role::Looking(_)));
     }
 }
+
+#[test]
+fn learner_of_a_leader_without_a_quorum_leaves_only_for_a_higher_rival() {
+    let leaves = |voters, leader, rival| {
+        let mut cluster = Cluster::new(config(voters, 0));
+        cluster.start(s(1));
+        let (round, established) = (cluster.state(s(1)).role.round(), false);
+        let peer_state = PeerState::Leading { established };
+        let notification = Message::Notification(Notification { round, peer_state });
+        send(&mut cluster, leader, 1, notification);
+        assert_eq!(cluster.state(s(1)).following(), Some(s(leader)));
+        let notice = Message::Notice(Notice::Leading { round, established });
+        starts(&send(&mut cluster, rival, 1, notice), Timer::Abandon)
+    };
+    assert!(leaves(5, 4, 5));
+    assert!(!leaves(5, 5, 4), "one of the two attempts must continue");
+    assert!(!leaves(3, 2, 3), "the leader has a quorum");
+}

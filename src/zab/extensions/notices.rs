@@ -11,7 +11,8 @@
 //! Conversely, a prospective leader takes no part in elections, and its learners may be unable to
 //! give it a quorum: their disks may hang or be empty. It gives way to a voter that will not join
 //! it, because that voter is in a later round or is a leader itself. The next election then
-//! includes both servers.
+//! includes both servers. If two such leaders cannot reach each other, the learners of one of them
+//! start that election.
 //!
 //! A server never leaves its role in the step that handles such a message. It starts
 //! [`Timer::Abandon`], which fires at once and has the same effect as any other timeout. Safety
@@ -72,6 +73,15 @@ impl<P: Payload> Step<'_, '_, P> {
         match (&self.state.role, notice) {
             (Role::Following(follower), Notice::NotLeading(epoch))
                 if follower.leader == peer && follower.epoch == epoch =>
+            {
+                self.set_timer(Timer::Abandon);
+            }
+            // Two prospective leaders without a link between them may split the other voters.
+            (Role::Following(follower), Notice::Leading { round, .. })
+                if follower.epoch.is_none()
+                    && (round, peer) > (follower.round, follower.leader)
+                    && self.may_cooperate_with(peer)
+                    && !self.is_quorum_with_me(&ServerSet::of(follower.leader)) =>
             {
                 self.set_timer(Timer::Abandon);
             }

@@ -277,3 +277,14 @@ fn candidate_declines_while_rejections_deny_it_a_quorum() {
     }
     assert!(server.sent().next().is_some(), "the server votes again");
 }
+
+#[test]
+fn vote_for_a_candidate_is_withdrawn_when_that_candidate_is_rejected() {
+    let candidate_after = |rejected| {
+        let mut server = TestServer::new();
+        server.step().election_mut().vote = vote(2, SUMMARY);
+        let _ = exclude(&mut server, rejected);
+        server.step().election().vote.leader
+    };
+    assert_eq!([2, 3].map(candidate_after), [1, 2].map(ServerId));
+}
