@@ -36,7 +36,6 @@ parts=(
     "mutation-service: mutate --crate service"
     "mutation-storage: mutate --crate storage"
     "mutation-transport: mutate --crate transport"
-    "mutation-channel: mutate --crate channel"
     "mutation-port: mutate --crate port"
 )
 

@@ -32,7 +32,7 @@ pub struct Shape {
     /// The number of observers
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..100))]
     observers: u8,
-    /// The address for traffic between servers. With a local address other than 127.0.0.1,
+    /// The address for traffic between servers. With a local address outside 127.0.0.0/8,
     /// datagrams are as small as on a real network
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
     peers_at: Ipv4Addr,
@@ -148,7 +148,7 @@ impl Ensemble {
     /// Starts a load, with the clients spread over the servers.
     pub fn start_load(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
         Ok(match self.program.kind {
-            Kind::Plain | Kind::Encrypted | Kind::Bare => Box::new(load.start(&self.addresses())?),
+            Kind::Plain | Kind::WithKey | Kind::Bare => Box::new(load.start(&self.addresses())?),
             Kind::Etcd => Box::new(etcd::start(&load.workload, &self.addresses())?),
         })
     }
@@ -214,9 +214,7 @@ impl Drop for Ensemble {
 /// leader, so a connection is enough.
 fn serves(kind: Kind, address: SocketAddr) -> bool {
     match kind {
-        Kind::Plain | Kind::Encrypted => {
-            zookeeper::connect_within(address, CONNECT_TIMEOUT).is_ok()
-        }
+        Kind::Plain | Kind::WithKey => zookeeper::connect_within(address, CONNECT_TIMEOUT).is_ok(),
         Kind::Etcd | Kind::Bare => std::net::TcpStream::connect(address).is_ok(),
     }
 }

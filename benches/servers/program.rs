@@ -19,8 +19,8 @@ pub struct Program {
 pub enum Kind {
     /// keepright or ZooKeeper, configured by a `zoo.cfg`.
     Plain,
-    /// keepright with an ensemble key, which encrypts the traffic between servers.
-    Encrypted,
+    /// keepright with an ensemble key, with which the servers authenticate each other.
+    WithKey,
     Etcd,
     /// The minimal server in `bare.rs`, which accepts ZooKeeper clients.
     Bare,
@@ -41,11 +41,11 @@ impl Program {
         Self::new(name.to_owned(), path, &["server", "--config"], Kind::Plain)
     }
 
-    /// Enables encryption between the servers.
-    pub fn encrypted(self) -> Self {
+    /// Gives the servers an ensemble key.
+    pub fn with_key(self) -> Self {
         Self {
-            name: format!("{}, encrypted", self.name),
-            kind: Kind::Encrypted,
+            name: format!("{}, with a key", self.name),
+            kind: Kind::WithKey,
             ..self
         }
     }
@@ -96,13 +96,13 @@ impl Program {
     /// Writes each member's configuration into its directory, and the shared key into `dir`.
     pub fn configure(&self, dir: &Path, members: &[Member]) -> Result<(), Box<dyn Error>> {
         let key = dir.join("ensemble.key");
-        if self.kind == Kind::Encrypted {
+        if self.kind == Kind::WithKey {
             first_line(Command::new(&self.path).arg("keygen").arg(&key))?;
         }
         for own in members {
             let text = match self.kind {
                 Kind::Plain => zoo_cfg(own, members),
-                Kind::Encrypted => format!(
+                Kind::WithKey => format!(
                     "{}ensembleKeyFile={}\n",
                     zoo_cfg(own, members),
                     key.display()

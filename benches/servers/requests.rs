@@ -35,9 +35,9 @@ pub struct Options {
     /// this machine
     #[arg(long, conflicts_with = "observers")]
     bare: bool,
-    /// Also measure this build with encryption between the servers
+    /// Also measure this build with an ensemble key
     #[arg(long)]
-    encrypted: bool,
+    with_key: bool,
     /// Also measure this build with these numbers of client threads
     #[arg(long, value_delimiter = ',')]
     threads: Vec<u8>,
@@ -107,7 +107,7 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         ..
     } = *options;
     let mut programs = options.others.programs()?;
-    programs.extend(options.encrypted.then(|| this_build().encrypted()));
+    programs.extend(options.with_key.then(|| this_build().with_key()));
     let threads = options.threads.iter();
     programs.extend(threads.map(|threads| this_build().with_threads(*threads)));
     programs.extend(options.etcd.then(Program::etcd).transpose()?);

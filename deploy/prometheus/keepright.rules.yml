@@ -69,7 +69,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "the traffic between {{ $labels.instance }} and its peers is not encrypted or authenticated"
+          summary: "the traffic between {{ $labels.instance }} and its peers is not authenticated"
           runbook_url: docs/src/operators/alerts.md#keeprightpeersinclear
       - alert: KeeprightEpochEnds
         expr: zxid_counter > 0.9 * 2 ^ 32

@@ -137,7 +137,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: warning}
             exp_annotations:
-              summary: the traffic between a and its peers is not encrypted or authenticated
+              summary: the traffic between a and its peers is not authenticated
               runbook_url: docs/src/operators/alerts.md#keeprightpeersinclear
       - alertname: KeeprightEpochEnds
         eval_time: 1m

@@ -27,7 +27,7 @@ const FILE_HEADER: &str = "\
 
 /// Prints a new key, or writes it to a new file.
 pub fn run(file: Option<&Path>) -> anyhow::Result<()> {
-    let key = peer::channel::generate();
+    let key = peer::identity::generate();
     let key = key.map_err(|error| anyhow!("cannot generate random bytes: {error}"))?;
     let Some(path) = file else {
         outln!("{key}");

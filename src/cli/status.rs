@@ -14,11 +14,11 @@ ports differ and the server.N lines do not specify them, or if their TLS ports d
 also works with Apache ZooKeeper.
 
 LAG is the number of transactions by which a server is behind the leader. LATENCY is the average and
-the maximum request latency since the server started.
+the maximum request latency since the server started. Each server's links follow the table.
 
 Exit codes:
   0  there is a leader, and all servers are healthy
-  1  the ensemble serves clients, but a server has a problem
+  1  the ensemble serves clients, but a server or a link between voters has a problem
   2  there is no leader, so writes are not possible
   4  no server responded, so the status is unknown
 
@@ -53,7 +53,12 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     if options.json {
         outln!("{}", serde_json::to_string_pretty(&ensemble)?);
     } else {
-        outln!("{}\n\n{}", table(&ensemble.servers), ensemble.summary);
+        outln!("{}\n", table(&ensemble.servers));
+        for server in ensemble.servers.iter().filter(|it| !it.links.is_empty()) {
+            let links = server.links.iter().map(|link| format!("  {link}\n"));
+            outln!("{}:\n{}", server.name(), String::from_iter(links));
+        }
+        outln!("{}", ensemble.summary);
         for server in &ensemble.servers {
             if let Some(note) = &server.note {
                 outln!("{}: {note}", server.name());

@@ -135,6 +135,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     // Traffic between servers (peers.rs).
     ("quorumListenOnAllIPs", Text),
     ("multiAddress.enabled", Switch),
+    ("peerFailureTimeoutMs", Number(200, 3_600_000)),
     ("ensembleKeyFile", Text),
     ("sslQuorum", Text),
     ("portUnification", Text),

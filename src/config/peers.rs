@@ -1,6 +1,6 @@
 //! The keys for authentication and encryption between servers.
 //!
-//! If credentials are configured, a server exchanges plaintext with its peers only if
+//! If credentials are configured, a server accepts unauthenticated peers only if
 //! `portUnification` allows it. A key that asks for an unsupported protection is an error.
 //!
 //! Spec: `spec/6-server.md`.
@@ -8,27 +8,28 @@
 use crate::error::ConfigError;
 use crate::parser::{Parser, items};
 use members::Members;
-use std::fs;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::Duration;
 use types::ServerId;
 
 /// The settings for traffic between servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
-    /// The credentials for encrypted channels. With `None`, traffic is plaintext and a peer is
-    /// identified only by its address.
+    /// The credentials. With `None`, traffic is encrypted, but peers are not authenticated.
     pub credentials: Option<Credentials>,
-    /// Whether unauthenticated plaintext is still accepted while keys are being rolled out
+    /// Whether unauthenticated peers are still accepted while keys are being rolled out
     /// (`portUnification`).
-    pub allow_plaintext: bool,
-    /// Whether other hosts can read and forge peer traffic: plaintext is allowed, and some peer is
+    pub allow_unauthenticated: bool,
+    /// Whether other hosts can pose as a peer: unauthenticated peers are accepted, and some peer is
     /// not on a loopback address.
     pub is_exposed: bool,
     /// Whether this server listens on all addresses, regardless of its server line
     /// (`quorumListenOnAllIPs`).
     pub listen_on_all_ips: bool,
+    /// The silence after which a peer counts as failed (`peerFailureTimeoutMs`). With `None`, the
+    /// timeout adapts to the round-trip time.
+    pub failure_timeout: Option<Duration>,
 }
 
 /// The credentials with which servers authenticate each other.
@@ -53,19 +54,13 @@ pub struct Certificates {
 }
 
 impl Credentials {
-    /// Returns the modification time of each credential file, or `None` for an inaccessible file.
-    pub fn modified(&self) -> Vec<Option<SystemTime>> {
+    /// Returns the paths of the credential files.
+    pub fn files(&self) -> Vec<PathBuf> {
         match self {
-            Self::Secret(file) => modified([file]),
-            Self::Certificates(files) => modified([&files.key_store, &files.trust_store]),
+            Self::Secret(file) => vec![file.clone()],
+            Self::Certificates(files) => vec![files.key_store.clone(), files.trust_store.clone()],
         }
     }
-}
-
-/// Returns the modification time of each file, or `None` for an inaccessible file.
-pub fn modified<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> Vec<Option<SystemTime>> {
-    let modified = |file: &PathBuf| fs::metadata(file).and_then(|file| file.modified()).ok();
-    files.into_iter().map(modified).collect()
 }
 
 pub(crate) const KEY_STORE: &str = "ssl.quorum.keyStore.location";
@@ -102,23 +97,25 @@ impl Parser {
             let hint = "remove this line, or the extra addresses";
             return Err(self.key_error("multiAddress.enabled", problem, hint));
         }
-        let (credentials, allow_plaintext) = (self.credentials()?, self.flag("portUnification")?);
+        let credentials = self.credentials()?;
+        let allow_unauthenticated = self.flag("portUnification")?;
         let has_remote = servers().any(|(id, at)| *id != me && !is_loopback(&at.peer().host));
-        let is_exposed = has_remote && (credentials.is_none() || allow_plaintext);
+        let is_exposed = has_remote && (credentials.is_none() || allow_unauthenticated);
         if is_exposed {
             self.warnings.push(match credentials {
                 None => format!(
-                    "peer traffic is sent in plaintext, and peers are identified only by their \
-                     addresses; {MAKE_KEY}"
+                    "peers are not authenticated, so anyone who reaches the peer port can pose as \
+                     one; {MAKE_KEY}"
                 ),
-                Some(_) => "unauthenticated peers may connect in plaintext (portUnification); \
-                            remove that line when all servers have their keys"
+                Some(_) => "peers are not authenticated (portUnification); remove that \
+                            line when all servers have their keys"
                     .to_owned(),
             });
         }
         Ok(Peers {
             credentials,
-            allow_plaintext,
+            allow_unauthenticated,
+            failure_timeout: self.get("peerFailureTimeoutMs").map(Duration::from_millis),
             is_exposed,
             listen_on_all_ips: self.flag("quorumListenOnAllIPs")?,
         })

@@ -43,6 +43,9 @@ pub enum Value {
     Summary(Distribution),
     /// A distribution that also reports percentiles.
     Percentiles(Distribution),
+    /// A gauge for each peer, by server id. `mntr` appends the id to the name, and Prometheus gets
+    /// it as the label `peer`.
+    PerPeer(Vec<(u8, f64)>),
 }
 
 impl Metrics {
@@ -101,6 +104,10 @@ impl Metrics {
                 Value::Decimal(number) | Value::Total(number) => single(rounded(*number).into()),
                 Value::Summary(samples) => mntr_summary(name, samples, &[]),
                 Value::Percentiles(samples) => mntr_summary(name, samples, &PERCENTILES),
+                Value::PerPeer(peers) => peers
+                    .iter()
+                    .map(|(peer, number)| (format!("{name}_{peer}"), rounded(*number).into()))
+                    .collect(),
             }
         })
     }
@@ -118,6 +125,10 @@ impl Metrics {
                 Value::Decimal(number) => ("gauge", line(*number)),
                 Value::Summary(samples) => ("summary", quantiles(name, samples, &QUANTILES[..1])),
                 Value::Percentiles(samples) => ("summary", quantiles(name, samples, &QUANTILES)),
+                Value::PerPeer(peers) => {
+                    let line = |&(peer, number)| format!("{name}{{peer=\"{peer}\",}} {number:?}\n");
+                    ("gauge", peers.iter().map(line).collect())
+                }
             };
             text += &format!("# HELP {name} {name}\n# TYPE {name} {kind}\n{lines}");
         }
@@ -190,6 +201,15 @@ mod tests {
         assert!(text.starts_with(begin), "{text}");
         assert!(text.ends_with("zk_p99_readlatency\t5\nzk_p999_readlatency\t5\n"));
         assert_eq!([0.0, 2.5, 0.99996].map(decimal), ["0.0", "2.5", "1.0"]);
+    }
+
+    #[test]
+    fn a_metric_per_peer_has_a_suffix_or_a_label() {
+        let mut metrics = Metrics::default();
+        metrics.add("peer_up", Value::PerPeer(vec![(2, 1.0), (3, 0.0)]));
+        assert_eq!(metrics.mntr(), "zk_peer_up_2\t1.0\nzk_peer_up_3\t0.0\n");
+        let end = "peer_up gauge\npeer_up{peer=\"2\",} 1.0\npeer_up{peer=\"3\",} 0.0\n";
+        assert!(metrics.prometheus().ends_with(end));
     }
 
     #[test]

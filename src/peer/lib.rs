@@ -1,25 +1,26 @@
-//! Communication between the servers of an ensemble.
+//! Communication between the servers of an ensemble, over QUIC.
 //!
 //! From top to bottom, the layers are:
 //!
 //! | module | job |
 //! | --- | --- |
-//! | [`link_layer`] | encodes messages, and reports links, transfers and congestion to the actor |
-//! | [`transport`] | packs messages into datagrams, fragments large ones, sends link heartbeats |
-//! | [`channel`] | authenticates peers and encrypts datagrams |
-//! | [`peers`] | UDP sockets and name resolution |
+//! | [`link_layer`] | reports messages, links, transfers and congestion to the actor |
+//! | [`encoding`] | turns messages into frames, and splits snapshots into many frames |
+//! | [`transport`] | opens and admits connections, fills their streams, and detects failures |
+//! | [`network`] | UDP sockets and name resolution |
 //!
-//! Only [`peers`] does network I/O, so the other layers also run in a deterministic simulation.
+//! [`identity`] configures TLS, and [`status`] describes each link for operators. `quinn-proto`
+//! provides encryption, retransmission, congestion control and path MTU discovery.
+//!
+//! Only [`network`] does network I/O, so the other layers also run in a deterministic simulation.
 //!
 //! Spec: `spec/6-server.md`.
 
-mod backlog;
-pub mod channel;
 pub mod encoding;
-mod keepalive;
+pub mod identity;
 pub mod link_layer;
-mod offload;
-pub mod peers;
-pub mod silence;
-mod sockets;
+pub mod network;
+pub mod status;
+#[cfg(test)]
+mod tests;
 pub mod transport;

@@ -4,8 +4,9 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::status::Status;
+use super::status::{Status, links};
 use super::{ClientPort, VERSION};
+use client::status::Link;
 use metrics::{Distribution, Metrics, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
@@ -205,6 +206,14 @@ fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
     let applied = status.stats.applied;
     out.counter("peer_datagrams_refused", status.datagrams.garbage);
     out.counter("peer_messages_dropped", status.datagrams.dropped);
+    let per_peer = |value: fn(&Link) -> f64| {
+        let values = links(&status.peers).map(|link| (link.peer, value(&link)));
+        Value::PerPeer(values.collect())
+    };
+    out.add("peer_link_up", per_peer(|link| link.is_up.into()));
+    out.add("peer_rtt_ms", per_peer(|link| link.rtt_ms));
+    out.add("peer_loss_percent", per_peer(|link| link.loss_percent));
+    out.add("peer_path_mtu", per_peer(|link| link.mtu.into()));
     out.counter("reads_from_view", port.stats.lock().from_view);
     out.gauge("peers_in_clear", port.config.peers.is_exposed);
     out.gauge("current_epoch", status.epoch.0);

@@ -68,7 +68,7 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
     Some(match word {
         "conf" => conf(port, &status, port.sizes().await),
         // This command shows the server's view of the quorum. ZooKeeper does not have it.
-        "quor" => quor(&status.quorum, &status.links),
+        "quor" => quor(&status.quorum, &status.peers),
         "isro" => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
             Mode::ReadOnly => "ro".to_owned(),
@@ -102,7 +102,7 @@ impl ClientPort {
         let (waiting, unsaved) = (self.scheduler.lock().waiting(), status.unsaved);
         let queues = format!("Queued requests: {waiting}\nPending saves: {unsaved}\n");
         let metrics = collect_metrics(self, status).mntr();
-        quor(&status.quorum, &status.links) + &queues + &threads() + &metrics
+        quor(&status.quorum, &status.peers) + &queues + &threads() + &metrics
     }
 }
 

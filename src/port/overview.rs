@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use super::status::links;
 use super::{ClientPort, Status, VERSION};
 use client::status::{Member, Role, ServerStatus};
 use members::Endpoint;
@@ -40,7 +41,8 @@ impl Overview {
         let Some(id) = server.id.map(ServerId).filter(|id| *id != me) else {
             return;
         };
-        let is_in_contact = self.status.links.contains_key(&id);
+        let peer = self.status.peers.get(&id);
+        let is_in_contact = peer.is_some_and(|peer| peer.receives_from.is_some());
         // A leader knows its learners, and the last zxid that each of them has acknowledged.
         let learner = match &quorum.role {
             ServerRole::Leading { active, .. } => active.get(&id),
@@ -127,6 +129,7 @@ impl ClientPort {
             avg_latency_ms: Some(client::status::round_to_tenths(stats.latency.average())),
             max_latency_ms: Some(stats.latency.max),
             note: note.map(str::to_owned),
+            links: links(&status.peers).collect(),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),
             ..ServerStatus::default()
         };

@@ -5,6 +5,8 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use super::status::links;
+use peer::status::PeerStatus;
 use service::quorum::{QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
@@ -15,9 +17,8 @@ const NEW_DISK: &str = "empty; counts toward a quorum only if no server has data
 const STALLED_DISK: &str = "stalled; a write to it has not completed in time";
 const WIPED_DISK: &str = "was empty; does not count toward a quorum until it has caught up";
 
-/// Returns lines of the form `name: value`. `links` maps each peer from which this server receives
-/// messages to the servers from which that peer receives messages.
-pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>) -> String {
+/// Returns lines of the form `name: value`.
+pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: &str| text += &format!("{name}: {value}\n");
     line("Server", &quorum.sid.to_string());
@@ -77,11 +78,16 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
             line(&format!("Server {peer}"), &state);
         }
     }
-    line("Receives from", &list(&links.keys().copied().collect()));
-    for (peer, senders) in links {
-        line(&format!("Server {peer} receives from"), &list(senders));
+    let views = peers.iter();
+    let views = views.filter_map(|(peer, status)| Some((*peer, status.receives_from?)));
+    line(
+        "Receives from",
+        &list(&views.clone().map(|(peer, _)| peer).collect()),
+    );
+    for (peer, senders) in views {
+        line(&format!("Server {peer} receives from"), &list(&senders));
     }
-    text
+    links(peers).fold(text, |text, link| format!("{text}{link}\n"))
 }
 
 fn role(role: &ServerRole) -> String {
@@ -114,7 +120,9 @@ fn list(servers: &ServerSet) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use peer::status::{Path, Problem};
     use service::digest::Mismatch;
+    use std::time::Duration;
     use types::Epoch;
     use types::quorum::Membership;
 
@@ -171,8 +179,29 @@ Server 2: not up to date
 Server 3: no contact
 Receives from: 2
 Server 2 receives from: 1 3
-";
-        let links = [(two, [one, three].into_iter().collect())];
-        assert_eq!(quor(&quorum, &links.into()), expected);
+Link to server 2: up, RTT 0.25 ms, loss 1.50 %, MTU 1452
+Link to server 3: down; ";
+        let up = PeerStatus {
+            is_up: true,
+            receives_from: Some([one, three].into_iter().collect()),
+            path: Some(Path {
+                address: ([10, 0, 0, 2], 2888).into(),
+                rtt: Duration::from_micros(250),
+                mtu: 1452,
+                sent_packets: 200,
+                lost_packets: 3,
+            }),
+            problem: None,
+        };
+        let down = PeerStatus {
+            is_up: false,
+            receives_from: None,
+            path: None,
+            problem: Some(Problem::NoPackets),
+        };
+        assert_eq!(
+            quor(&quorum, &[(two, up), (three, down)].into()),
+            format!("{expected}{}\n", Problem::NoPackets)
+        );
     }
 }

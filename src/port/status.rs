@@ -5,8 +5,10 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use client::status::Link;
 use members::PeerAddress;
 use metrics::{Distribution, ProtocolMetrics};
+use peer::status::PeerStatus;
 use peer::transport::Counters;
 use service::Stats;
 use service::quorum::{QuorumStatus, ServerRole};
@@ -15,7 +17,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::LoadStats;
 use types::persistent::Vector;
-use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use znode::Tree;
 
@@ -42,9 +43,8 @@ pub struct Status {
     pub epoch: Epoch,
     /// The counts of rejected and dropped peer traffic.
     pub datagrams: Counters,
-    /// For each peer from which this server receives messages, the servers from which that peer
-    /// receives messages.
-    pub links: BTreeMap<ServerId, ServerSet>,
+    /// The state of the link to each peer.
+    pub peers: BTreeMap<ServerId, PeerStatus>,
     /// The server's role, membership and log positions.
     pub quorum: QuorumStatus,
     /// The active and the proposed members of the ensemble. The map is empty on a standalone
@@ -78,6 +78,22 @@ impl Status {
         let learners = self.stats.synced_learners.iter().copied();
         learners.filter(|learner| self.quorum.membership.observers.contains(*learner))
     }
+}
+
+/// Summarizes the state of the link to each peer for operators.
+pub(super) fn links(peers: &BTreeMap<ServerId, PeerStatus>) -> impl Iterator<Item = Link> {
+    peers.iter().map(|(peer, status)| {
+        let path = status.path.as_ref().filter(|_| status.is_up);
+        let loss = path.map(|path| path.lost_packets as f64 / path.sent_packets.max(1) as f64);
+        Link {
+            peer: peer.0,
+            is_up: status.is_up,
+            problem: status.problem.as_ref().map(ToString::to_string),
+            rtt_ms: path.map_or(0.0, |path| path.rtt.as_secs_f64() * 1000.0),
+            loss_percent: loss.unwrap_or(0.0) * 100.0,
+            mtu: path.map_or(0, |path| path.mtu),
+        }
+    })
 }
 
 /// The durations of the startup phases.

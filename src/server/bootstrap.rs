@@ -17,8 +17,8 @@ use zab::{Bootstrap, DiskState};
 /// The marker file, next to `version-2`, with which an operator declares that a server is new.
 const INITIALIZE: &str = "initialize";
 
-/// The minimum time for which an empty server listens. It covers a retransmitted handshake and a
-/// few link heartbeats.
+/// The minimum time for which an empty server listens. It covers the interval between two
+/// connection attempts of a peer, and a handshake.
 const MIN_LISTEN: Duration = Duration::from_millis(300);
 
 /// Returns the limits of an empty server's search for an existing ensemble, or `None` for a

@@ -6,7 +6,7 @@
 
 use config::{Config, HttpAddress};
 use members::Endpoint;
-use peer::channel::system_random;
+use peer::identity::Identity;
 use tls::ReloadingAcceptor;
 
 /// Returns a message for each directory, key or certificate that would prevent a start.
@@ -17,8 +17,7 @@ pub fn errors(config: &Config) -> Vec<String> {
     {
         errors.push(error.to_string());
     }
-    let peers = crate::runtime::transport(config, 0, system_random());
-    errors.extend(peers.err().map(|error| error.to_string()));
+    errors.extend(Identity::load(config).err().map(|error| error.to_string()));
     let admin = config.monitoring.admin.iter().flat_map(|admin| &admin.tls);
     for tls in config.security.tls.iter().chain(admin) {
         errors.extend(

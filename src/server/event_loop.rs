@@ -13,11 +13,8 @@ use crate::journal::Journal;
 use crate::state_log::StateLogger;
 use crate::timers::Timers;
 use members::PeerAddress;
-use peer::encoding::Encoded;
-use peer::link_layer::{Arrival, LinkLayer};
-use peer::silence::{self, SilenceMonitor};
-use peer::transport::links::LinkHeartbeat;
-use peer::transport::{HeartbeatDatagram, Transport};
+use peer::link_layer::LinkLayer;
+use peer::transport::Datagrams;
 use port::ConnectionId;
 use service::Input;
 use service::clock::Time;
@@ -25,7 +22,6 @@ use service::replica::{State, Timer};
 use service::{ClientOutput, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Id, Out};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use storage::{Save, Saves};
 use tracing::Level;
@@ -42,15 +38,8 @@ pub trait Io {
     fn read_clocks(&mut self) -> Time;
     /// Returns the time since the Unix epoch, for journal records.
     fn time_of_day(&self) -> Duration;
-    /// Sends a datagram to another server, or buffers it until [`Self::flush`].
-    fn send(&mut self, to: SocketAddr, datagram: &[u8]);
-    /// Sends the buffered datagrams.
-    fn flush(&mut self) {}
-    /// Sets the link heartbeat that is repeated to the peers while a long iteration blocks the
-    /// loop.
-    fn set_keepalive(&mut self, hello: HeartbeatDatagram);
-    /// Reports the peers whose links work in both directions.
-    fn set_reachable_peers(&mut self, peers: ServerSet);
+    /// Sends datagrams to another server. The transport is locked during the call.
+    fn send(&mut self, datagrams: Datagrams<'_>);
     /// Sends a response or a notification to a client.
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput);
     /// Queues the saves of one iteration behind all earlier saves. When saves become durable, the
@@ -87,10 +76,7 @@ pub struct EventLoop<S> {
     deferred: BTreeSet<Timer>,
     /// The clock readings that the actor received last.
     time: Time,
-    /// The transport's next heartbeat time when last checked, to detect that a heartbeat was sent.
-    next_link_heartbeat: Option<Instant>,
     state_logger: StateLogger,
-    silence: SilenceMonitor,
     /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
     /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
@@ -104,7 +90,7 @@ impl<S: Io> EventLoop<S> {
         replica: Replica,
         journal: Option<Journal>,
         storage: Storage<ZooKeeper>,
-        transport: Transport,
+        link_layer: LinkLayer,
         seed: u64,
         io: S,
     ) -> Self {
@@ -112,7 +98,7 @@ impl<S: Io> EventLoop<S> {
         let mut server = Self {
             disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
             io,
-            link_layer: LinkLayer::new(transport),
+            link_layer,
             me,
             replica,
             state: None,
@@ -122,9 +108,7 @@ impl<S: Io> EventLoop<S> {
             timers: Timers::new(seed),
             deferred: BTreeSet::new(),
             time: Time::default(),
-            next_link_heartbeat: None,
             state_logger: StateLogger::new(me),
-            silence: SilenceMonitor::default(),
             servers: BTreeMap::new(),
             members_version: None,
         };
@@ -190,14 +174,9 @@ impl<S: Io> EventLoop<S> {
     /// Carries out the actor's commands. No command waits for a save, because the actor itself
     /// holds back the messages that depend on one.
     fn execute(&mut self, out: Out<Replica>, input: &str) {
-        // Read the clock lazily. A client's read request does not need it.
-        let mut cached_now = None;
-        let mut now = |io: &S| *cached_now.get_or_insert_with(|| io.now());
         for command in out {
             match command {
-                Command::Send(to, Msg::Peer(message)) => {
-                    self.send_to_peer(now(&self.io), to, &message);
-                }
+                Command::Send(to, Msg::Peer(message)) => self.send_to_peer(to, &message),
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
                         self.io.send_to_client(connection, output);
@@ -225,7 +204,7 @@ impl<S: Io> EventLoop<S> {
                 Command::SetTimer(timer, range) if range.end.is_zero() => {
                     self.deferred.insert(timer);
                 }
-                Command::SetTimer(timer, range) => self.timers.set(now(&self.io), timer, range),
+                Command::SetTimer(timer, range) => self.timers.set(self.io.now(), timer, range),
                 Command::CancelTimer(timer) => {
                     self.deferred.remove(&timer);
                     self.timers.cancel(&timer);
@@ -236,40 +215,33 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg) {
+    fn send_to_peer(&mut self, to: Id, message: &PeerMsg) {
         if let Some(peer) = ServerId::from_actor(to) {
             self.io.on_peer_message_sent(peer, message);
-            self.link_layer.send(now, peer, message);
+            self.link_layer.send(peer, message);
         }
     }
 
-    /// Sends a large message that another thread has finished encoding.
-    pub fn on_encoded(&mut self, encoded: Encoded) {
-        self.link_layer.on_encoded(self.io.now(), encoded);
-    }
-
-    /// Passes the received peer messages to the actor. Call this after giving datagrams to the peer
-    /// link layer.
+    /// Passes the received peer messages to the actor. Call this after giving datagrams to the
+    /// transport.
     pub fn process_peer_messages(&mut self) {
+        self.link_layer.receive(self.io.now());
         let mut clock_updated = false;
         while let Some(state) = &self.state
-            && let Some(arrival) = self
-                .link_layer
-                .next_arrival(self.replica.zab(), state.zab())
+            && let Some(input) = self.link_layer.next_input(self.replica.zab(), state.zab())
         {
             if !std::mem::replace(&mut clock_updated, true) {
                 self.update_clock();
             }
-            match arrival {
-                Arrival::Message(peer, message) => self.step(Input::Peer(peer, message)),
-                Arrival::Contact(contact) => self.step(Input::Contact(contact)),
-                Arrival::Links(links) => self.step(Input::Links(links)),
-            }
+            self.step(input);
         }
     }
 
     /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
     pub fn on_timers(&mut self) {
+        // The transport may have acknowledged a snapshot while the loop was busy. A status that
+        // ignored it would make the leader send it again.
+        self.process_peer_messages();
         let now = self.io.now();
         while let Some(timer) = self.timers.take_due(now) {
             if matches!(timer, Timer::Session | Timer::Retransmit) {
@@ -312,17 +284,15 @@ impl<S: Io> EventLoop<S> {
         if let Some(state) = &self.state {
             let io = &mut self.io;
             let now = io.now();
-            let send = |to, datagram: &[u8]| io.send(to, datagram);
-            self.link_layer.transport.links.has_data = state.zab().storage().has_data();
+            let send = |datagrams: Datagrams<'_>| io.send(datagrams);
+            self.link_layer.describe(state.zab().storage());
             self.link_layer.transmit(now, state.zab().partners(), send);
         }
-        self.io.flush();
         // Queue the saves after sending. The log writer may preempt this thread, and the peers need
         // longer because they must both receive and save.
         if !self.pending_saves.is_empty() {
             self.io.save(self.pending_saves.split_off(0));
         }
-        self.on_link_heartbeat();
         if let Some(state) = &self.state {
             self.state_logger.log_changes(state);
             self.io.on_iteration_end(&self.replica, state);
@@ -338,35 +308,11 @@ impl<S: Io> EventLoop<S> {
         deadlines.into_iter().flatten().min().unwrap_or(idle)
     }
 
-    /// Once per link heartbeat, updates the reachable peers and the keepalive, and warns about
-    /// silent peers. Does nothing in other iterations.
-    fn on_link_heartbeat(&mut self) {
-        let transport = &self.link_layer.transport;
-        let next = transport.next_heartbeat();
-        if std::mem::replace(&mut self.next_link_heartbeat, next) == next {
-            return;
-        }
-        self.io.set_reachable_peers(transport.links.up());
-        let in_contact = transport.links.receiving_from();
-        let others = self.servers.keys().copied().filter(|peer| *peer != self.me);
-        for peer in self.silence.update(self.io.now(), others, in_contact) {
-            silence::warn(peer, &self.servers);
-        }
-        let hello = transport.heartbeat_datagram(transport.links.heartbeat());
-        self.io.set_keepalive(hello);
-    }
-
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
     pub fn send_shutdown_notice(&mut self) {
-        self.io.set_keepalive(HeartbeatDatagram::default());
-        let notice = LinkHeartbeat {
-            receives_from: ServerSet::EMPTY,
-            shutting_down: true,
-            ..self.link_layer.transport.links.heartbeat()
-        };
-        let notice = self.link_layer.transport.heartbeat_datagram(notice);
-        notice.emit(|to, datagram| self.io.send(to, datagram));
-        self.io.flush();
+        let (now, mut transport) = (self.io.now(), self.link_layer.transport());
+        transport.close(now);
+        transport.transmit(now, |datagrams| self.io.send(datagrams));
     }
 
     /// Returns the servers whose addresses must not change now, because they work.
@@ -415,10 +361,9 @@ impl<S: Io> EventLoop<S> {
             tracing::info!(members = members.join(", "), "peer addresses changed");
         }
         self.io.set_peers(self.me, &servers);
-        let transport = &mut self.link_layer.transport;
-        transport.set_members(servers.keys().copied().collect());
         let host = |(id, server): (&ServerId, &PeerAddress)| (*id, server.peer().host.clone());
-        transport.set_hosts(servers.iter().map(host).collect());
+        let hosts = servers.iter().map(host).collect();
+        self.link_layer.transport().set_members(hosts);
         self.servers = servers;
     }
 }

@@ -17,10 +17,10 @@ use crate::systemd;
 use config::{Config, ConfigFile};
 use members::PeerAddress;
 use metrics::ProtocolTracker;
-use peer::channel::{Channels, Identity, IdentityError, Random, system_random};
-use peer::encoding::Encoded;
-use peer::peers::{PeerEvent, PeerSockets};
-use peer::transport::{HeartbeatDatagram, Transport};
+use peer::identity::{Identity, IdentityError};
+use peer::link_layer::LinkLayer;
+use peer::network::Network;
+use peer::transport::{Datagrams, Settings, Transport};
 use port::audit;
 use port::{
     ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes, Status, StatusRequest, Threads,
@@ -32,7 +32,6 @@ use service::sessions::secret::SECRET_BYTES;
 use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper, reconfig};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -42,15 +41,12 @@ use storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeepe
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
 use traces::{Traces, WriteTracer};
-use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
 use znode::acl::Schemes;
 
 /// The interval of the protocol's heartbeat. Half a tick is used instead if that is shorter.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum number of datagrams that one iteration receives.
-const MAX_DATAGRAMS_PER_ITERATION: usize = 512;
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 
@@ -62,13 +58,13 @@ pub enum RunError {
     Storage(#[from] StorageError),
     /// The UDP sockets for the other servers could not be opened.
     #[error(transparent)]
-    PeerSocket(#[from] peer::peers::OpenError),
+    PeerSocket(#[from] peer::network::OpenError),
     /// A client port could not be opened.
     #[error(transparent)]
     ClientSocket(#[from] port::BindError),
     /// The key or certificate for the other servers is unusable.
     #[error(transparent)]
-    PeerCredentials(#[from] peer::channel::IdentityError),
+    PeerCredentials(#[from] IdentityError),
     /// The key or certificate of the secure client port is unusable.
     #[error(transparent)]
     Tls(#[from] tls::TlsError),
@@ -149,18 +145,25 @@ async fn serve(
     // Install the handlers first, so that no signal is lost.
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
-    let (status_sender, status_requests) = mpsc::unbounded_channel();
+    let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let (log_sender, log_events) = mpsc::unbounded_channel();
-    let (peer_sender, peer_events) = mpsc::unbounded_channel();
-    forward(status_requests, sender.clone(), Event::Status);
-    forward(peer_events, sender.clone(), Event::Peer);
+    let queue = sender.clone();
+    spawn_local(async move {
+        while let Some(request) = status_requests.recv().await
+            && queue.send(Event::Status(request)).is_ok()
+        {}
+    });
     let moves = files
         .as_ref()
         .map(MemberFiles::moves)
         .cloned()
         .unwrap_or_default();
     let stored = reconfig::servers(None, &dir.storage().history, &moves).remove(&config.my_id);
-    let sockets = PeerSockets::open(&config, stored.as_ref(), peer_sender).await?;
+    let transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
+    let link_layer = LinkLayer::new(transport);
+    let listed = (config.members.as_ref()).and_then(|all| all.servers().get(&config.my_id));
+    let own = listed.map(|listed| stored.as_ref().unwrap_or(listed));
+    let network = Network::open(&config, own, &link_layer).await?;
     // A journal must record every request before its response is sent, so no read may bypass the
     // actor.
     let has_views = journal.is_none();
@@ -206,16 +209,8 @@ async fn serve(
         // The receiver is dropped only during shutdown.
         let _ = log_sender.send((Instant::now(), event));
     })?;
-    // Message numbers start at a random value, because a peer would take a number from before a
-    // restart for a duplicate. The time would be a worse start value, because clocks can be set
-    // back.
-    let first_message = u64::from_ne_bytes(random()?);
-    let transport = transport(&config, first_message, system_random())?;
-    if let Some(credentials) = &config.peers.credentials {
-        sockets.watch_credentials(credentials.clone());
-    }
     let machine = Machine {
-        sockets,
+        network,
         files,
         port: Arc::clone(&port),
         output: OutputBuffer::default(),
@@ -227,10 +222,9 @@ async fn serve(
         writes: traces.map(WriteTracer::new),
         start,
         audited: config.audit.then_some(storage.history.last_zxid()),
-        events: sender.clone(),
     };
     let seed = u64::from_ne_bytes(random()?);
-    let mut server = Server::start(replica, journal, storage, transport, seed, machine);
+    let mut server = Server::start(replica, journal, storage, link_layer, seed, machine);
     server.set_recovered_state(end);
     for listener in listeners {
         port.open(listener);
@@ -256,23 +250,8 @@ async fn serve(
 /// The infrequent events. They share one queue, because every iteration polls every queue.
 enum Event {
     Status(StatusRequest),
-    Peer(PeerEvent),
-    Encoded(Encoded),
     Report,
     Stop,
-}
-
-/// Spawns a task that moves the items of `from` to the shared event queue.
-fn forward<T: 'static>(
-    mut from: mpsc::UnboundedReceiver<T>,
-    to: mpsc::UnboundedSender<Event>,
-    event: fn(T) -> Event,
-) {
-    spawn_local(async move {
-        while let Some(next) = from.recv().await
-            && to.send(event(next)).is_ok()
-        {}
-    });
 }
 
 /// Runs the event loop until the server stops.
@@ -303,7 +282,7 @@ async fn run_loop(
             timer.as_mut().reset(deadline);
         }
         tokio::select! {
-            () = server.io.sockets.readable() => on_datagrams(&mut server),
+            () = server.io.network.wake.notified() => on_datagrams(&mut server),
             () = port.requests(), if !requests_paused => {
                 let start = Instant::now();
                 on_requests(&mut server);
@@ -328,8 +307,6 @@ async fn run_loop(
             Some(event) = events.recv() => match event {
                 // The requester may have disconnected.
                 Event::Status(reply) => drop(reply.send(status(&server))),
-                Event::Peer(event) => on_peer_event(&mut server, event),
-                Event::Encoded(encoded) => server.on_encoded(encoded),
                 Event::Report => tracing::info!("status report for SIGQUIT:\n{}", port.report(&status(&server))),
                 Event::Stop => break,
             },
@@ -354,9 +331,8 @@ fn end_iteration(server: &mut Server) {
         server.io.audited = Some(applied.max(audited));
     }
     for encoding in server.link_layer.take_encodings() {
-        let sender = server.io.events.clone();
-        // The receiver is dropped only during shutdown.
-        spawn_blocking(move || drop(sender.send(Event::Encoded(encoding.run()))));
+        let network = Arc::clone(&server.io.network);
+        spawn_blocking(move || encoding.run(|| network.wake.notify_one()));
     }
 }
 
@@ -432,30 +408,31 @@ pub fn actor_configs(
     (zab, config.service.apply_to(service))
 }
 
-/// Creates the transport to the other servers. It is encrypted if peer credentials are configured.
+/// Creates the transport to the other servers.
 ///
-/// `first_message` is the number of the first message that the transport sends.
+/// `incarnation` and `seed` must be fresh random values at each start.
 ///
 /// # Errors
 ///
-/// Returns an error if a key or certificate file is unreadable or invalid.
+/// Returns an error if a key or certificate is unreadable or unusable.
 pub fn transport(
     config: &Config,
-    first_message: u64,
-    random: Random,
+    incarnation: u64,
+    seed: [u8; 32],
 ) -> Result<Transport, IdentityError> {
-    let transport = Transport::new(config.my_id, first_message, config.service.reconfig);
-    let Some(credentials) = &config.peers.credentials else {
-        return Ok(transport);
+    let settings = Settings {
+        id: config.my_id,
+        admits_non_members: config.service.reconfig,
+        failure_timeout: config.peers.failure_timeout,
+        incarnation,
+        seed,
     };
-    let identity = Identity::load(credentials, random)?;
-    let channels = Channels::new(config.my_id, identity, config.peers.allow_plaintext);
-    Ok(transport.with_channels(channels))
+    Ok(Transport::new(settings, Identity::load(config)?))
 }
 
 /// The real implementation of [`Io`].
 struct Machine {
-    sockets: PeerSockets,
+    network: Arc<Network>,
     files: Option<MemberFiles>,
     port: Arc<ClientPort>,
     output: OutputBuffer,
@@ -470,7 +447,6 @@ struct Machine {
     start: StartupTimes,
     /// The zxid of the last transaction in the audit log, if that log is enabled.
     audited: Option<Zxid>,
-    events: mpsc::UnboundedSender<Event>,
 }
 
 type Server = EventLoop<Machine>;
@@ -488,20 +464,8 @@ impl Io for Machine {
         UNIX_EPOCH.elapsed().unwrap_or_default()
     }
 
-    fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
-        self.sockets.send(to, datagram);
-    }
-
-    fn flush(&mut self) {
-        self.sockets.flush();
-    }
-
-    fn set_keepalive(&mut self, hello: HeartbeatDatagram) {
-        self.sockets.set_keepalive(hello);
-    }
-
-    fn set_reachable_peers(&mut self, peers: ServerSet) {
-        self.sockets.set_reachable(peers);
+    fn send(&mut self, datagrams: Datagrams<'_>) {
+        self.network.send(datagrams);
     }
 
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
@@ -530,6 +494,7 @@ impl Io for Machine {
         let view = || has_views.then(|| state.service().view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);
         let (now, time) = (Instant::now(), self.time_of_day());
+        *self.network.last_iteration.lock() = now;
         let advance = self.progress.on_iteration(now, time, replica, state);
         if let Some(writes) = &mut self.writes {
             writes.on_iteration(&state.zab().storage().history, advance);
@@ -537,7 +502,7 @@ impl Io for Machine {
     }
 
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
-        self.sockets.watch(servers);
+        self.network.watch(servers);
         let own = servers.get(&me);
         if let Some(address) = own.and_then(|own| own.client.clone()) {
             self.port.move_to(address);
@@ -546,18 +511,14 @@ impl Io for Machine {
 }
 
 fn on_datagrams(server: &mut Server) {
-    let (sockets, link_layer, now) = (&server.io.sockets, &mut server.link_layer, Instant::now());
-    sockets.receive(MAX_DATAGRAMS_PER_ITERATION, |from, datagram| {
-        link_layer.on_datagram(now, from, datagram);
-    });
-    let undecodable = link_layer.take_undecodable();
+    server.process_peer_messages();
+    let undecodable = std::mem::take(&mut server.link_layer.undecodable);
     if undecodable > 0 {
         tracing::warn!(
             count = undecodable,
             "cannot decode peer messages; check that all servers run the same version"
         );
     }
-    server.process_peer_messages();
 }
 
 /// Passes client requests to the actor until none is left or the time slice ends.
@@ -597,46 +558,24 @@ fn response_size(server: &Server, input: &ClientInput) -> usize {
 /// Collects the server's status for four-letter commands, metrics and the AdminServer.
 fn status(server: &Server) -> Status {
     let (replica, state) = (server.replica(), server.state());
-    let transport = &server.link_layer.transport;
+    let transport = server.link_layer.transport();
     Status {
         flushes: server.io.flushes.times.clone(),
         slow_flushes: server.io.flushes.slow,
         start: server.io.start,
-        valid_until: transport.certificate_expiry(),
+        valid_until: transport.identity.valid_until,
         snapshots: server.io.log.snapshot_times(),
         protocol: server.io.progress.metrics().clone(),
         unsaved: server.io.flushes.pending(),
         stats: replica.stats(state),
         quorum: replica.quorum(state),
         epoch: state.zab().epoch().unwrap_or(Epoch(0)),
-        datagrams: transport.counters(),
-        links: transport.links.peer_views(),
+        datagrams: transport.counters,
+        peers: transport.status(),
         servers: server.servers().clone(),
         tree: state.service().tree().clone(),
         digests: state.service().digests().clone(),
         watches: state.service().watches().clone(),
-    }
-}
-
-fn on_peer_event(server: &mut Server, event: PeerEvent) {
-    match event {
-        PeerEvent::Address(peer, addresses) => {
-            server.link_layer.transport.set_addresses(peer, addresses);
-        }
-        PeerEvent::Rebound(addresses, sockets) => {
-            let servers = server.servers().clone();
-            server.io.sockets.listen(addresses, sockets);
-            server.io.sockets.watch(&servers);
-        }
-        PeerEvent::Credentials(identity) => {
-            tracing::info!("reloaded peer credentials");
-            let transport = &mut server.link_layer.transport;
-            transport.set_identity(Instant::now(), *identity);
-        }
-        PeerEvent::PortClosed(peer) => {
-            server.link_layer.transport.links.on_port_closed(peer);
-            server.process_peer_messages();
-        }
     }
 }
 

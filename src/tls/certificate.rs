@@ -1,13 +1,9 @@
 //! Verifies client certificates and extracts their subjects.
 //!
-//! A certificate is trusted only if it is in the trust store or chains to it. Two kinds of
-//! certificate that Java accepts are rejected by rustls, so they are verified here:
-//!
-//! * X.509 version 1 certificates, which the `openssl` commands in many guides still produce. They
-//!   are accepted only as a client's own certificate, never as a CA, and only if a certificate in
-//!   the trust store signed them directly.
-//! * Certificates that are themselves in the trust store and may sign others, such as those from
-//!   `openssl req -x509`.
+//! A certificate is trusted only if it is in the trust store or chains to it. rustls verifies all
+//! signatures. It rejects a certificate that may sign others, such as one from `openssl req -x509`,
+//! as the certificate of a client. As in Java, such a certificate is accepted if the trust store
+//! contains exactly that certificate.
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
@@ -15,27 +11,23 @@ use super::error::{PemProblem, TlsError};
 use super::pem::PemFile;
 use config::ClientAuth;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{
-    CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
-};
+use rustls::client::verify_server_name;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
-use webpki::RawPublicKeyEntity;
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
-use x509_parser::prelude::{
-    AttributeTypeAndValue, FromDer, X509Certificate, X509Name, X509Version,
-};
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
-/// Verifies client certificates, including the two kinds that rustls rejects.
+/// Verifies client certificates, including those that are themselves in the trust store.
 #[derive(Debug)]
-pub(super) struct ClientVerifier {
+pub struct ClientVerifier {
     /// The standard verifier of rustls.
     strict: Arc<dyn ClientCertVerifier>,
     authorities: Vec<CertificateDer<'static>>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ClientVerifier {
@@ -55,46 +47,8 @@ impl ClientVerifier {
         Ok(Self {
             strict: strict.map_err(|error| trust_store.error(PemProblem::Verifier(error)))?,
             authorities,
-            algorithms: provider.signature_verification_algorithms,
         })
     }
-
-    /// Verifies the validity period and the signature of an X.509 version 1 certificate.
-    fn verify_version_1(&self, presented: &X509Certificate, now: UnixTime) -> Result<(), Error> {
-        check_time(presented, now)?;
-        let used = algorithm(presented);
-        let mut algorithms = self.algorithms.all.to_vec();
-        algorithms.retain(|known| Some(known.signature_alg_id().as_ref()) == used.as_deref());
-        let message = presented.tbs_certificate.as_ref();
-        let signature = &presented.signature_value.data;
-        let mut problem = CertificateError::UnknownIssuer;
-        for authority in self.authorities.iter().filter_map(parse) {
-            if authority.subject().as_raw() == presented.issuer().as_raw() {
-                if verify_signature(&authority, &algorithms, message, signature).is_ok() {
-                    return Ok(());
-                }
-                problem = CertificateError::BadSignature;
-            }
-        }
-        Err(problem.into())
-    }
-}
-
-/// Verifies that the key of `signer` has signed `message` with one of the algorithms.
-fn verify_signature(
-    signer: &X509Certificate,
-    algorithms: &[&dyn SignatureVerificationAlgorithm],
-    message: &[u8],
-    signature: &[u8],
-) -> Result<HandshakeSignatureValid, Error> {
-    let key = SubjectPublicKeyInfoDer::from(signer.public_key().raw);
-    let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
-    for algorithm in algorithms {
-        if key.verify_signature(*algorithm, message, signature).is_ok() {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-    }
-    Err(CertificateError::BadSignature.into())
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -116,11 +70,10 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if let Some(parsed) = version_1(presented) {
-            self.verify_version_1(&parsed, now)?;
-        } else if self.authorities.contains(presented)
+        if self.authorities.contains(presented)
             && let Some(parsed) = parse(presented)
         {
+            ParsedCertificate::try_from(presented)?; // This rejects version 1.
             check_time(&parsed, now)?;
         } else {
             self.strict
@@ -135,15 +88,8 @@ impl ClientCertVerifier for ClientVerifier {
         presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(parsed) = version_1(presented) else {
-            return self
-                .strict
-                .verify_tls12_signature(message, presented, signed);
-        };
-        let mut known = self.algorithms.mapping.iter();
-        let known = known.find(|(scheme, _)| *scheme == signed.scheme);
-        let algorithms = known.map_or(&[][..], |(_, algorithms)| algorithms);
-        verify_signature(&parsed, algorithms, message, signed.signature())
+        self.strict
+            .verify_tls12_signature(message, presented, signed)
     }
 
     fn verify_tls13_signature(
@@ -152,15 +98,8 @@ impl ClientCertVerifier for ClientVerifier {
         presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match version_1(presented) {
-            Some(parsed) => {
-                let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
-                crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
-            }
-            None => self
-                .strict
-                .verify_tls13_signature(message, presented, signed),
-        }
+        self.strict
+            .verify_tls13_signature(message, presented, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -179,28 +118,27 @@ fn check_time(presented: &X509Certificate, now: UnixTime) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the DER encoding of a certificate's signature algorithm, in the form that webpki uses.
-fn algorithm(presented: &X509Certificate) -> Option<Vec<u8>> {
-    let used = &presented.signature_algorithm;
-    let mut bytes = used.algorithm.to_der_vec().ok()?;
-    if let Some(parameters) = &used.parameters {
-        bytes.extend(parameters.to_der_vec().ok()?);
+/// Checks that the first certificate of a chain is for `host`. As in ZooKeeper, the common name
+/// counts if the certificate has no subject alternative name.
+///
+/// # Errors
+/// Fails if the certificate is missing, is invalid, or is for other hosts.
+pub fn verify_host(chain: &[CertificateDer<'_>], host: &str) -> Result<(), Error> {
+    let presented = chain.first().ok_or(Error::NoCertificatesPresented)?;
+    if let Some(parsed) = parse(presented)
+        && parsed.subject_alternative_name() == Ok(None)
+        && let Some(name) = parsed.subject().iter_common_name().last()
+        && text(name.attr_value()).is_some_and(|name| name.eq_ignore_ascii_case(host))
+    {
+        return Ok(());
     }
-    Some(bytes)
+    let name = ServerName::try_from(host).map_err(|_| CertificateError::NotValidForName)?;
+    verify_server_name(&ParsedCertificate::try_from(presented)?, &name)
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let (rest, parsed) = X509Certificate::from_der(certificate).ok()?;
     rest.is_empty().then_some(parsed)
-}
-
-fn version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
-    parse(certificate).filter(|parsed| parsed.version() == X509Version::V1)
-}
-
-/// Returns the DER-encoded public key of a certificate, or `None` if it cannot be parsed.
-pub(super) fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
-    parse(certificate).map(|parsed| parsed.public_key().raw.to_vec())
 }
 
 /// Returns the earliest expiry time of the certificates in seconds since the Unix epoch, or `None`
@@ -376,8 +314,7 @@ mod tests {
                 let shows = |name| handshake(asked, Some(name), version);
                 let ann = "CN=ann,OU=a\\+b,O=Acme\\, Inc.,C=DE";
                 assert_eq!(shows("client.pem"), Ok(Some(ann.into())));
-                assert_eq!(shows("client-v1.pem"), Ok(Some("CN=old".into())));
-                for untrusted in ["untrusted.pem", "untrusted-v1.pem"] {
+                for untrusted in ["untrusted.pem", "client-v1.pem"] {
                     let error = shows(untrusted).unwrap_err();
                     assert!(matches!(error, Error::InvalidCertificate(_)), "{error:?}");
                 }
@@ -391,34 +328,33 @@ mod tests {
     }
 
     #[test]
-    fn modified_expired_or_future_version_1_certificate_is_rejected() {
+    fn certificate_in_the_trust_store_is_accepted_while_it_is_valid() {
         let (provider, ca) = (Arc::new(ring::default_provider()), file("ca.pem"));
         let trust_store = PemFile::new("ssl.trustStore.location", &ca);
         let verifier = ClientVerifier::load(trust_store, &provider, ClientAuth::Need).unwrap();
-        let presented = certificate("client-v1.pem");
-        let verify = |presented: &CertificateDer, seconds| {
+        let verify = |name, seconds| {
             let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
-            verifier.verify_client_cert(presented, &[], now).map(|_| ())
+            verifier
+                .verify_client_cert(&certificate(name), &[], now)
+                .map(|_| ())
         };
-        let now = 1_800_000_000;
-        assert_eq!(verify(&presented, now), Ok(()));
+        assert_eq!(verify("ca.pem", 1_800_000_000), Ok(()));
         assert_eq!(
-            verify(&presented, 0),
+            verify("ca.pem", 0),
             Err(CertificateError::NotValidYet.into())
         );
-        let late = verify(&presented, 10_000_000_000);
-        assert_eq!(late, Err(CertificateError::Expired.into()));
-        // Modify the subject, and then the signature.
-        let old = presented
-            .windows(3)
-            .position(|bytes| bytes == b"old")
-            .unwrap();
-        for at in [old, presented.len() - 1] {
-            let mut changed = presented.to_vec();
-            changed[at] ^= 1;
-            let error = verify(&changed.into(), now).unwrap_err();
-            assert_eq!(error, CertificateError::BadSignature.into());
-        }
+        assert_eq!(
+            verify("ca.pem", 10_000_000_000),
+            Err(CertificateError::Expired.into())
+        );
+        assert!(verify("other-ca.pem", 1_800_000_000).is_err());
+    }
+
+    #[test]
+    fn host_matches_an_alternative_name_or_else_the_common_name() {
+        let matches = |name, host| verify_host(&[certificate(name)], host).is_ok();
+        assert!(matches("server.pem", "127.0.0.1") && !matches("server.pem", "other"));
+        assert!(matches("client.pem", "Ann") && !matches("client.pem", "other"));
     }
 
     #[test]
@@ -476,7 +412,7 @@ mod tests {
             let _ = subject(&bytes.clone().into());
             bytes.truncate(keep.index(bytes.len()));
             let _ = subject(&bytes.clone().into());
-            let _ = public_key(&bytes.into());
+            let _ = verify_host(&[bytes.into()], "old");
         }
     }
 }

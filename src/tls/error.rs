@@ -56,6 +56,10 @@ pub enum PemProblem {
     InvalidKey(rustls::Error),
     /// The first certificate does not belong to the private key.
     KeyMismatch,
+    /// A peer with the same trust store would reject this server's certificate.
+    Untrusted(rustls::Error),
+    /// This server's certificate is not for this host, which is the one in its server line.
+    WrongHost(String),
     /// No verifier can be built from the CA certificates.
     Verifier(VerifierBuilderError),
 }
@@ -92,6 +96,16 @@ impl PemProblem {
             Self::KeyMismatch => ": the first certificate does not match the private key; put the \
                                   server's own certificate first"
                 .to_owned(),
+            Self::Untrusted(error) => format!(
+                ": peers would reject this certificate: {error}; use a current X.509 version 3 \
+                 certificate that allows client authentication, and add it or its CA to \
+                 ssl.quorum.trustStore.location"
+            ),
+            Self::WrongHost(host) => format!(
+                ": peers would reject this certificate, because it is not for {host}, the host in \
+                 this server's line; add that host as a subject alternative name, or set \
+                 ssl.quorum.hostnameVerification=false"
+            ),
             Self::Verifier(error) => format!(": {error}; add CA certificates to the file"),
         }
     }

@@ -9,7 +9,7 @@ mod peers;
 pub mod pem;
 mod reload;
 
-pub use certificate::{subject, valid_until};
+pub use certificate::{subject, valid_until, verify_host};
 pub use error::{PemProblem, TlsError};
 pub use peers::PeerVerifier;
-pub use reload::ReloadingAcceptor;
+pub use reload::{ReloadingAcceptor, reload_on_change};

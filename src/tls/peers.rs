@@ -4,54 +4,59 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::certificate::ClientVerifier;
-use super::error::TlsError;
+use super::certificate::{ClientVerifier, verify_host};
+use super::error::{PemProblem, TlsError};
 use super::pem::PemFile;
 use config::ClientAuth;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use std::sync::Arc;
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{server::ParsedCertificate, sign::CertifiedKey};
 
 /// Verifies the credentials of a peer, which may be the TLS client or the TLS server.
 #[derive(Debug)]
-pub struct PeerVerifier(Trust);
-
-#[derive(Debug)]
-enum Trust {
-    /// Trusts a peer that has the private key for one of these public keys.
-    Keys(
-        Vec<SubjectPublicKeyInfoDer<'static>>,
-        WebPkiSupportedAlgorithms,
-    ),
+pub enum PeerVerifier {
+    /// Trusts a peer that has the private key for one of these public keys, each a DER-encoded
+    /// `SubjectPublicKeyInfo`. The peer presents its public key in place of a certificate.
+    Keys(Vec<CertificateDer<'static>>),
     /// Trusts a peer whose certificate chains to the trust store.
     Certificates(ClientVerifier),
+    /// Trusts every peer.
+    All,
 }
 
 impl PeerVerifier {
-    /// Creates a verifier that accepts only these raw public keys (RFC 7250).
-    pub fn of_keys(keys: Vec<SubjectPublicKeyInfoDer<'static>>, provider: &CryptoProvider) -> Self {
-        let algorithms = provider.signature_verification_algorithms;
-        Self(Trust::Keys(keys, algorithms))
-    }
-
     /// Creates a verifier that accepts certificates from the authorities in a trust store.
     ///
     /// # Errors
     /// Fails if the file is unreadable or invalid.
-    pub fn of_certificates(
-        file: PemFile,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Self, TlsError> {
-        let verifier = ClientVerifier::load(file, provider, ClientAuth::Need)?;
-        Ok(Self(Trust::Certificates(verifier)))
+    pub fn of_certificates(file: PemFile) -> Result<Self, TlsError> {
+        let provider = ring::default_provider().into();
+        ClientVerifier::load(file, &provider, ClientAuth::Need).map(Self::Certificates)
+    }
+
+    /// Checks this server's own certificate chain as a peer would, including its `host`
+    /// if one is given.
+    ///
+    /// # Errors
+    /// Fails if the certificate is not trusted, is not valid now, or is not for the host.
+    pub fn check_own(&self, own: &CertifiedKey, host: Option<&str>) -> Result<(), PemProblem> {
+        let (first, intermediates) = own.cert.split_first().ok_or(PemProblem::NoCertificate)?;
+        let verified = self.verify_client_cert(first, intermediates, UnixTime::now());
+        verified.map_err(PemProblem::Untrusted)?;
+        let wrong = host.filter(|host| verify_host(&own.cert, host).is_err());
+        wrong.map_or(Ok(()), |host| Err(PemProblem::WrongHost(host.to_owned())))
     }
 }
 
-/// The error for TLS 1.2, because peers use only TLS 1.3.
-const TLS12_UNSUPPORTED: &str = "TLS 1.2 signatures are not supported between servers";
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    ring::default_provider().signature_verification_algorithms
+}
+
+/// The error for a peer that has none of the shared keys.
+const UNKNOWN_KEY: &str = "the key of one server is not in the other's ensembleKeyFile";
 
 /// Implements the signature methods that both verifier traits require.
 macro_rules! signatures {
@@ -62,7 +67,7 @@ macro_rules! signatures {
             _: &CertificateDer<'_>,
             _: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            Err(Error::General(TLS12_UNSUPPORTED.to_owned()))
+            Err(Error::General("peers use only TLS 1.3".to_owned()))
         }
 
         fn verify_tls13_signature(
@@ -71,26 +76,17 @@ macro_rules! signatures {
             presented: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            match &self.0 {
-                Trust::Keys(_, algorithms) => {
-                    let key = SubjectPublicKeyInfoDer::from(presented.as_ref());
-                    crypto::verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
-                }
-                Trust::Certificates(verifier) => {
-                    verifier.verify_tls13_signature(message, presented, signed)
-                }
+            // The extension for raw public keys (RFC 7250) is not used, because rustls then accepts
+            // no certificates. A server must accept both while certificates are being rolled out.
+            if ParsedCertificate::try_from(presented).is_ok() {
+                return crypto::verify_tls13_signature(message, presented, signed, &algorithms());
             }
+            let key = SubjectPublicKeyInfoDer::from(presented.as_ref());
+            crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &algorithms())
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            match &self.0 {
-                Trust::Keys(..) => vec![SignatureScheme::ED25519],
-                Trust::Certificates(verifier) => verifier.supported_verify_schemes(),
-            }
-        }
-
-        fn requires_raw_public_keys(&self) -> bool {
-            matches!(self.0, Trust::Keys(..))
+            algorithms().supported_schemes()
         }
     };
 }
@@ -122,14 +118,12 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match &self.0 {
-            Trust::Keys(keys, _) if keys.iter().any(|key| **key == **presented) => {
-                Ok(ClientCertVerified::assertion())
+        match self {
+            Self::Keys(keys) if !keys.contains(presented) => {
+                Err(Error::General(UNKNOWN_KEY.into()))
             }
-            Trust::Keys(..) => Err(CertificateError::UnknownIssuer.into()),
-            Trust::Certificates(verifier) => {
-                verifier.verify_client_cert(presented, intermediates, now)
-            }
+            Self::Keys(_) | Self::All => Ok(ClientCertVerified::assertion()),
+            Self::Certificates(it) => it.verify_client_cert(presented, intermediates, now),
         }
     }
 

@@ -4,13 +4,12 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::certificate;
 use super::error::{PemProblem, TlsError};
-use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use rustls::{InconsistentKeys, RootCertStore};
 use std::fs;
 use std::path::Path;
 
@@ -57,11 +56,19 @@ impl<'a> PemFile<'a> {
     /// Fails if the file is unreadable or is not PEM, if the key or the certificate is missing or
     /// invalid, or if they do not match.
     pub fn certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
-        let load = || certified_key(&self.read("-nodes")?, provider);
-        load().map_err(|problem| self.error(problem))
+        certified_key(&self.contents()?, provider).map_err(|problem| self.error(problem))
     }
 
-    pub(super) fn error(&self, problem: PemProblem) -> TlsError {
+    /// Returns the bytes of a key store.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or is not PEM.
+    pub fn contents(&self) -> Result<Vec<u8>, TlsError> {
+        self.read("-nodes").map_err(|problem| self.error(problem))
+    }
+
+    /// Returns the error for a problem with this file.
+    pub fn error(&self, problem: PemProblem) -> TlsError {
         TlsError::File {
             option: self.option.to_owned(),
             path: self.path.to_owned(),
@@ -95,15 +102,12 @@ fn certified_key(bytes: &[u8], provider: &CryptoProvider) -> Result<CertifiedKey
         error => PemProblem::Syntax(error),
     })?;
     let key = provider.key_provider.load_private_key(key);
-    let key = key.map_err(PemProblem::InvalidKey)?;
-    // Compare the keys here, because the check in rustls rejects X.509 version 1 certificates.
-    if let Some(own) = key.public_key()
-        && let Some(certified) = certificate::public_key(&certificates[0])
-        && *own != *certified
-    {
+    let own = CertifiedKey::new(certificates, key.map_err(PemProblem::InvalidKey)?);
+    // Other errors concern certificates that rustls cannot parse, but that clients may accept.
+    if own.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
         return Err(PemProblem::KeyMismatch);
     }
-    Ok(CertifiedKey::new(certificates, key))
+    Ok(own)
 }
 
 fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemProblem> {

@@ -1,15 +1,14 @@
-//! Reloads the key and the certificates of a TLS port when their files change.
+//! Reloads keys and certificates when their files change.
 //!
-//! If the new files are invalid, the port keeps its previous certificate.
+//! If the new files are invalid, the server keeps the previous ones.
 //!
 //! Spec: `spec/6-server.md`.
 
 use super::acceptor::{Acceptor, acceptor};
 use super::error::TlsError;
-use config::{Tls, modified};
+use config::Tls;
 use parking_lot::Mutex;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{fmt::Display, path::PathBuf, sync::Arc, time::Duration};
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
@@ -48,29 +47,39 @@ impl ReloadingAcceptor {
     /// Starts a task that reloads the files when they change. The task runs on the current
     /// `LocalSet` and ends with it.
     pub fn watch_files(self: &Arc<Self>) {
-        let own = Arc::clone(self);
-        spawn_local(async move {
-            let files = || modified([&own.tls.key_store].into_iter().chain(&own.tls.trust_store));
-            let mut known = files();
-            loop {
-                sleep(POLL_INTERVAL).await;
-                let changed = files();
-                if changed == known {
-                    continue;
-                }
-                known = changed;
-                let tls = own.tls.clone();
-                match spawn_blocking(move || acceptor(&tls)).await {
-                    Ok(Ok(new)) => {
-                        *own.current.lock() = new;
-                        tracing::info!(port = own.tls.port, "loaded new certificate");
-                    }
-                    Ok(Err(error)) => {
-                        tracing::error!(%error, "failed to reload certificate; keeping the old one");
-                    }
-                    Err(_) => {} // The server is shutting down.
-                }
-            }
-        });
+        let (own, tls) = (Arc::clone(self), self.tls.clone());
+        let files = [&tls.key_store].into_iter().chain(&tls.trust_store);
+        let apply = move |new| {
+            *own.current.lock() = new;
+            tracing::info!(port = own.tls.port, "loaded new certificate");
+        };
+        reload_on_change(files.cloned().collect(), move || acceptor(&tls), apply);
     }
+}
+
+/// Starts a task on the current `LocalSet` that checks `files` once per second. After a change, it
+/// runs `load` on another thread, and passes the result to `apply` or logs the error.
+pub fn reload_on_change<T: Send + 'static, E: Display + Send + 'static>(
+    files: Vec<PathBuf>,
+    load: impl Fn() -> Result<T, E> + Clone + Send + 'static,
+    apply: impl Fn(T) + 'static,
+) {
+    let modified =
+        move || Vec::from_iter(files.iter().map(|it| it.metadata().ok()?.modified().ok()));
+    let mut known = modified();
+    spawn_local(async move {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if std::mem::replace(&mut known, modified()) == known {
+                continue;
+            }
+            match spawn_blocking(load.clone()).await {
+                Ok(Ok(new)) => apply(new),
+                Ok(Err(error)) => {
+                    tracing::error!(%error, "failed to reload credentials; keeping the old ones")
+                }
+                Err(_) => {} // The server is shutting down.
+            }
+        }
+    });
 }

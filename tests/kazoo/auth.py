@@ -88,25 +88,25 @@ def digests(hosts):
 
 def certificates(plain, secure):
     ann = with_certificate(secure, "client.pem")
-    old = with_certificate(secure, "client-v1.pem")
+    other = with_certificate(secure, "server.pem")
     ann.create("/x509", b"x", acl=[make_acl("x509", ANN, all=True)])
-    old.sync("/x509")
-    raises(NoAuthError, lambda: old.get("/x509"), "an ACL for one certificate rejects another")
+    other.sync("/x509")
+    raises(NoAuthError, lambda: other.get("/x509"), "an ACL for one certificate rejects another")
     ann.create("/mine", acl=[make_acl("auth", "", all=True)])
     check(ann.get_acls("/mine")[0][0].id.id == ANN, "auth stands for the subject of the certificate")
     ann.set("/x509", b"y")
     big = bytes(900_000)
     ann.create("/big", big)
-    check(old.sync("/big") and old.get("/big")[0] == big, "large data go through TLS")
+    check(other.sync("/big") and other.get("/big")[0] == big, "large data go through TLS")
     anonymous = connect(plain)
     raises(NoAuthError, lambda: anonymous.get("/x509"), "a client without a certificate is rejected")
-    for name in ["untrusted.pem", "untrusted-v1.pem", None]:
+    for name in ["untrusted.pem", "client-v1.pem", None]:
         refused = lambda shown=name: with_certificate(secure, shown, wait=3)  # noqa: E731
         raises(KazooTimeoutError, refused, f"TLS ends where the certificate is {name}")
     raises(KazooTimeoutError, lambda: KazooClient(hosts=secure).start(timeout=3), "the secure port accepts only TLS")
     for path in ["/big", "/mine", "/x509"]:
         ann.delete(path)
-    for client in (ann, old, anonymous):
+    for client in (ann, other, anonymous):
         client.stop()
 
 

@@ -1,4 +1,4 @@
-"""Tests host names of peers: one that does not resolve at first, and one whose address changes.
+"""Tests host names of servers: one that does not resolve at first, and one whose address changes.
 
 session.sh runs it in separate namespaces with their own /etc/hosts. It prints PASSED on success.
 """
@@ -6,10 +6,9 @@ session.sh runs it in separate namespaces with their own /etc/hosts. It prints P
 import os
 import sys
 import tempfile
-import time
 
 from network import Network, run
-from session import IDS, Server, whole
+from session import IDS, Server, wait_until, whole
 
 # The time limit in seconds. It is far below the minute after which every name is resolved again.
 TIMEOUT_S = 20
@@ -32,7 +31,7 @@ class Ensemble:
             file.writelines(f"{self.network.address(host)} server{sid}.test\n" for sid, host in self.known.items())
 
     def start(self, sid):
-        self.servers[sid] = Server(sid, self.binary, self.network, self.folder, self.known[sid], "server{}.test".format)
+        self.servers[sid] = Server(sid, self.binary, self.network, self.folder, self.known.get(sid), "server{}.test".format)
 
     def stop(self, sid):
         server = self.servers.pop(sid)
@@ -42,11 +41,12 @@ class Ensemble:
 
 def a_name_that_is_not_known_at_the_start_is_waited_for(ensemble):
     ensemble.name({1: 1, 2: 2})
-    ensemble.start(1)
-    ensemble.start(2)
-    time.sleep(2)
+    for sid in IDS:
+        ensemble.start(sid)
+    first, _, late = ensemble.servers.values()
+    wait_until(lambda: late.field("quor", "Server"), "a server runs without its own name")
+    wait_until(lambda: "resolve" in (first.field("quor", "Link to server 3") or ""), "the name is reported")
     ensemble.name({3: 3})
-    ensemble.start(3)
     whole(ensemble.servers.values(), TIMEOUT_S)
 
 

@@ -43,22 +43,27 @@ class Server:
             command = [*network.inside(host), binary, "server", "--config", os.path.join(home, "zoo.cfg")]
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def mode(self):
+    def field(self, command, name):
+        """Return a line of the response to a four-letter command, without its name."""
         try:
             with socket.create_connection((self.address, PORT), timeout=2) as connection:
-                connection.sendall(b"srvr")
+                connection.sendall(command.encode())
                 response = b"".join(iter(lambda: connection.recv(4096), b"")).decode()
         except OSError:
             return None
-        return next((line[6:] for line in response.splitlines() if line.startswith("Mode: ")), None)
+        return dict(line.split(": ", 1) for line in response.splitlines() if ": " in line).get(name)
+
+    def mode(self):
+        return self.field("srvr", "Mode")
 
 
 class Writer(threading.Thread):
     """A client of one server that writes sequentially and records the time of each
     acknowledgement."""
 
-    def __init__(self, server):
+    def __init__(self, server, size=0):
         super().__init__(daemon=True)
+        self.data = bytes(size)
         self.address, self.acknowledged = (server.address, PORT), []
 
     def run(self):
@@ -73,7 +78,7 @@ class Writer(threading.Thread):
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.ask(connection, struct.pack(">iqiqi16s", 0, 0, 10_000, 0, 16, b""))
             for xid in itertools.count(1):
-                reply = self.ask(connection, struct.pack(">iii1sii", xid, 5, 1, b"/", 0, -1))
+                reply = self.ask(connection, struct.pack(f">iii1si{len(self.data)}si", xid, 5, 1, b"/", len(self.data), self.data, -1))
                 if struct.unpack_from(">i", reply, 12)[0] == 0:
                     self.acknowledged.append(time.monotonic())
 
@@ -92,6 +97,14 @@ def receive(connection, length):
             raise OSError("the server has closed the connection")
         data += part
     return data
+
+
+def wait_until(condition, what, limit=30):
+    deadline = time.monotonic() + limit
+    while not condition():
+        if time.monotonic() > deadline:
+            sys.exit(f"FAILED: timed out after {limit} s waiting until {what}")
+        time.sleep(0.05)
 
 
 def whole(servers, limit=30):

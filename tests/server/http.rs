@@ -75,7 +75,7 @@ fn the_admin_server_uses_tls_and_reloads_its_certificate() {
 
     // An invalid file is ignored. The client certificate is loaded, but is not for `localhost`.
     fs::write(&own, "half of a file").unwrap();
-    server.wait_until(|server| server.log().contains("failed to reload certificate"));
+    server.wait_until(|server| server.log().contains("failed to reload credentials"));
     assert!(ask_securely(port, "GET /live").is_ok());
     fs::copy(tls_file("client.pem"), &own).unwrap();
     server.wait_until(|server| server.log().contains("loaded new certificate"));
@@ -369,7 +369,10 @@ fn every_metric_is_in_the_book() {
                 "avg_", "min_", "max_", "cnt_", "sum_", "p50_", "p95_", "p99_", "p999_",
             ];
             let summary = parts.iter().find_map(|part| name.strip_prefix(part));
-            let names = [Some(name), summary].into_iter().flatten();
+            let per_peer = ["_1", "_2", "_3"]
+                .iter()
+                .find_map(|id| name.strip_suffix(id));
+            let names = [Some(name), summary, per_peer].into_iter().flatten();
             let is_there = |name: &str| book.contains(&format!("`{name}`"));
             assert!(names.clone().any(is_there), "{name} is missing");
         }

@@ -65,6 +65,7 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
     for port in ports {
         assert!(table.contains(&format!("127.0.0.1:{port}")), "{table}");
     }
+    assert!(table.contains("Link to server 2: up, RTT "), "{table}");
     assert!(
         table.ends_with("is the leader, and all 3 servers are healthy"),
         "{table}"
@@ -74,6 +75,8 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
     let degraded = wait_for(1);
     assert_eq!(degraded["health"], "degraded");
     assert_eq!(degraded["servers"][2]["role"], "no answer");
+    let link = &degraded["servers"][0]["links"][0];
+    assert!(link["peer"] == 2 && link["mtu"].is_u64(), "{link}");
     stop(2);
     let down = wait_for(2);
     assert_eq!(down["servers"][0]["role"], "not serving");

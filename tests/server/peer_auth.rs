@@ -1,14 +1,16 @@
-//! Tests authentication between servers with a shared ensemble key.
+//! Tests authentication between servers with a key or certificates, and how servers identify
+//! each other.
 //!
 //! Spec: `spec/6-server.md`.
 
 use super::ensemble::Ensemble;
-use super::{Client, PROGRAM, create, spawn};
+use super::{Client, PROGRAM, Server, create, spawn};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use support::free_port;
 
 /// Writes for `duration`, and asserts that every write succeeds.
 fn write_for(client: &mut Client, duration: Duration, count: &mut u32) {
@@ -18,6 +20,16 @@ fn write_for(client: &mut Client, duration: Duration, count: &mut u32) {
         let reply = client.ask(&create(&format!("/{count}"), b"x"));
         assert!(reply.result.is_ok(), "{reply:?}");
     }
+}
+
+/// Returns whether both the log and `quor` report a problem with a peer.
+fn reports(server: &Server, peer: u8, problem: &str) -> bool {
+    let has = |text: String, peer: String| {
+        let mut lines = text.lines();
+        lines.any(|line| line.contains(&peer) && line.contains(problem))
+    };
+    has(server.log(), format!("peer={peer}"))
+        && has(server.word("quor"), format!("Link to server {peer}"))
 }
 
 fn new_key() -> String {
@@ -59,11 +71,9 @@ fn a_server_with_another_key_is_rejected_and_both_sides_log_it() {
     });
     for at in [0, 1] {
         ensemble.servers[at].wait_until(|server| server.word("srvr").contains("Mode: "));
-        ensemble.servers[at]
-            .wait_until(|server| server.log().contains("peer authentication failed peer=3"));
+        ensemble.servers[at].wait_until(|server| reports(server, 3, "handshake rejected"));
     }
-    ensemble.servers[2]
-        .wait_until(|server| server.log().contains("peer authentication failed peer=1"));
+    ensemble.servers[2].wait_until(|server| reports(server, 1, "handshake rejected"));
     assert!(
         ensemble.servers[2]
             .word("srvr")
@@ -72,7 +82,7 @@ fn a_server_with_another_key_is_rejected_and_both_sides_log_it() {
 }
 
 #[test]
-fn a_plaintext_ensemble_adopts_a_key_by_rolling_restarts() {
+fn an_ensemble_adopts_a_key_by_rolling_restarts() {
     let mut ensemble = Ensemble::start(|_, _| String::new());
     ensemble.all_serve();
     let file = ensemble.servers[0].dir.path().join("ensemble.key");
@@ -86,6 +96,48 @@ fn a_plaintext_ensemble_adopts_a_key_by_rolling_restarts() {
     }
     let mut client = ensemble.servers[2].client();
     assert!(client.ask(&create("/a", b"x")).result.is_ok());
+}
+
+/// The administrator's guide of ZooKeeper makes such certificates.
+#[test]
+fn self_signed_certificates_with_only_a_common_name_form_an_ensemble() {
+    let store = |number| support::root().join(format!("tests/tls/named-{number}.pem"));
+    let trusted = [1, 2].map(|number| fs::read_to_string(store(number)).unwrap());
+    let line = |id| format!("server.{id}=localhost:{}:{}\n", free_port(), free_port());
+    let lines: String = (1..=3).map(line).collect();
+    let mut ensemble = Ensemble::start_with(&lines, |id, dir| {
+        let trust_store = dir.join("trusted.pem");
+        fs::write(&trust_store, trusted.concat()).unwrap();
+        format!(
+            "{lines}sslQuorum=true\nssl.quorum.keyStore.location={}\nssl.quorum.trustStore.location={}\n",
+            store(id.min(2)).display(),
+            trust_store.display()
+        )
+    });
+    ensemble.all_serve();
+}
+
+/// The copy has the id and the member list of server 3, but listens on another port.
+#[test]
+fn a_second_process_with_the_id_of_a_member_is_rejected_and_both_sides_log_it() {
+    let mut ensemble = Ensemble::start(|_, _| String::new());
+    ensemble.all_serve();
+    for server in &mut ensemble.servers {
+        server.wait_until(|server| server.word("quor").matches(": up, RTT").count() == 2);
+    }
+    let (epoch, mut client) = (ensemble.epoch(), ensemble.servers[2].client());
+    let original = fs::read_to_string(ensemble.servers[2].dir.path().join("zoo.cfg")).unwrap();
+    let others = original.lines().filter(|line| line.starts_with("server."));
+    let others: String = others.take(2).map(|line| format!("{line}\n")).collect();
+    let own = format!("server.3=127.0.0.1:{}:{}\n", free_port(), free_port());
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("myid"), "3").unwrap();
+    let mut copy = Server::start_in(dir, &(others + &own));
+    copy.wait_until(|copy| reports(copy, 1, "conflict") && reports(copy, 2, "conflict"));
+    ensemble.servers[0].wait_until(|server| reports(server, 3, "conflict"));
+    assert!(client.ask(&create("/a", b"x")).result.is_ok());
+    assert_eq!(ensemble.epoch(), epoch, "there was no election");
+    assert!(copy.word("srvr").contains("not currently serving"));
 }
 
 #[test]

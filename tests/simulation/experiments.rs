@@ -117,7 +117,7 @@ pub fn work(seed: u64, duration: Duration) -> Result<u64, Failure> {
 /// # Errors
 /// Fails if a server or a response violates a check.
 pub fn measure_loss(seed: u64, loss: u64) -> Result<Slowdown, Failure> {
-    const LONG: Duration = Duration::from_secs(60);
+    const LONG: Duration = Duration::from_secs(30);
     let act = |world: &mut World| {
         world.advance(Duration::from_secs(2));
         let quiet = world.now;

@@ -84,6 +84,12 @@ pub enum FaultKind {
     FailedSuccessor,
     /// A client writes a large value, and requests many copies of it right behind that write.
     GrowingResponses,
+    /// The paths of one or all servers silently drop datagrams that passed before.
+    MtuBlackHole,
+    /// The NAT gateway forgets the flows of a server.
+    NatRebinding,
+    /// A machine gets a new address, with or without a restart. DNS follows later.
+    AddressChange,
 }
 
 impl FaultKind {
@@ -95,16 +101,16 @@ impl FaultKind {
 
     /// Returns whether the fault makes a running server or a link fail.
     fn is_failure(self) -> bool {
-        use FaultKind::{HungDisk, Isolation, Links, NarrowLinks, Pause, SlowDisk};
+        use FaultKind::{AddressChange, HungDisk, Isolation, Links, NarrowLinks, Pause, SlowDisk};
         matches!(
             self,
-            Links | Isolation | Pause | SlowDisk | HungDisk | NarrowLinks
+            Links | Isolation | Pause | SlowDisk | HungDisk | NarrowLinks | AddressChange
         )
     }
 }
 
 /// All kinds of faults. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 34] = [
+pub const KINDS: [FaultKind; 37] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -139,6 +145,9 @@ pub const KINDS: [FaultKind; 34] = [
     FaultKind::FatalReconfiguration,
     FaultKind::FailedSuccessor,
     FaultKind::GrowingResponses,
+    FaultKind::MtuBlackHole,
+    FaultKind::NatRebinding,
+    FaultKind::AddressChange,
 ];
 
 /// The end of a temporary fault.
@@ -149,6 +158,8 @@ pub enum End {
     SlowDisk(u8),
     Descriptors(u8),
     NarrowLinks(u8),
+    MtuBlackHole,
+    AddressChange(u8),
 }
 
 /// The bandwidth choices for a degraded network, in bytes per second.
@@ -156,6 +167,10 @@ const BANDWIDTHS: [Option<u64>; 4] = [None, None, Some(2 << 20), Some(200 << 10)
 
 /// The bandwidth choices for the links of one server, in bytes per second.
 const NARROW_BANDWIDTHS: [u64; 3] = [100 << 10, 150 << 10, 1 << 20];
+
+/// The choices for the largest UDP payload of a path: the minimum of QUIC, an MTU of 1,280 with
+/// IPv6 and with IPv4, and a WireGuard tunnel.
+const SMALL_PAYLOADS: [usize; 4] = [1200, 1232, 1252, 1392];
 
 /// The time before and after each fault in which the clients apply their full load.
 const LOAD_BEFORE: Duration = Duration::from_millis(200);
@@ -175,14 +190,15 @@ impl World {
     pub(super) fn draw_kinds(&mut self) -> Vec<FaultKind> {
         // With few kinds, each of them occurs often and is rarely interrupted by another.
         let rarity = [3, 6][self.plan.below(2) as usize];
-        let (reconfigures, encrypts) = (self.settings.reconfigures, self.settings.encrypts);
+        let (reconfigures, has_key) = (self.settings.reconfigures, self.settings.has_key);
         loop {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
                 FaultKind::Reconfiguration => reconfigures,
                 FaultKind::FatalReconfiguration
                 | FaultKind::FailedSuccessor
                 | FaultKind::StaleFile => reconfigures && self.plan.below(2) == 0,
-                FaultKind::Forgery | FaultKind::NewKey if !encrypts => false,
+                FaultKind::Forgery | FaultKind::NewKey if !has_key => false,
+                FaultKind::NatRebinding if !self.settings.behind_nat => false,
                 FaultKind::Elections => self.plan.below(30) == 0,
                 FaultKind::GreedyClient | FaultKind::GrowingResponses => self.plan.below(12) == 0,
                 _ => self.plan.below(rarity) == 0,
@@ -263,7 +279,9 @@ impl World {
             FaultKind::ForeignData if !self.may_add_foreign_data(sid) => return false,
             FaultKind::Elections if self.operator.is_busy() => return false,
             // The effects of these faults build up slowly.
-            FaultKind::HungDisk | FaultKind::NarrowLinks => self.inject_fault(kind, sid, 3 * lasts),
+            FaultKind::HungDisk | FaultKind::NarrowLinks | FaultKind::MtuBlackHole => {
+                self.inject_fault(kind, sid, 3 * lasts);
+            }
             _ => self.inject_fault(kind, sid, lasts),
         }
         true
@@ -386,6 +404,29 @@ impl World {
                     self.inject_fault(FaultKind::Kill, sid, lasts);
                 }
             }
+            FaultKind::MtuBlackHole => {
+                let bytes = SMALL_PAYLOADS[self.rng.below(4) as usize];
+                let sids = match self.rng.below(2) {
+                    0 => vec![sid],
+                    _ => self.sids(),
+                };
+                self.note(|| format!("the paths of {sids:?} carry {bytes} bytes for {lasts:?}"));
+                let limits = sids.into_iter().map(|sid| (sid, bytes));
+                self.network.mtu.extend(limits);
+                self.end_later(End::MtuBlackHole, lasts);
+            }
+            FaultKind::NatRebinding => {
+                self.note(|| format!("the gateway forgets the flows of server {sid}"));
+                self.routes.rebind(sid, self.rng.below(2) == 0);
+            }
+            FaultKind::AddressChange => {
+                self.note(|| format!("server {sid} moves, and DNS follows after {lasts:?}"));
+                self.routes.move_machine(sid);
+                self.end_later(End::AddressChange(sid), lasts);
+                if self.rng.below(2) == 0 {
+                    self.inject_fault(FaultKind::Kill, sid, lasts);
+                }
+            }
             FaultKind::GrowingResponses => {
                 let number = self.rng.below(CLIENTS as u64) as usize;
                 self.note(|| format!("{kind:?}: client {number}, for {lasts:?}"));
@@ -473,6 +514,8 @@ impl World {
             End::Links => self.network.cut.clear(),
             End::SlowDisk(sid) => self.machine(sid).flush = super::FLUSH,
             End::NarrowLinks(sid) => _ = self.network.narrow.remove(&sid),
+            End::MtuBlackHole => self.network.mtu.clear(),
+            End::AddressChange(sid) => self.routes.update_name(sid),
             End::Descriptors(sid) => {
                 let machine = self.machine(sid);
                 if std::mem::take(&mut machine.lacks_descriptors) {
@@ -494,6 +537,7 @@ impl World {
         self.network = Network::good();
         let now = self.now;
         for machine in self.machines.values_mut() {
+            self.routes.update_name(machine.sid);
             machine.flush = super::FLUSH;
             machine.disk_hangs_until = now;
             machine.break_disk(Plan::None);

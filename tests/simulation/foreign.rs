@@ -3,6 +3,7 @@
 //! Spec: `spec/11-simulation.md`.
 
 use super::machine::line;
+use super::routes::Route;
 use super::{Event, Options, World, run_log};
 use service::replica::State;
 use std::collections::VecDeque;
@@ -11,6 +12,8 @@ use std::time::Duration;
 use types::ServerId;
 use zab::EnsembleId;
 
+/// The machine number of an attacker, which runs no server.
+pub const ATTACKER: u8 = 99;
 /// The time for which another ensemble runs before its data or datagrams are used.
 const FOREIGN_RUNTIME: Duration = Duration::from_millis(1800);
 /// On average, one in this many datagrams is recorded for replay.
@@ -20,7 +23,7 @@ const MAX_RECORDED: usize = 400;
 
 /// Recorded datagrams that can be delivered again much later.
 #[derive(Default)]
-pub struct Replay(VecDeque<(u8, u8, Vec<u8>)>);
+pub struct Replay(VecDeque<(Route, Vec<u8>)>);
 
 /// Identifies the data of another ensemble.
 #[derive(Clone, Copy, Debug)]
@@ -31,10 +34,10 @@ pub struct Foreign {
 
 impl World {
     /// Records a sample of the datagrams for replay.
-    pub(super) fn remember(&mut self, from: u8, to: u8, datagram: &[u8]) {
+    pub(super) fn remember(&mut self, route: Route, datagram: &[u8]) {
         if self.sequence.is_multiple_of(SAMPLE) {
             let Replay(kept) = &mut self.replay;
-            kept.push_back((from, to, datagram.to_vec()));
+            kept.push_back((route, datagram.to_vec()));
             if kept.len() > MAX_RECORDED {
                 kept.pop_front();
             }
@@ -44,12 +47,10 @@ impl World {
     /// Discards the datagrams of a server whose data is replaced. `spec/10-lineage.md`
     /// assumes that no datagram outlives the data of its sender or receiver.
     pub(super) fn forget_datagrams(&mut self, sid: u8) {
-        self.replay
-            .0
-            .retain(|(from, to, _)| *from != sid && *to != sid);
-        self.events.retain(
-            |event| !matches!(event, Event::Datagram { from, to, .. } if *from == sid || *to == sid),
-        );
+        let involves = |route: &Route| route.from == sid || route.to == sid;
+        self.replay.0.retain(|(route, _)| !involves(route));
+        self.events
+            .retain(|event| !matches!(event, Event::Datagram { route, .. } if involves(route)));
     }
 
     /// Delivers the recorded datagrams again.
@@ -73,13 +74,12 @@ impl World {
     }
 
     fn inject(&mut self, Replay(datagrams): Replay) {
-        for (from, to, bytes) in datagrams {
+        for (route, bytes) in datagrams {
             let after = Duration::from_micros(self.rng.below(500_000));
-            if self.machines.contains_key(&to) {
+            if self.machines.contains_key(&route.to) {
                 let buffered = false;
                 let event = Event::Datagram {
-                    from,
-                    to,
+                    route,
                     bytes,
                     buffered,
                 };

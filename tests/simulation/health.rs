@@ -180,7 +180,9 @@ impl World {
             return None;
         }
         let is_healthy = |machine: &&Machine| {
-            machine.defect(self.now).is_none() && !self.network.narrow.contains_key(&machine.sid)
+            machine.defect(self.now).is_none()
+                && !self.network.narrow.contains_key(&machine.sid)
+                && !self.routes.is_moving(machine.sid)
         };
         let healthy = self.machines.values().filter(is_healthy);
         let healthy: Vec<ServerId> = healthy.map(|machine| ServerId(machine.sid)).collect();
@@ -222,6 +224,7 @@ impl World {
             let defect = machine
                 .defect(self.now)
                 .or(is_narrow.then_some("has narrow links"))
+                .or(self.routes.is_moving(machine.sid).then_some("has moved"))
                 .or((!machine.has_data).then_some("has lost its data or is new"));
             if let Some(defect) = defect {
                 text += &format!("; server {} {defect}", machine.sid);

@@ -1,4 +1,4 @@
-//! The ensemble keys of simulated servers, and deterministic randomness for their handshakes.
+//! The ensemble keys of simulated servers.
 //!
 //! Spec: `spec/11-simulation.md`.
 
@@ -6,10 +6,7 @@ use super::operator::Step;
 use super::{Event, World};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use peer::channel::{Identity, Random};
-use rustls::crypto::{GetRandomFailed, SecureRandom};
-use server::rng::Rng;
-use std::cell::RefCell;
+use peer::identity::Identity;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,28 +15,6 @@ use std::time::Duration;
 const NOTICED_MS: u64 = 1000;
 /// The time that the operator waits after each change of the key file.
 const PAUSE: Duration = Duration::from_secs(2);
-
-/// The random source for handshakes. It is derived from the seed.
-pub const RANDOM: Random = &Draws;
-
-thread_local! {
-    static CHANCE: RefCell<Rng> = RefCell::new(Rng::new(0));
-}
-
-#[derive(Debug)]
-struct Draws;
-
-impl SecureRandom for Draws {
-    fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
-        CHANCE.with_borrow_mut(|rng| bytes.fill_with(|| rng.next_u64() as u8));
-        Ok(())
-    }
-}
-
-/// Seeds [`RANDOM`] for the current thread.
-pub fn follow(seed: u64) {
-    CHANCE.set(Rng::new(seed));
-}
 
 /// Returns the path of the key file of the ensemble under `root`.
 pub fn file(root: &Path) -> PathBuf {
@@ -68,13 +43,9 @@ impl World {
         if let Some(rest) = self.remaining_pause(sid) {
             return self.schedule(rest, Event::Keys(sid));
         }
-        let Some(proof) = self.machines[&sid].configure().peers.credentials else {
-            return;
-        };
-        match Identity::load(&proof, RANDOM) {
+        match Identity::load(&self.machines[&sid].configure()) {
             Ok(identity) => self.iterate(sid, |server| {
-                let now = server.io.now;
-                server.link_layer.transport.set_identity(now, identity);
+                server.link_layer.transport().set_identity(identity);
             }),
             Err(error) => self.fail(error.to_string()),
         }

@@ -27,9 +27,11 @@ mod oracle;
 mod phases;
 mod port;
 mod restores;
+mod routes;
 mod run_log;
 mod scenarios;
 mod shrink;
+mod sockets;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -48,11 +50,12 @@ use network::Network;
 use operator::Operator;
 use oracle::Oracle;
 use peer::encoding::Encoding;
+use routes::{Route, Routes};
 use server::event_loop::EventLoop;
 use server::rng::Rng;
+use sockets::Sent;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -78,6 +81,9 @@ pub use write_cost::{WriteCost, write_cost};
 
 /// The duration of an fsync on a healthy disk.
 const FLUSH: Duration = Duration::from_millis(1);
+/// The time from the arrival of a datagram until the event loop runs. Datagrams that arrive
+/// meanwhile share the iteration.
+const WAKE_UP: Duration = Duration::from_micros(100);
 /// The capacity of a socket's receive buffer, which fills while its server is paused.
 const SOCKET_BUFFER_BYTES: usize = 212_992;
 /// The one-way latency between a client and a server.
@@ -178,8 +184,7 @@ fn simulate<T>(
 /// A scheduled event.
 enum Event {
     Datagram {
-        from: u8,
-        to: u8,
+        route: Route,
         bytes: Vec<u8>,
         /// Whether the datagram is in the receive buffer of a paused server.
         buffered: bool,
@@ -231,6 +236,9 @@ struct World {
     plan: Rng,
     machines: BTreeMap<u8, Machine>,
     network: Network,
+    routes: Routes,
+    /// The datagrams that have arrived at [`foreign::ATTACKER`].
+    intercepted: Vec<(Route, Vec<u8>)>,
     /// The time that encoding a large message takes.
     encoding: Duration,
     /// The pairs of process and recipient for which a message is being encoded.
@@ -292,7 +300,6 @@ impl World {
             None => Settings::draw(&mut rng, options),
         };
         let servers = settings.servers;
-        keys::follow(rng.next_u64());
         let plan = Rng::new(rng.next_u64());
         let initial_members = settings.initial_members();
         let now = Instant::now();
@@ -318,6 +325,8 @@ impl World {
             plan,
             machines: (1..=servers).map(machine).collect(),
             network: Network::good(),
+            routes: Routes::new(settings.behind_nat),
+            intercepted: Vec::new(),
             encoding: Duration::ZERO,
             encoded: BTreeSet::new(),
             clients: (0..clients)
@@ -426,11 +435,10 @@ impl World {
     fn dispatch(&mut self, event: Event) {
         match event {
             Event::Datagram {
-                from,
-                to,
+                route,
                 bytes,
                 buffered,
-            } => self.on_datagram(from, to, bytes, buffered),
+            } => self.on_datagram(route, bytes, buffered),
             Event::ToServer(stream) => self.on_message(stream),
             Event::ReadOn(stream) => self.on_read_on(stream),
             Event::ToClient(stream) => self.on_client_message(stream),
@@ -449,7 +457,7 @@ impl World {
                 encoding,
             } if self.is_running(sid, process_id) => {
                 self.encoded.remove(&(process_id, encoding.to()));
-                self.iterate(sid, |server| server.on_encoded(encoding.run()));
+                self.iterate(sid, |_| encoding.run(|| ()));
             }
             Event::Flushed { .. }
             | Event::Snapshot { .. }
@@ -475,7 +483,11 @@ impl World {
         (until > self.now).then(|| until - self.now)
     }
 
-    fn on_datagram(&mut self, from: u8, to: u8, bytes: Vec<u8>, buffered: bool) {
+    fn on_datagram(&mut self, route: Route, bytes: Vec<u8>, buffered: bool) {
+        let Route { from, to, .. } = route;
+        if to == foreign::ATTACKER {
+            return self.intercepted.push((route, bytes));
+        }
         if !self.machines.contains_key(&to) {
             return; // A reply to a forged datagram can address a server that does not exist.
         }
@@ -486,8 +498,7 @@ impl World {
                 machine.buffered += if buffered { 0 } else { bytes.len() };
                 let buffered = true;
                 let event = Event::Datagram {
-                    from,
-                    to,
+                    route,
                     bytes,
                     buffered,
                 };
@@ -499,14 +510,16 @@ impl World {
             let machine = self.machine(to);
             machine.buffered = machine.buffered.saturating_sub(bytes.len());
         }
-        self.fingerprint =
-            self.fingerprint.rotate_left(5) ^ bytes.len() as u64 ^ u64::from(from) << 32;
-        let from = self.settings.peer_address(from);
-        self.iterate(to, |server| {
-            let now = server.io.now;
-            server.link_layer.on_datagram(now, from, &bytes);
-            server.process_peer_messages();
-        });
+        let (now, nanos) = (self.now, (self.now - self.began).as_nanos() as u64);
+        let summary = nanos ^ (bytes.len() as u64) << 40 ^ u64::from(from) << 56;
+        self.fingerprint = self.fingerprint.rotate_left(5) ^ summary;
+        run_log::set_moment(now - self.began, to);
+        if let Some(process) = &mut self.machine(to).process {
+            let EventLoop { io, link_layer, .. } = &process.event_loop;
+            io.sockets
+                .receive(now, &mut link_layer.transport(), route, &bytes);
+            process.wake = process.wake.min(now + WAKE_UP);
+        }
     }
 
     /// Runs one iteration of a server's event loop, checks its state, and schedules its outputs.
@@ -525,16 +538,16 @@ impl World {
         act(server);
         server.end_iteration();
         let encodings = server.link_layer.take_encodings();
-        for peer in server.io.peers.take().into_iter().flatten() {
-            server
-                .link_layer
-                .transport
-                .set_address(peer, self.settings.peer_address(peer.0));
-        }
-        process.wake = server.deadline();
+        let sockets = &mut server.io.sockets;
+        sockets.resolve(now, &mut server.link_layer.transport(), &self.routes);
+        // The timers of the real runtime also have a resolution of one millisecond.
+        let wake_ms = (server.deadline() - self.began)
+            .as_nanos()
+            .div_ceil(1_000_000);
+        process.wake = self.began + Duration::from_millis(wake_ms as u64);
         let io = &mut server.io;
         let (sent, outputs) = (
-            std::mem::take(&mut io.sent),
+            std::mem::take(&mut io.sockets.sent),
             std::mem::take(&mut io.outputs),
         );
         let saves = std::mem::take(&mut io.saves);
@@ -557,15 +570,12 @@ impl World {
             None => self.oracle.observe(sid, state),
             Some(foreign) => foreign.check(sid, state),
         };
-        let peers = sent.iter().map(|(to, _)| to);
-        let kept = peers.map(|to| {
-            process
-                .event_loop
-                .link_layer
-                .transport
-                .buffered_bytes(sid_at(*to))
-        });
-        self.kept = kept.chain([self.kept]).max().unwrap_or_default();
+        if sent.iter().any(|sent| sent.bytes.len() > 1000) {
+            let transport = process.event_loop.link_layer.transport();
+            let peers = transport.links();
+            let kept = peers.iter().map(|peer| transport.buffered_bytes(peer));
+            self.kept = kept.fold(self.kept, usize::max);
+        }
         if let Err(error) = checked {
             self.fail(error);
         }
@@ -586,23 +596,30 @@ impl World {
         if writes {
             self.schedule(flush, Event::Flushed { sid, process_id });
         }
-        for (to, datagram) in sent {
-            let ServerId(to) = sid_at(to);
-            self.remember(sid, to, &datagram);
-            let link = (sid, to);
-            let arrivals = self.network.carry(now, &mut self.rng, link, datagram);
-            for (after, bytes) in arrivals.into_iter().flatten() {
-                let event = Event::Datagram {
-                    from: sid,
-                    to,
-                    bytes,
-                    buffered: false,
-                };
-                self.schedule(after, event);
-            }
+        for datagram in sent {
+            self.send_datagram(sid, datagram);
         }
         for (connection, output) in outputs {
             self.send_output(usize::from(Id::from(connection)) as u64, output);
+        }
+    }
+
+    /// Passes a datagram to the network, and schedules the copies that arrive.
+    fn send_datagram(&mut self, from: u8, sent: Sent) {
+        let Some(route) = self.routes.route(from, sent.port, sent.destination) else {
+            return;
+        };
+        self.remember(route, &sent.bytes);
+        let distance = Duration::from_millis(self.settings.distance_ms);
+        let (link, rng) = ((from, route.to), &mut self.rng);
+        let arrivals = self.network.carry(self.now, rng, link, sent.bytes);
+        for (after, bytes) in arrivals.into_iter().flatten() {
+            let event = Event::Datagram {
+                route,
+                bytes,
+                buffered: false,
+            };
+            self.schedule(distance + after, event);
         }
     }
 
@@ -629,14 +646,6 @@ impl World {
             let process_id = process.process_id;
             self.schedule(after, Event::Snapshot { sid, process_id });
         }
-    }
-}
-
-/// Returns the server that has this address.
-fn sid_at(address: SocketAddr) -> ServerId {
-    match address.ip() {
-        IpAddr::V4(ip) => ServerId(ip.octets()[3]),
-        IpAddr::V6(_) => ServerId(0),
     }
 }
 

@@ -145,6 +145,7 @@ impl World {
         let has_defect = |sid: u8| {
             let machine = self.machines.get(&sid);
             machine.is_none_or(|machine| machine.defect(self.now).is_some())
+                || self.routes.is_moving(sid)
         };
         for (sid, observed) in &mut self.limits.servers {
             let process = self.machines[sid].process.as_ref();

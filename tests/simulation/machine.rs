@@ -7,12 +7,15 @@
 
 use super::foreign::Foreign;
 use super::port::Port;
+use super::routes::PORT;
+use super::sockets::Sockets;
 use super::{Event, Options, World, keys, run_log};
 use ::port::ConnectionId;
 use ::port::scheduler::Scheduler;
 use config::Config;
 use members::PeerAddress;
-use peer::transport::HeartbeatDatagram;
+use peer::link_layer::LinkLayer;
+use peer::transport::Datagrams;
 use server::bootstrap;
 use server::clock::Clock;
 use server::event_loop::{EventLoop, Io};
@@ -29,18 +32,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use storage::testing::{Fault, Faults, Log, Plan, open};
 use storage::{Save, StorageError};
-use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use verification::Mutant;
 use zab::{StepOutcome, Storage};
 
-/// The peer port of every server.
-const PORT: u16 = 2888;
 /// The interval at which the fsync of a hung disk or a paused server checks whether the fault has
 /// ended.
 const HUNG_DISK_RETRY: Duration = Duration::from_millis(20);
 
-/// Returns the peer address of a server.
+/// Returns the address in the `server.N` line of a server.
 pub fn address(sid: u8) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, sid)), PORT)
 }
@@ -64,10 +64,14 @@ pub struct Settings {
     pub snap_count: u64,
     /// Whether reconfiguration is enabled.
     pub reconfigures: bool,
-    /// Whether peer traffic is authenticated and encrypted with an ensemble key.
-    pub encrypts: bool,
-    /// Whether the servers use loopback addresses, on which the transport sends larger datagrams.
-    pub loopback: bool,
+    /// Whether the servers authenticate each other with an ensemble key.
+    pub has_key: bool,
+    /// Whether the servers reach each other through address translation.
+    pub behind_nat: bool,
+    /// The one-way latency between servers in milliseconds, in addition to that of the network.
+    pub distance_ms: u64,
+    /// The value of `peerFailureTimeoutMs`, if it is set.
+    pub failure_timeout_ms: Option<u64>,
     /// Whether `dataLogDir` is separate from `dataDir`.
     pub logs_apart: bool,
     /// Whether snapshots are compressed.
@@ -93,8 +97,10 @@ impl Settings {
         tick_ms: 200,
         snap_count: 100_000,
         reconfigures: false,
-        encrypts: false,
-        loopback: false,
+        has_key: false,
+        behind_nat: false,
+        distance_ms: 0,
+        failure_timeout_ms: None,
         logs_apart: false,
         compresses: false,
         max_counter: u32::MAX,
@@ -113,13 +119,12 @@ impl Settings {
             tick_ms: [200, 500, 2000][rng.below(3) as usize],
             snap_count: [50, 500, 100_000][rng.below(3) as usize],
             reconfigures: rng.below(3) == 0,
-            encrypts: rng.below(3) == 0,
+            has_key: rng.below(3) == 0,
             max_counter: [u32::MAX, u32::MAX, 1000, 50][rng.below(4) as usize],
             logs_apart: rng.below(3) == 0,
             compresses: false,
             retain: None,
             memory_limit: None,
-            loopback: false,
             variant: options.variant,
             ..Self::PLAIN
         };
@@ -141,21 +146,13 @@ impl Settings {
         settings.retain = (settings.snap_count == 50 || rng.below(4) == 0).then_some(10);
         settings.memory_limit = Some([32 << 10, 1 << 20][rng.below(2) as usize]);
         settings.autocreates = rng.below(3) > 0;
+        settings.behind_nat = rng.below(3) == 0;
         settings
     }
 
     /// Returns whether a single server is an ensemble (`standaloneEnabled=false`).
     pub fn allows_one_voter(&self) -> bool {
         self.servers == 1 && self.reconfigures
-    }
-
-    /// Returns the address at which a server sends and receives datagrams.
-    pub fn peer_address(&self, sid: u8) -> SocketAddr {
-        if self.loopback {
-            SocketAddr::from(([127, 0, 0, sid], PORT))
-        } else {
-            address(sid)
-        }
     }
 
     /// Returns the `server.N` lines of the initial membership.
@@ -174,10 +171,9 @@ pub struct Around {
     /// The wall-clock time without skew. It orders the journals of several servers.
     pub true_time: Duration,
     clock: Clock,
-    pub sent: Vec<(SocketAddr, Vec<u8>)>,
+    pub sockets: Sockets,
     pub outputs: Vec<(ConnectionId, ClientOutput)>,
     pub saves: Vec<Save<ZooKeeper>>,
-    pub peers: Option<Vec<ServerId>>,
 }
 
 impl Io for Around {
@@ -193,14 +189,9 @@ impl Io for Around {
         self.true_time
     }
 
-    fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
-        self.sent.push((to, datagram.to_vec()));
+    fn send(&mut self, datagrams: Datagrams<'_>) {
+        self.sockets.send(&datagrams);
     }
-
-    /// Simulated iterations take no time, so no background heartbeats are needed.
-    fn set_keepalive(&mut self, _: HeartbeatDatagram) {}
-
-    fn set_reachable_peers(&mut self, _: ServerSet) {}
 
     fn on_step_outcome(&mut self, reaction: StepOutcome) {
         if let StepOutcome::Ignored(why) = reaction {
@@ -218,7 +209,7 @@ impl Io for Around {
 
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
         let others = servers.keys().copied().filter(|id| *id != me);
-        self.peers = Some(others.collect());
+        self.sockets.set_peers(others);
     }
 }
 
@@ -336,10 +327,13 @@ impl Machine {
         if self.settings.allows_one_voter() {
             text += "standaloneEnabled=false\n";
         }
+        if let Some(timeout_ms) = self.settings.failure_timeout_ms {
+            text += &format!("peerFailureTimeoutMs={timeout_ms}\n");
+        }
         if self.settings.compresses {
             text += "snapshot.compression.method=snappy\n";
         }
-        if self.settings.encrypts {
+        if self.settings.has_key {
             let keys = keys::file(self.root.parent().unwrap_or(&self.root));
             text += &format!("ensembleKeyFile={}\n", keys.display());
         }
@@ -385,7 +379,8 @@ impl Machine {
             .as_ref()
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
-        let transport = server::runtime::transport(&config, rng.next_u64(), keys::RANDOM)
+        let quic_seed = std::array::from_fn(|_| rng.next_u64() as u8);
+        let transport = server::runtime::transport(&config, rng.next_u64(), quic_seed)
             .map_err(|error| error.to_string())?;
         let (wall, true_time) = times;
         let io = Around {
@@ -393,16 +388,18 @@ impl Machine {
             wall,
             true_time,
             clock: Clock::start(now),
-            sent: Vec::new(),
+            sockets: Sockets::new(rng.next_u64() as u16),
             outputs: Vec::new(),
             saves: Vec::new(),
-            peers: None,
         };
         let throttling = &config.throttling;
         let scheduler = Scheduler::new(throttling.outstanding, throttling.max_concurrent_requests);
         let seed = rng.next_u64();
         let end = dir.take_final_state();
-        let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, io);
+        let mut link_layer = LinkLayer::new(transport);
+        // An encoding runs on this thread, so it must not wait for the stream.
+        link_layer.max_encoded_chunks = 1 << 20;
+        let mut event_loop = EventLoop::start(replica, journal, storage, link_layer, seed, io);
         event_loop.set_recovered_state(end);
         self.process = Some(Process {
             process_id: rng.next_u64(),

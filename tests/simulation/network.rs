@@ -1,5 +1,5 @@
 //! The simulated network between servers. It loses, duplicates, delays, reorders and corrupts
-//! datagrams. Links can have limited bandwidth, or fail in one direction.
+//! datagrams. Links can have limited bandwidth, a small MTU, or fail in one direction.
 
 use server::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 
 /// The queue capacity of a link with limited bandwidth.
 const QUEUE_BYTES: u64 = 256 << 10;
+
+/// The largest UDP payload on Ethernet with IPv4.
+const ETHERNET_PAYLOAD_BYTES: usize = 1472;
 
 /// The current state of the network.
 #[derive(Clone, Debug)]
@@ -25,6 +28,9 @@ pub struct Network {
     pub bandwidth: Option<u64>,
     /// The servers with narrow links, each with the bandwidth of its links in bytes per second.
     pub narrow: BTreeMap<u8, u64>,
+    /// The servers whose paths have a small MTU, each with its largest UDP payload in bytes. Larger
+    /// datagrams from and to that server are lost, and no ICMP error reports it.
+    pub mtu: BTreeMap<u8, usize>,
     /// The time at which each link's queue becomes empty.
     pub busy: BTreeMap<(u8, u8), Instant>,
     /// A server and a size in bytes. Larger datagrams to that server are lost.
@@ -45,17 +51,19 @@ impl Network {
             cut: BTreeSet::new(),
             bandwidth: None,
             narrow: BTreeMap::new(),
+            mtu: BTreeMap::new(),
             busy: BTreeMap::new(),
             black_hole: None,
             sent_to: BTreeMap::new(),
         }
     }
 
-    /// Returns a network that has only the failed and the narrow links of this one.
+    /// Returns a network that has only the failed links, the narrow links and the MTUs of this one.
     pub fn without_degradation(&self) -> Self {
         Self {
             cut: self.cut.clone(),
             narrow: self.narrow.clone(),
+            mtu: self.mtu.clone(),
             ..Self::good()
         }
     }
@@ -96,7 +104,9 @@ impl Network {
         *self.sent_to.entry(link.1).or_default() += datagram.len();
         let swallows = |(sid, longest)| sid == link.1 && datagram.len() > longest;
         let is_down = self.cut.contains(&link) || self.black_hole.is_some_and(swallows);
-        if is_down || rng.below(1000) < self.loss {
+        let mtu = |sid| *self.mtu.get(&sid).unwrap_or(&ETHERNET_PAYLOAD_BYTES);
+        let fits = datagram.len() <= mtu(link.0).min(mtu(link.1));
+        if is_down || !fits || rng.below(1000) < self.loss {
             return [None, None];
         }
         let Some(wait) = self.wait(now, link, datagram.len()) else {
@@ -105,9 +115,13 @@ impl Network {
         let again = (rng.below(1000) < self.repetition).then(|| datagram.clone());
         [Some(datagram), again].map(|copy| {
             let mut copy = copy?;
-            if !copy.is_empty() && rng.below(1000) < self.corruption {
-                let bit = rng.below(8 * copy.len() as u64) as usize;
-                copy[bit / 8] ^= 1 << (bit % 8);
+            // Corrupt the authentication tag. After a change to the header, the receiver would
+            // interpret ciphertext, which differs between runs with the same seed.
+            if let Some(last) = copy
+                .last_mut()
+                .filter(|_| rng.below(1000) < self.corruption)
+            {
+                *last ^= 1;
             }
             let extra = rng.below(self.jitter.as_nanos().max(1) as u64);
             Some((wait + self.delay + Duration::from_nanos(extra), copy))

@@ -95,7 +95,10 @@ impl World {
         let mut sids = members.servers().keys();
         sids.all(|sid| {
             let machine = &self.machines[&sid.0];
-            machine.defect(self.now).is_none() && machine.has_data && machine.serves()
+            machine.defect(self.now).is_none()
+                && machine.has_data
+                && machine.serves()
+                && !self.routes.is_moving(sid.0)
         }) && !self.network.is_degraded()
             && self.network.cut.is_empty()
             && self.network.narrow.is_empty()

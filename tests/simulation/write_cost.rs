@@ -8,6 +8,7 @@
 
 use super::experiments::create;
 use super::machine::{Machine, Settings};
+use super::routes::{Route, Routes};
 use super::{BEGINNING, CONNECTIONS, scratch};
 use bytes::Bytes;
 use jute::{ConnectRequest, Request, Response};
@@ -15,7 +16,7 @@ use server::rng::Rng;
 use service::{ClientInput, ClientOutput, Input};
 use stateright::actor::Id;
 use std::collections::VecDeque;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use types::Zxid;
 use znode::SessionId;
@@ -45,12 +46,13 @@ pub struct WriteCost {
 
 struct Server {
     machine: Machine,
-    datagrams: Vec<(SocketAddr, Vec<u8>)>,
+    datagrams: Vec<(Route, Vec<u8>)>,
     requests: VecDeque<(u64, ClientInput)>,
 }
 
 struct Ensemble {
     servers: Vec<Server>,
+    routes: Routes,
     /// The leader is paused until this time.
     paused_until: Instant,
     now: Instant,
@@ -85,6 +87,7 @@ pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
     }
     let mut ensemble = Ensemble {
         servers,
+        routes: Routes::new(false),
         paused_until: now,
         now,
         elapsed: Duration::ZERO,
@@ -168,7 +171,7 @@ impl Ensemble {
             datagrams,
             requests,
         } = &mut self.servers[index];
-        let from = address(machine.sid);
+        let from = machine.sid;
         let Some(process) = &mut machine.process else {
             return Err("a server has exited".to_owned());
         };
@@ -180,8 +183,9 @@ impl Ensemble {
         let server = &mut process.event_loop;
         let (now, time) = (self.now, BEGINNING + self.elapsed);
         (server.io.now, server.io.wall, server.io.true_time) = (now, time, time);
-        for (from, datagram) in datagrams.drain(..) {
-            server.link_layer.on_datagram(now, from, &datagram);
+        for (route, bytes) in datagrams.drain(..) {
+            let sockets = &server.io.sockets;
+            sockets.receive(now, &mut server.link_layer.transport(), route, &bytes);
         }
         server.process_peer_messages();
         if saved > 0 {
@@ -196,30 +200,23 @@ impl Ensemble {
         }
         server.end_iteration();
         for encoding in server.link_layer.take_encodings() {
-            server.on_encoded(encoding.run());
+            encoding.run(|| ());
         }
-        for peer in server.io.peers.take().into_iter().flatten() {
-            server
-                .link_layer
-                .transport
-                .set_address(peer, address(peer.0));
-        }
+        let sockets = &mut server.io.sockets;
+        sockets.resolve(now, &mut server.link_layer.transport(), &self.routes);
         let (sent, outputs) = (
-            std::mem::take(&mut server.io.sent),
+            std::mem::take(&mut server.io.sockets.sent),
             std::mem::take(&mut server.io.outputs),
         );
         let saves = std::mem::take(&mut server.io.saves);
         process.queue(saves);
-        for (to, datagram) in sent {
+        for sent in sent {
             self.write_cost.datagrams += 1;
-            self.write_cost.bytes += datagram.len();
-            let recipient = self
-                .servers
-                .iter_mut()
-                .find(|server| address(server.machine.sid) == to);
-            recipient
-                .into_iter()
-                .for_each(|server| server.datagrams.push((from, datagram.clone())));
+            self.write_cost.bytes += sent.bytes.len();
+            if let Some(route) = self.routes.route(from, sent.port, sent.destination) {
+                let recipient = &mut self.servers[usize::from(route.to) - 1];
+                recipient.datagrams.push((route, sent.bytes));
+            }
         }
         outputs.into_iter().try_for_each(|(client, output)| {
             self.on_response(usize::from(Id::from(client)) as u64, output)
@@ -272,9 +269,4 @@ impl Ensemble {
 /// Returns the znode that a client writes to.
 fn path(client: u64) -> String {
     format!("/client-{client}")
-}
-
-/// Returns a loopback address, so that the datagram size matches that of the benchmarks.
-fn address(sid: u8) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, 3000 + u16::from(sid)).into()
 }

@@ -31,8 +31,13 @@ authority other-ca
 leaf server ca /CN=localhost "subjectAltName=DNS:localhost,IP:127.0.0.1"
 leaf client ca "/C=DE/O=Acme, Inc./OU=a\\+b/CN=ann" "extendedKeyUsage=clientAuth"
 leaf client-v1 ca /CN=old
+# These sign themselves and name their host only in the subject, as in ZooKeeper's guide.
+for name in named-1 named-2; do
+    key $name
+    openssl req -x509 -new -key "$t/$name.key" -days $days -subj "/O=$name/CN=localhost" -out "$t/$name.crt"
+    cat "$t/$name.key" "$t/$name.crt" > $name.pem
+done
 leaf untrusted other-ca /CN=ann "extendedKeyUsage=clientAuth"
-leaf untrusted-v1 other-ca /CN=old
 openssl pkey -in "$t/server.key" -aes256 -passout pass:secret -out "$t/encrypted.key"
 cat "$t/encrypted.key" "$t/server.crt" > encrypted.pem
 openssl pkcs12 -export -in server.pem -passout pass:secret -name server -out store.p12

@@ -6,11 +6,13 @@
 //! Spec: `spec/6-server.md`.
 
 mod discover;
+mod link;
 mod parse;
 mod query;
 mod report;
 
 pub use discover::discover;
+pub use link::Link;
 pub use parse::{Member, locate_members, round_to_tenths, short_version};
 pub use query::{QueryOptions, measure_lag, query, query_all};
 pub use report::{EnsembleStatus, Health, Role, ServerStatus, lag, leader};

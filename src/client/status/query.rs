@@ -1,5 +1,6 @@
 //! Sends four-letter commands to servers. Every query has a time limit and a size limit.
 
+use super::link::Link;
 use super::parse::{Member, parse_epoch, parse_problem, parse_server_id, parse_srvr};
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
@@ -63,6 +64,7 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
                 let quor = quor.unwrap_or_default();
                 server.note = parse_problem(&quor);
                 server.epoch = parse_epoch(&quor).or(server.epoch);
+                server.links = quor.lines().filter_map(Link::parse).collect();
             }
         }
         Err(error) => {

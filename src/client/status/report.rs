@@ -1,5 +1,6 @@
 //! The status of one server, and the health of an ensemble that follows from it.
 
+use super::link::Link;
 use members::Endpoint;
 use serde::{Serialize, Serializer};
 use types::Zxid;
@@ -33,6 +34,8 @@ pub struct ServerStatus {
     pub max_latency_ms: Option<u64>,
     /// A description of the server's problem, or the reason why its status is unknown.
     pub note: Option<String>,
+    /// The server's links to its peers. ZooKeeper does not report them.
+    pub links: Vec<Link>,
 }
 
 /// The role of a server, as far as it could be determined.
@@ -63,9 +66,9 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// Every server is working, and there is at most one leader.
+    /// Every server is working, the voters reach each other, and there is at most one leader.
     Healthy,
-    /// The ensemble serves clients, but at least one server has a problem.
+    /// The ensemble serves clients, but at least one server or link has a problem.
     Degraded,
     /// No server accepts writes.
     Down,
@@ -165,6 +168,18 @@ pub fn leader(servers: &[ServerStatus]) -> Option<&ServerStatus> {
     leaders.max_by_key(|server| server.zxid)
 }
 
+/// Returns two voters that both serve clients but cannot reach each other. They could not form a
+/// quorum after a failure of the leader.
+fn broken_link(servers: &[ServerStatus]) -> Option<(u8, u8)> {
+    let votes = |server: &&ServerStatus| matches!(server.role, Role::Leader | Role::Follower);
+    let voters = || servers.iter().filter(votes);
+    voters().find_map(|server| {
+        let mut down = server.links.iter().filter(|link| !link.is_up);
+        let link = down.find(|link| voters().any(|peer| peer.id == Some(link.peer)))?;
+        Some((server.id?, link.peer))
+    })
+}
+
 impl EnsembleStatus {
     /// Evaluates the health of an ensemble from the status of its servers.
     pub fn new(servers: Vec<ServerStatus>) -> Self {
@@ -173,9 +188,10 @@ impl EnsembleStatus {
         let unhealthy: Vec<&ServerStatus> = unhealthy.collect();
         let leaders = servers.iter().filter(|server| server.role == Role::Leader);
         let leaders = leaders.count();
+        let broken = broken_link(&servers);
         let health = if !serves {
             Health::Down
-        } else if unhealthy.is_empty() && leaders <= 1 {
+        } else if unhealthy.is_empty() && leaders <= 1 && broken.is_none() {
             Health::Healthy
         } else {
             Health::Degraded
@@ -195,6 +211,9 @@ impl EnsembleStatus {
         }
         if leaders > 1 {
             summary += &format!("; {leaders} servers claim to be the leader");
+        }
+        if let Some((from, to)) = broken {
+            summary += &format!("; the link from server {from} to server {to} is down");
         }
         for server in unhealthy {
             let note = server.note.as_deref().filter(|_| server.role.serves());
@@ -252,6 +271,26 @@ mod tests {
         let down = of([Role::NotServing, Role::NoResponse, Role::ReadOnly]);
         assert_eq!(down.health, Health::Down);
         assert!(down.summary.ends_with("; server 3: read-only"), "{down:?}");
+    }
+
+    #[test]
+    fn a_failed_link_degrades_the_ensemble_only_between_voters() {
+        let with_third = |role| {
+            let mut first = server(1, Role::Follower, 7);
+            first.links.push(Link {
+                peer: 3,
+                problem: Some("no packets".to_owned()),
+                ..Link::default()
+            });
+            EnsembleStatus::new(vec![first, server(2, Role::Leader, 7), server(3, role, 7)])
+        };
+        assert_eq!(with_third(Role::Observer).health, Health::Healthy);
+        let ensemble = with_third(Role::Follower);
+        assert_eq!(ensemble.health, Health::Degraded);
+        assert_eq!(
+            ensemble.summary,
+            "server 2 is the leader; the link from server 1 to server 3 is down"
+        );
     }
 
     #[test]

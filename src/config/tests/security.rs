@@ -88,7 +88,12 @@ fn enforced_schemes_must_be_usable() {
 #[test]
 fn peer_credentials_are_parsed_and_plaintext_causes_a_warning() {
     let peers = |lines: &str| load(&format!("{THREE}{lines}"), Some("1")).unwrap();
-    let warns = |config: &Config| config.warnings.iter().any(|w| w.contains("in plaintext"));
+    let warns = |config: &Config| {
+        config
+            .warnings
+            .iter()
+            .any(|w| w.contains("not authenticated"))
+    };
     let clear = peers("sslQuorum=false\nquorum.auth.enableSasl=false\n");
     assert!(warns(&clear) && clear.peers.credentials.is_none() && clear.peers.is_exposed);
     let key = peers("ensembleKeyFile=/key\n");

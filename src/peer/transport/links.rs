@@ -1,369 +1,141 @@
-//! The failure detector, which tracks the links between this server and its peers.
+//! The failure detector for the link to one peer.
 //!
-//! Every [`HEARTBEAT_INTERVAL`], each server sends every peer a heartbeat that lists the servers it
-//! receives from. A link is up while both ends receive from each other.
+//! Every [`HEARTBEAT_INTERVAL`], each server sends every peer a heartbeat that lists the
+//! servers from which the sender receives. A link is up while both ends receive from each other.
 //!
 //! A pause of this server must not look like silence of its peers. Time is therefore measured in
-//! this server's own heartbeat intervals, and a long loop iteration counts as one interval.
+//! *ticks*, which are this server's own heartbeat intervals. A pause counts as one tick.
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use types::ServerId;
-use types::quorum::ServerSet;
+use types::{ServerId, quorum::ServerSet};
+use zab::EnsembleId;
 
 /// The interval between link heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
-/// The minimum number of silent intervals after which a link is down (half a second).
-const MIN_SILENT_INTERVALS: u32 = 10;
-/// The maximum number of silent intervals (ten seconds, the usual `syncLimit` of ZooKeeper).
-const MAX_SILENT_INTERVALS: u32 = 200;
-/// A link is down after this many consecutive heartbeats that omit this server. A server that only
-/// paused briefly reappears in them sooner.
+/// The bounds of the adaptive timeout: half a second, and the usual `syncLimit` of ZooKeeper.
+pub(crate) const MIN_TIMEOUT_TICKS: u32 = 10;
+const MAX_TIMEOUT_TICKS: u32 = 200;
+/// The time by which the adaptive timeout grows while all peers are silent. In total it outlasts an
+/// outage of one second, and an isolated leader still steps down within a second of its
+/// replacement.
+const ISOLATION_TICKS: u32 = 17;
+/// A link is down after this many consecutive heartbeats that omit this server, plus those of one
+/// round trip. A server that only paused briefly reappears in them sooner.
 const MAX_OMISSIONS: u32 = 4;
-/// The number of intervals after which the longest observed pause is halved (one minute).
-const PAUSE_DECAY_INTERVALS: u32 = 1200;
+/// The time after which the longest observed pause is halved (one minute).
+const PAUSE_DECAY_TICKS: u32 = 1200;
 
-/// The content of a link heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LinkHeartbeat {
-    /// The sequence number. It lets the receiver distinguish lost heartbeats from a pause of the
-    /// sender.
-    pub sequence: u32,
-    /// The servers from which the sender currently receives datagrams.
-    pub receives_from: ServerSet,
-    /// Whether the sender is shutting down, so that peers need not wait for a timeout.
-    pub shutting_down: bool,
+/// A link heartbeat. The first one on a connection identifies the sender.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub(crate) from: ServerId,
+    /// The server that the sender has dialed or admitted on this connection.
+    pub(crate) to: Option<ServerId>,
+    /// The sender's ensemble id, if it is binding.
+    pub(crate) ensemble: Option<EnsembleId>,
+    /// A random number that distinguishes the sender's process from others with the same id.
+    pub(crate) incarnation: u64,
     /// Whether the sender has data, which shows an empty recipient that an ensemble exists.
-    pub has_data: bool,
+    pub(crate) has_data: bool,
+    /// Whether the sender has admitted this connection.
+    pub(crate) is_admitted: bool,
+    /// The sender's tick. It lets the receiver distinguish lost heartbeats from a pause.
+    pub(crate) tick: u32,
+    pub(crate) receives_from: ServerSet,
 }
 
-/// The state of this server's links to its peers.
+/// The link to one process of a peer. It exists while a connection to that process is admitted.
 #[derive(Debug, Default)]
-pub struct Links {
-    links: BTreeMap<ServerId, Link>,
-    /// The number of intervals since startup.
-    intervals: u32,
-    /// The peers whose links went down since the last [`Self::take_lost`].
-    lost: ServerSet,
-    /// Whether this server has data. Its heartbeats report this.
-    pub has_data: bool,
-}
-
-#[derive(Debug, Default)]
-struct Link {
-    /// The number of intervals since the peer's last heartbeat.
+pub(super) struct Link {
+    /// The peer's latest heartbeat.
+    pub(super) latest: Heartbeat,
+    /// The configured timeout in ticks, which replaces the adaptive one.
+    pub(super) fixed: Option<u32>,
+    /// The round-trip time in ticks.
+    rtt: u32,
+    /// The ticks since the peer's last heartbeat, and since its last packet of any kind.
     silent: u32,
-    /// The number of intervals since the peer's last datagram of any kind.
     quiet: u32,
-    /// The sequence number of the peer's last heartbeat.
-    sequence: u32,
-    /// The peer's longest recent pause, in intervals.
+    /// The peer's longest recent pause, in ticks.
     pause: u32,
     /// The number of consecutive heartbeats that omitted this server.
     omissions: u32,
-    /// The servers from which the peer receives.
-    receives_from: ServerSet,
+    /// Whether the peer's process seems to have ended. Its next heartbeat disproves that.
+    pub(super) has_ended: bool,
+    /// Whether the link has outlived its timeout because all peers are silent.
+    is_held: bool,
+}
+
+/// Converts a duration to ticks, rounding down.
+pub(super) const fn ticks(duration: Duration) -> u32 {
+    (duration.as_millis() / HEARTBEAT_INTERVAL.as_millis()) as u32
 }
 
 impl Link {
-    fn is_receiving(&self) -> bool {
-        self.quiet < (3 * self.pause).clamp(MIN_SILENT_INTERVALS, MAX_SILENT_INTERVALS)
+    /// Returns the number of ticks without a packet after which the peer counts as failed.
+    pub(super) fn timeout(&self) -> u32 {
+        let adaptive = (MIN_TIMEOUT_TICKS + 2 * self.rtt).max(3 * self.pause);
+        self.fixed.unwrap_or(adaptive.min(MAX_TIMEOUT_TICKS))
     }
 
-    fn is_up(&self) -> bool {
-        self.is_receiving() && self.omissions < MAX_OMISSIONS
+    pub(super) fn is_receiving(&self) -> bool {
+        !self.has_ended && self.quiet < self.timeout()
+    }
+
+    /// Returns whether nothing suggests that the peer has stopped receiving from this server.
+    pub(super) fn is_mutual(&self) -> bool {
+        !self.has_ended && self.omissions < MAX_OMISSIONS + self.rtt
+    }
+
+    /// Returns whether the peer has been silent for too long.
+    pub(super) fn has_expired(&self) -> bool {
+        self.quiet >= self.timeout() && !self.is_held
+    }
+
+    /// Processes a heartbeat for the server `me`. Each one arrives on up to two connections.
+    pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) {
+        let elapsed = heartbeat.tick.wrapping_sub(self.latest.tick);
+        if elapsed.cast_signed() <= 0 {
+            return;
+        }
+        if self.is_receiving() {
+            self.pause = self.pause.max(self.silent.saturating_sub(elapsed - 1));
+        }
+        (self.silent, self.quiet, self.has_ended) = (0, 0, false);
+        let is_omitted = !heartbeat.receives_from.contains(me);
+        self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(1);
+        self.latest = heartbeat;
+    }
+
+    /// Advances to the tick `now`. `quiet` is the number of ticks since the last packet on any
+    /// connection. On a saturated path, heartbeats are delayed or lost behind other packets.
+    pub(super) fn tick(&mut self, now: u32, quiet: u32, rtt: Duration) {
+        self.silent = self.silent.saturating_add(1);
+        self.quiet = quiet.min(self.quiet + 1);
+        self.rtt = ticks(rtt);
+        if now.is_multiple_of(PAUSE_DECAY_TICKS) {
+            self.pause /= 2;
+        }
     }
 }
 
-impl Links {
-    /// Processes a heartbeat from `peer`. `me` is the id of this server.
-    pub(super) fn on_heartbeat(&mut self, me: ServerId, peer: ServerId, heartbeat: LinkHeartbeat) {
-        let link = self.links.entry(peer).or_insert(Link {
-            sequence: heartbeat.sequence,
-            ..Link::default()
-        });
-        let was_up = link.is_up();
-        if link.is_receiving() {
-            let lost = heartbeat
-                .sequence
-                .wrapping_sub(link.sequence)
-                .saturating_sub(1);
-            link.pause = link.pause.max(link.silent.saturating_sub(lost));
-        }
-        (link.silent, link.quiet, link.sequence) = (0, 0, heartbeat.sequence);
-        link.receives_from = heartbeat.receives_from;
-        link.omissions = match heartbeat.receives_from.contains(me) {
-            _ if heartbeat.shutting_down => MAX_OMISSIONS,
-            true => 0,
-            false => link.omissions.saturating_add(1),
-        };
-        if was_up && !link.is_up() {
-            self.lost.insert(peer);
-        }
-    }
-
-    /// Records a datagram other than a heartbeat. On a saturated link, heartbeats are delayed or
-    /// lost behind such traffic.
-    pub(super) fn on_datagram(&mut self, peer: ServerId) {
-        if let Some(link) = self.links.get_mut(&peer).filter(|link| link.is_receiving()) {
+/// Extends the adaptive timeout of all links while all peers are silent.
+///
+/// A server that reaches no peer cannot take part in an election, so it gains little by
+/// disconnecting early. If the whole network was only interrupted, the ensemble continues with the
+/// same leader.
+pub(super) fn hold_while_isolated(mut links: Vec<&mut Link>) {
+    // The links do not all recover in the same tick, so the others get a new timeout.
+    let has_recovered = links.iter().any(|it| it.is_held && it.is_receiving());
+    let is_isolated = links.iter().all(|it| 2 * it.quiet >= it.timeout());
+    for link in &mut links {
+        if has_recovered && link.is_held {
             link.quiet = 0;
         }
-    }
-
-    /// Marks a link as down because the peer's host reported that its port is closed.
-    pub fn on_port_closed(&mut self, peer: ServerId) {
-        if let Some(link) = self.links.get_mut(&peer).filter(|link| link.is_up()) {
-            link.omissions = MAX_OMISSIONS;
-            self.lost.insert(peer);
-        }
-    }
-
-    /// Advances time by one heartbeat interval.
-    pub(super) fn tick(&mut self) {
-        self.intervals = self.intervals.saturating_add(1);
-        let decays = self.intervals.is_multiple_of(PAUSE_DECAY_INTERVALS);
-        for (peer, link) in &mut self.links {
-            let was_up = link.is_up();
-            link.silent = link.silent.saturating_add(1);
-            link.quiet = link.quiet.saturating_add(1);
-            if decays {
-                link.pause /= 2;
-            }
-            if was_up && !link.is_up() {
-                self.lost.insert(*peer);
-            }
-        }
-    }
-
-    /// Returns the heartbeat that this server should send now.
-    pub fn heartbeat(&self) -> LinkHeartbeat {
-        LinkHeartbeat {
-            sequence: self.intervals,
-            receives_from: self.receiving_from(),
-            shutting_down: false,
-            has_data: self.has_data,
-        }
-    }
-
-    /// Returns the peers whose links work in both directions.
-    pub fn up(&self) -> ServerSet {
-        let up = self.links.iter().filter(|(_, link)| link.is_up());
-        up.map(|(peer, _)| *peer).collect()
-    }
-
-    /// Returns whether enough time has passed since startup for every live peer to send a
-    /// heartbeat.
-    pub fn are_known(&self) -> bool {
-        self.intervals > MIN_SILENT_INTERVALS
-    }
-
-    /// Maps each peer from which this server receives to the servers from which that peer receives.
-    pub fn peer_views(&self) -> BTreeMap<ServerId, ServerSet> {
-        let received = self.links.iter().filter(|(_, link)| link.is_receiving());
-        received
-            .map(|(peer, link)| (*peer, link.receives_from))
-            .collect()
-    }
-
-    /// Returns the peers from which this server currently receives datagrams.
-    pub fn receiving_from(&self) -> ServerSet {
-        let received = self.links.iter().filter(|(_, link)| link.is_receiving());
-        received.map(|(peer, _)| *peer).collect()
-    }
-
-    /// Returns whether [`Self::take_lost`] would return any peer.
-    pub fn has_lost(&self) -> bool {
-        !self.lost.is_empty()
-    }
-
-    /// Returns the peers whose links went down since the previous call.
-    pub fn take_lost(&mut self) -> ServerSet {
-        std::mem::take(&mut self.lost)
-    }
-
-    /// Removes the links to all servers except `peers`.
-    pub(super) fn retain(&mut self, peers: ServerSet) {
-        self.links.retain(|peer, _| peers.contains(*peer));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ME: ServerId = ServerId(1);
-    const PEER: ServerId = ServerId(2);
-
-    /// Returns a heartbeat whose sequence number indicates no loss.
-    fn heartbeat(lists_me: bool) -> LinkHeartbeat {
-        let receives_from = if lists_me {
-            ServerSet::of(ME)
-        } else {
-            ServerSet::EMPTY
-        };
-        LinkHeartbeat {
-            sequence: 1,
-            receives_from,
-            shutting_down: false,
-            has_data: true,
-        }
-    }
-
-    /// Returns a failure detector with one working link.
-    fn up() -> Links {
-        let mut links = Links::default();
-        links.on_heartbeat(ME, PEER, heartbeat(true));
-        assert_eq!(links.up(), ServerSet::of(PEER));
-        links
-    }
-
-    #[test]
-    fn silence_takes_a_link_down_once() {
-        let mut links = up();
-        for _ in 1..MIN_SILENT_INTERVALS {
-            links.tick();
-            assert_eq!(links.take_lost(), ServerSet::EMPTY);
-        }
-        assert!(!links.has_lost());
-        links.tick();
-        assert!(links.has_lost());
-        assert_eq!(links.take_lost(), ServerSet::of(PEER));
-        links.tick();
-        assert_eq!(links.take_lost(), ServerSet::EMPTY);
-        assert_eq!(links.up(), ServerSet::EMPTY);
-    }
-
-    #[test]
-    fn closed_port_takes_a_link_down_immediately_and_once() {
-        let mut links = up();
-        for lost in [ServerSet::of(PEER), ServerSet::EMPTY] {
-            links.on_port_closed(PEER);
-            assert_eq!((links.take_lost(), links.up()), (lost, ServerSet::EMPTY));
-        }
-        links.retain(ServerSet::EMPTY);
-        assert!(
-            links.peer_views().is_empty(),
-            "the peer is no longer a member"
-        );
-    }
-
-    #[test]
-    fn links_are_known_after_the_minimum_timeout() {
-        let mut links = Links::default();
-        let known = (0..=MIN_SILENT_INTERVALS + 1).filter(|_| {
-            links.tick();
-            links.are_known()
-        });
-        assert_eq!(known.count(), 2);
-    }
-
-    #[test]
-    fn a_long_pause_is_forgotten_after_some_minutes() {
-        let mut links = up();
-        let mut pause = |intervals| {
-            (0..intervals).for_each(|_| links.tick());
-            links.on_heartbeat(ME, PEER, heartbeat(true));
-            !links.take_lost().is_empty()
-        };
-        assert!(!pause(MIN_SILENT_INTERVALS - 1));
-        assert!(
-            !pause(2 * MIN_SILENT_INTERVALS),
-            "an earlier pause extends the timeout"
-        );
-        for _ in 0..PAUSE_DECAY_INTERVALS {
-            pause(1);
-        }
-        assert!(
-            !pause(2 * MIN_SILENT_INTERVALS),
-            "half of the earlier pause still counts"
-        );
-        for _ in 0..8 * PAUSE_DECAY_INTERVALS {
-            pause(1);
-        }
-        assert!(pause(MIN_SILENT_INTERVALS));
-    }
-
-    #[test]
-    fn peer_view_comes_from_its_latest_heartbeat() {
-        let mut links = up();
-        assert_eq!(links.peer_views()[&PEER], ServerSet::of(ME));
-        links.on_heartbeat(ME, PEER, heartbeat(false));
-        assert_eq!(links.peer_views()[&PEER], ServerSet::EMPTY);
-    }
-
-    #[test]
-    fn link_goes_down_when_the_peer_stops_receiving() {
-        let mut links = up();
-        for _ in 1..MAX_OMISSIONS {
-            links.on_heartbeat(ME, PEER, heartbeat(false));
-            assert_eq!(links.take_lost(), ServerSet::EMPTY);
-        }
-        for lost in [ServerSet::of(PEER), ServerSet::EMPTY] {
-            links.on_heartbeat(ME, PEER, heartbeat(false));
-            assert_eq!(links.take_lost(), lost);
-        }
-    }
-
-    #[test]
-    fn shutdown_notice_takes_a_link_down_immediately() {
-        let mut links = up();
-        let shutting_down = LinkHeartbeat {
-            shutting_down: true,
-            ..heartbeat(true)
-        };
-        links.on_heartbeat(ME, PEER, shutting_down);
-        assert_eq!(links.take_lost(), ServerSet::of(PEER));
-        links.on_heartbeat(ME, PEER, heartbeat(true));
-        assert_eq!(links.up(), ServerSet::of(PEER), "the peer has restarted");
-    }
-
-    #[test]
-    fn lost_heartbeats_do_not_extend_the_timeout() {
-        let mut links = up();
-        for _ in 1..MIN_SILENT_INTERVALS {
-            links.tick();
-        }
-        let next = LinkHeartbeat {
-            sequence: 1 + MIN_SILENT_INTERVALS,
-            ..heartbeat(true)
-        };
-        links.on_heartbeat(ME, PEER, next);
-        for _ in 0..MIN_SILENT_INTERVALS {
-            links.tick();
-        }
-        assert_eq!(links.take_lost(), ServerSet::of(PEER));
-    }
-
-    #[test]
-    fn restarted_sequence_numbers_keep_the_link_up() {
-        let mut links = Links::default();
-        for sequence in (1000..1010).chain(0..2 * MIN_SILENT_INTERVALS) {
-            links.tick();
-            let heartbeat = LinkHeartbeat {
-                sequence,
-                ..heartbeat(true)
-            };
-            links.on_heartbeat(ME, PEER, heartbeat);
-            assert_eq!(links.take_lost(), ServerSet::EMPTY);
-        }
-    }
-
-    #[test]
-    fn a_server_with_long_pauses_is_given_more_time() {
-        let mut links = up();
-        for _ in 1..MIN_SILENT_INTERVALS {
-            links.tick();
-        }
-        links.on_heartbeat(ME, PEER, heartbeat(true));
-        for _ in 1..2 * MIN_SILENT_INTERVALS {
-            links.tick();
-        }
-        assert_eq!(links.take_lost(), ServerSet::EMPTY);
-        for _ in 0..MIN_SILENT_INTERVALS {
-            links.tick();
-        }
-        assert_eq!(links.take_lost(), ServerSet::of(PEER));
+        let extension = link.timeout()..link.timeout() + ISOLATION_TICKS;
+        link.is_held = is_isolated && link.fixed.is_none() && extension.contains(&link.quiet);
     }
 }

@@ -9,7 +9,6 @@ mod config;
 mod ensemble;
 mod files;
 mod journal;
-mod memory;
 #[cfg(test)]
 mod mutation;
 mod peers;
@@ -35,8 +34,8 @@ const BYTES_PER_INPUT_BYTE: usize = 64;
 pub const ALL: [Target; 13] = [
     client::REQUESTS,
     client::FRAMES,
-    peers::DATAGRAMS,
     peers::HANDSHAKES,
+    peers::STREAMS,
     peers::MESSAGES,
     files::TRANSACTIONS,
     files::SNAPSHOTS,
@@ -54,7 +53,7 @@ impl Target {
     /// # Panics
     /// Panics if the target fails or exceeds its memory limit.
     pub fn run(&self, bytes: &[u8]) {
-        let taken = memory::peak_during(|| (self.run)(bytes));
+        let taken = allocation_counter::measure(|| (self.run)(bytes)).bytes_max as usize;
         let (own, each) = self.memory_limit;
         let limit = own + each * bytes.len();
         assert!(

@@ -1,16 +1,17 @@
-//! Fuzz targets for peer input: datagrams, channel handshakes and protocol messages.
+//! Fuzz targets for peer input: datagrams, the frames of a stream, and protocol messages.
 
 use super::ensemble::SERVERS;
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
-use config::Credentials;
-use peer::channel::{Channels, Identity};
-use peer::transport::{PROTOCOL, Transport};
+use peer::encoding::{Decoder, encode};
+use peer::identity::Identity;
+use peer::transport::{Datagrams, HEARTBEAT_INTERVAL, Settings, Socket, Transport};
 use service::replica::Timer;
 use service::{Input, PeerMsg};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
-use types::ServerId;
+use std::time::Instant;
+use types::{ServerId, Zxid};
+use znode::Tree;
 
 const OWN: ServerId = ServerId(1);
 const PEER: ServerId = ServerId(2);
@@ -19,133 +20,111 @@ fn address(server: ServerId) -> SocketAddr {
     ([10, 0, 0, server.0], 2888).into()
 }
 
-/// The simulated time between two datagrams.
-const PAUSE: Duration = Duration::from_millis(10);
-
-/// The size of a datagram's header. See `src/peer/transport/wire.rs`.
-const HEADER: usize = 8;
-
-/// Delivers datagrams from a member. Each piece is a kind and a payload, to which a valid header is
-/// added. The peer must be able to parse every response.
-pub const DATAGRAMS: Target = Target {
-    name: "datagrams",
-    seeds: || {
-        let mut seeds = Vec::new();
-        for length in [3, 5000] {
-            let (mut own, mut peer) = (transport(OWN), transport(PEER));
-            let now = Instant::now();
-            own.send(now, PEER, None, LARGE.to_vec());
-            peer.send(now, OWN, None, vec![7; length]);
-            own.transmit(now, |_, datagram| {
-                peer.on_datagram(now, address(OWN), datagram, |_, _| ());
-            });
-            let mut sent = Vec::new();
-            peer.transmit(now, |_, datagram| {
-                sent.push([&datagram[2..3], &datagram[HEADER..]].concat());
-            });
-            seeds.push(pieces::join(sent));
-        }
-        seeds
-    },
-    run: |bytes| {
-        let mut now = Instant::now();
-        let (mut own, mut peer) = (transport(OWN), transport(PEER));
-        own.send(now, PEER, None, LARGE.to_vec());
-        for piece in pieces::split(bytes) {
-            let Some((kind, content)) = piece.split_first() else {
-                continue;
-            };
-            let version = PROTOCOL[PROTOCOL.len() - 1] - b'0';
-            let checksum = simd_adler32::adler32(&content).to_be_bytes();
-            let head = [b'K', version, *kind, PEER.0];
-            let datagram = [&head[..], &checksum, content].concat();
-            own.on_datagram(now, address(PEER), &datagram, |_, _| ());
-            own.transmit(now, |_, datagram| {
-                peer.on_datagram(now, address(OWN), datagram, |_, _| ());
-            });
-            now += PAUSE;
-        }
-        assert_eq!(peer.counters().garbage, 0);
-    },
-    // A fragment may be 16 MB ahead of the others, and fragments may be one byte long.
-    memory_limit: (256 << 20, BYTES_PER_INPUT_BYTE),
-};
-
-/// A message that needs several fragments.
-const LARGE: &[u8] = &[7; 10_000];
-
-/// Returns the transport of one server in an ensemble of two.
-fn transport(own: ServerId) -> Transport {
-    let mut transport = Transport::new(own, 7, false);
-    transport.set_members([OWN, PEER].into_iter().collect());
-    let other = if own == OWN { PEER } else { OWN };
-    transport.set_address(other, address(other));
-    transport
-}
-
-/// Delivers unauthenticated datagrams to a server with a key. A peer with the key must still
-/// complete its handshake afterwards.
+/// Delivers datagrams from a non-member to a server. A peer must still connect afterwards.
 pub const HANDSHAKES: Target = Target {
     name: "handshakes",
     seeds: || {
-        let (mut own, mut peer) = (channels(OWN), channels(PEER));
         let now = Instant::now();
-        peer.tick(now, [(OWN, address(OWN))].into_iter());
         let mut first = Vec::new();
-        for (_, datagram) in peer.take_outbox() {
-            own.open(now, address(PEER), &datagram, &mut Vec::new());
-            first.push(datagram);
-        }
-        let second: Vec<_> = own.take_outbox().into_iter().map(|(_, d)| d).collect();
-        vec![pieces::join(first), pieces::join(second)]
+        dialer(now).transmit(now, |sent| first.push(sent.bytes.to_vec()));
+        vec![pieces::join(first)]
     },
     run: |bytes| {
         let mut now = Instant::now();
-        let (mut own, mut peer) = (channels(OWN), channels(PEER));
-        let mut opened = Vec::new();
-        for piece in pieces::split(bytes) {
-            own.open(now, address(PEER), piece, &mut opened);
+        let (mut own, mut peer) = (transport(OWN), dialer(now));
+        let listening = Socket::Listening(address(OWN));
+        for bytes in pieces::split(bytes) {
+            let datagram = Datagrams {
+                socket: listening,
+                remote: address(ServerId(9)),
+                local_ip: None,
+                bytes,
+                segment_size: bytes.len(),
+            };
+            own.on_datagrams(now, datagram);
         }
-        own.take_outbox();
-        for _ in 0..3 {
+        let mut dialed = listening;
+        for _ in 0..4 {
             now += HEARTBEAT_INTERVAL;
-            own.tick(now, [(PEER, address(PEER))].into_iter());
-            peer.tick(now, [(OWN, address(OWN))].into_iter());
-            for _ in 0..3 {
-                for (_, datagram) in own.take_outbox() {
-                    peer.open(now, address(OWN), &datagram, &mut opened);
+            peer.transmit(now, |mut sent| {
+                dialed = sent.socket;
+                (sent.socket, sent.remote) = (listening, address(PEER));
+                own.on_datagrams(now, sent);
+            });
+            own.transmit(now, |mut sent| {
+                if sent.remote == address(PEER) {
+                    (sent.socket, sent.remote) = (dialed, address(OWN));
+                    peer.on_datagrams(now, sent);
                 }
-                for (_, datagram) in peer.take_outbox() {
-                    own.open(now, address(PEER), &datagram, &mut opened);
-                }
-            }
+            });
         }
-        assert!(own.sealer(PEER).is_ok() && peer.sealer(OWN).is_ok());
+        assert!(own.links().contains(PEER) && peer.links().contains(OWN));
     },
     memory_limit: (8 << 20, BYTES_PER_INPUT_BYTE),
 };
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
-
-fn channels(own: ServerId) -> Channels {
-    static IDENTITY: LazyLock<Identity> = LazyLock::new(|| {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        // 32 bytes in base64.
-        let key = format!("{}=", "A".repeat(43));
-        std::fs::write(file.path(), key).expect("a key");
-        Identity::load(
-            &Credentials::Secret(file.path().to_owned()),
-            peer::channel::system_random(),
-        )
-        .expect("an identity")
-    });
-    Channels::new(own, IDENTITY.clone(), false)
+/// Returns the transport of one server in an ensemble of two.
+fn transport(id: ServerId) -> Transport {
+    static IDENTITY: LazyLock<Identity> =
+        LazyLock::new(|| Identity::new(&config::Peers::default(), OWN, None).expect("an identity"));
+    let settings = Settings {
+        id,
+        admits_non_members: false,
+        failure_timeout: None,
+        incarnation: id.0.into(),
+        seed: [id.0; 32],
+    };
+    let mut transport = Transport::new(settings, IDENTITY.clone());
+    transport.set_members([OWN, PEER].map(|id| (id, String::new())).into());
+    transport
 }
+
+/// Returns the transport of the peer, which connects to the server under test.
+fn dialer(now: Instant) -> Transport {
+    let mut peer = transport(PEER);
+    peer.set_addresses(now, OWN, Ok(vec![address(OWN)]));
+    peer
+}
+
+/// Decodes a stream from a member. Each piece is the content of a frame. The stream arrives in two
+/// parts, and the same messages must result as from one.
+pub const STREAMS: Target = Target {
+    name: "streams",
+    seeds: || {
+        // The first byte of a frame is its kind. See `Frame` in `src/peer/encoding.rs`.
+        let tree = Tree::default();
+        let nodes = tree.walk().map(|(path, node)| {
+            postcard::to_stdvec(&(3u8, path, (node.data, node.acl, node.numbers)))
+        });
+        let nodes: Vec<_> = nodes.map(|frame| frame.expect("in memory")).collect();
+        let seed = |message: PeerMsg| {
+            let whole = encode(&message).expect("in memory")[4..].to_vec();
+            let begin = postcard::to_stdvec(&(1u8, message, Zxid::ZERO)).expect("in memory");
+            pieces::join([vec![whole, begin], nodes.clone(), vec![vec![5]]].concat())
+        };
+        known().map(seed).collect()
+    },
+    run: |bytes| {
+        let frame = |piece: &[u8]| [&(piece.len() as u32).to_be_bytes(), piece].concat();
+        let stream: Vec<u8> = pieces::split(bytes).flat_map(frame).collect();
+        let decode = |split: usize| {
+            let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
+            for part in [&stream[..split], &stream[split..]] {
+                decoder.buffer.extend(part);
+                decoder.decode(|received| messages.push(received.finish()));
+            }
+            messages
+        };
+        assert_eq!(decode(0), decode(stream.len() / 2));
+    },
+    // serde preallocates up to 1 MB for a list of announced length, and lists can be nested.
+    memory_limit: (BASE_BYTES + (8 << 20), 1024),
+};
 
 /// Returns the golden encoding of each kind of message.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
-    let lines = include_str!("../../../src/peer/transport/tests/golden.txt").lines();
-    let messages = lines.filter(|line| !line.starts_with(['#', 'd']));
+    let lines = include_str!("../../../src/peer/tests/golden.txt").lines();
+    let messages = lines.filter(|line| !line.starts_with('#') && !line.starts_with("transport "));
     let hex = messages.filter_map(|line| line.rsplit_once(": "));
     hex.map(|(_, hex)| {
         let digits = hex.as_bytes().chunks(2);

@@ -88,16 +88,11 @@ pub const SUBJECTS: &[Subject] = &[
         root: "src/peer/lib.rs",
         files: &[
             "src/peer/transport/**",
-            "src/peer/link_layer/mod.rs",
+            "src/peer/encoding.rs",
+            "src/peer/identity.rs",
+            "src/peer/link_layer.rs",
         ],
         suites: TRANSPORT_SUITES,
-    },
-    Subject {
-        name: "channel",
-        package: "keepright-peer",
-        root: "src/peer/lib.rs",
-        files: &["src/peer/channel/**"],
-        suites: CHANNEL_SUITES,
     },
     Subject {
         name: "storage",
@@ -147,73 +142,20 @@ const TRANSPORT_SUITES: &[Suite] = &[
         name: "units",
         description: "unit tests",
         target: "lib peer",
-        arguments: &[
-            "transport::",
-            "link_layer::",
-            "--skip",
-            FLOODS[0],
-            "--skip",
-            FLOODS[1],
-            "--skip",
-            FLOODS[2],
-            "--skip",
-            FLOODS[3],
-        ],
-        timeout_s: 10,
-    },
-    Suite {
-        name: "floods",
-        description: "unit tests that send much data",
-        target: "lib peer",
-        arguments: FLOODS,
+        arguments: &[],
         timeout_s: 30,
     },
     Suite {
         name: "ensembles",
-        description: "simulated ensembles that catch up and fail over",
+        description: "simulated ensembles that catch up, fail over and use difficult paths",
         target: "lib simulation",
-        arguments: &["peer_links::catching_up", "peer_links::failover"],
+        arguments: &[
+            "peer_links::catching_up",
+            "peer_links::failover",
+            "peer_links::paths",
+        ],
         timeout_s: 120,
     },
-];
-
-const FLOODS: &[&str] = &[
-    "the_latest_messages_are_remembered",
-    "non_members_cannot_fill_memory_with_endless_messages",
-    "a_message_of_50_mb_arrives_whole",
-    "thousands_of_messages_of_two_fragments",
-];
-
-const CHANNEL_SUITES: &[Suite] = &[
-    Suite {
-        name: "units",
-        description: "unit tests",
-        target: "lib peer",
-        arguments: &[
-            "channel::",
-            "certificates_that_replace",
-            "--skip",
-            LONG[0],
-            "--skip",
-            LONG[1],
-            "--skip",
-            LONG[2],
-        ],
-        timeout_s: 10,
-    },
-    Suite {
-        name: "long",
-        description: "unit tests with hundreds of handshakes",
-        target: "lib peer",
-        arguments: LONG,
-        timeout_s: 60,
-    },
-];
-
-const LONG: &[&str] = &[
-    "unauthenticated_handshakes_use_bounded_resources_and_block_no_member",
-    "handshakes_tolerate_loss",
-    "keys_are_renewed_and_rotated_without_losing_a_heartbeat",
 ];
 
 const STORAGE_SUITES: &[Suite] = &[

@@ -17,8 +17,8 @@ pub const ONE_SERVER: Settings = Settings {
     servers: 1,
     ..SHORT_TICKS
 };
-pub const ENCRYPTED_RECONFIGURABLE: Settings = Settings {
-    encrypts: true,
+pub const RECONFIGURABLE_WITH_KEY: Settings = Settings {
+    has_key: true,
     ..RECONFIGURABLE
 };
 /// Each epoch ends after a few transactions.
@@ -38,16 +38,15 @@ pub fn founder_wiped(world: &mut World) {
     world.renew_configuration(1);
 }
 
-/// Two of three servers restart with empty disks. The third receives their datagrams, but sends its
-/// own to their previous addresses.
+/// Two of three servers restart with empty disks. They can connect to the third, but it connects to
+/// their previous addresses.
 pub fn majority_wiped_and_moved(world: &mut World) {
     without_majority(world, |world| {
         world.iterate(3, |server| {
             for peer in [1, 2] {
-                server
-                    .link_layer
-                    .transport
-                    .set_address(ServerId(peer), address(90 + peer));
+                let (now, previous) = (server.io.now, Ok(vec![address(90 + peer)]));
+                let mut transport = server.link_layer.transport();
+                transport.set_addresses(now, ServerId(peer), previous);
             }
         });
     });

@@ -90,12 +90,12 @@ pub fn proposals_lost(world: &mut World) {
     check_caught_up(world, sid);
 }
 
-/// A follower receives heartbeats, but no datagram as large as a proposal. It must stop serving
-/// after `syncLimit`.
+/// A follower's link carries only half of the writes. The follower must stop serving when it lags
+/// by more than `syncLimit`.
 pub fn follower_behind(world: &mut World) {
     let sid = load(world);
-    world.network.black_hole = Some((sid, 500));
-    world.advance(SECOND / 10);
+    world.network.narrow.insert(sid, 1_000_000);
+    world.advance(4 * SECOND);
     let committed = world.oracle.last();
     // The limit is five ticks.
     world.advance(Duration::from_millis(10 * world.settings.tick_ms));

@@ -7,14 +7,16 @@
 
 use super::super::client::Workload;
 use super::super::faults::FaultKind;
-use super::super::machine::{address, line};
-use super::super::{CLIENTS, World};
+use super::super::foreign::ATTACKER;
+use super::super::machine::{Machine, line};
+use super::super::sockets::Sockets;
+use super::super::{CLIENTS, Settings, World};
 use super::{SECOND, SOON};
 use jute::Request;
-use peer::encoding::encode;
-use peer::transport::Transport;
+use peer::link_layer::LinkLayer;
 use service::PeerMsg;
 use std::time::{Duration, Instant};
+use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
 use zab::Message;
 
@@ -128,27 +130,38 @@ pub fn unknown(world: &mut World) {
     );
 }
 
-/// An attacker without the key forges a follower's message that announces a later accepted epoch.
-/// The leader must ignore it.
+/// While a follower is down, an attacker without the key connects with its id and announces a later
+/// accepted epoch. The leader must not receive that message.
 pub fn forged_datagram(world: &mut World) {
-    let (leader, [sid, _]) = (world.leader(), world.followers());
-    let (now, epoch) = (world.now, world.oracle.epoch());
+    let (leader, [sid, _]) = (ServerId(world.leader()), world.followers());
+    world.kill(sid);
+    world.advance(SECOND);
+    let epoch = world.oracle.epoch();
     let accepted_epoch = Epoch(epoch.0 + 1);
-    let lie = encode(&PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo {
-        accepted_epoch,
-    })));
-    let mut forger = Transport::new(ServerId(sid), 0, false);
-    forger.set_address(ServerId(leader), address(leader));
-    forger.send(
-        now,
-        ServerId(leader),
-        None,
-        lie.expect("the message is small"),
-    );
-    forger.transmit(now, |_, datagram| {
-        world.on_datagram(sid, leader, datagram.to_vec(), false)
-    });
-    world.advance(SOON);
+    let lie = PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }));
+    let (root, members) = (world.root.path(), world.settings.initial_members());
+    let root = root.join("attacker");
+    let config = Machine::new(sid, &Settings::PLAIN, members, &root, None, world.now).configure();
+    let transport = server::runtime::transport(&config, 1, [0; 32]);
+    let mut forger = LinkLayer::new(transport.expect("no credentials are configured"));
+    let hosts = [leader, ServerId(sid)].map(|id| (id, String::new()));
+    forger.transport().set_members(hosts.into());
+    let mut sockets = Sockets::default();
+    sockets.set_peers([leader].into_iter());
+    for _ in 0..200 {
+        let now = world.now;
+        sockets.resolve(now, &mut forger.transport(), &world.routes);
+        for (route, bytes) in world.intercepted.drain(..) {
+            sockets.receive(now, &mut forger.transport(), route, &bytes);
+        }
+        forger.send(leader, &lie);
+        forger.transmit(now, ServerSet::of(leader), |batch| sockets.send(&batch));
+        for sent in sockets.sent.drain(..) {
+            world.send_datagram(ATTACKER, sent);
+        }
+        world.advance(Duration::from_millis(5));
+    }
+    world.advance(SECOND);
     if world.oracle.epoch() != epoch {
         world.fail("a forged datagram has ended the leader's epoch".to_owned());
     }

@@ -58,8 +58,8 @@ const SMALL_LOG: Settings = Settings {
     memory_limit: Some(slow_learners::MEMORY_LIMIT),
     ..USUAL_TICKS
 };
-const ENCRYPTED: Settings = Settings {
-    encrypts: true,
+const WITH_KEY: Settings = Settings {
+    has_key: true,
     ..SHORT_TICKS
 };
 
@@ -92,9 +92,9 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("wiped-voter", SHORT_TICKS, histories::wiped_voter),
     scenario("stale-and-wiped", RECONFIGURABLE, histories::stale_and_wiped),
     scenario("wiped-founder-joins", RECONFIGURABLE, bootstrap::founder_wiped),
-    scenario("wiped-founder-joins-with-key", bootstrap::ENCRYPTED_RECONFIGURABLE, bootstrap::founder_wiped),
+    scenario("wiped-founder-joins-with-key", bootstrap::RECONFIGURABLE_WITH_KEY, bootstrap::founder_wiped),
     scenario("wiped-majority-waits", SHORT_TICKS, bootstrap::majority_wiped_and_moved),
-    scenario("wiped-majority-waits-with-key", ENCRYPTED, bootstrap::majority_wiped_and_moved),
+    scenario("wiped-majority-waits-with-key", WITH_KEY, bootstrap::majority_wiped_and_moved),
     scenario("wiped-majority-waits-forever", SHORT_TICKS, bootstrap::majority_wiped_while_survivor_is_down),
     scenario("one-of-two-voters-recovers", bootstrap::TWO_VOTERS, bootstrap::one_of_two_voters_wiped),
     scenario("one-scales-to-three", bootstrap::ONE_SERVER, bootstrap::scaled_from_one_to_three),
@@ -137,7 +137,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("leader-removal-acknowledged", RECONFIGURABLE, membership::removal_of_the_leader_is_acknowledged),
     scenario("hung-voter-not-relied-on", RECONFIGURABLE, membership::hung_voter_is_not_relied_on),
     scenario("old-voters-stopped", RECONFIGURABLE, membership::old_voters_stopped),
-    scenario("forged-datagram", ENCRYPTED, leaders::forged_datagram),
+    scenario("forged-datagram", WITH_KEY, leaders::forged_datagram),
     scenario("hung-disk-loses-the-election", USUAL_TICKS, health::hung_disk_loses_the_election),
     scenario("hung-leader-is-replaced", USUAL_TICKS, health::hung_leader_is_replaced),
     scenario("first-save-hangs", USUAL_TICKS, health::first_save_hangs),

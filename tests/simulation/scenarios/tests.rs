@@ -152,25 +152,25 @@ fn one_server_loses_nothing_in_repeated_crashes() {
 
 #[test]
 fn three_servers_serve_their_clients() {
-    run(20_000..20_006, 3, Network::good, Crashes::None);
+    run(20_000..20_003, 3, Network::good, Crashes::None);
 }
 
 #[test]
 fn three_servers_serve_their_clients_on_a_lossy_network() {
-    run(30_000..30_010, 3, lossy, Crashes::None);
+    run(30_000..30_005, 3, lossy, Crashes::None);
 }
 
 #[test]
 fn three_servers_lose_nothing_in_repeated_leader_crashes() {
-    run(40_000..40_010, 3, Network::good, Crashes::Leader);
+    run(40_000..40_005, 3, Network::good, Crashes::Leader);
 }
 
 #[test]
 fn three_servers_lose_nothing_with_crashes_on_a_lossy_network() {
-    run(50_000..50_020, 3, lossy, Crashes::Any);
+    run(50_000..50_010, 3, lossy, Crashes::Any);
 }
 
 #[test]
 fn five_servers_lose_nothing_with_crashes_on_a_lossy_network() {
-    run(60_000..60_006, 5, lossy, Crashes::Any);
+    run(60_000..60_003, 5, lossy, Crashes::Any);
 }

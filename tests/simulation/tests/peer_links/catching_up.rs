@@ -1,7 +1,7 @@
 //! A learner that has missed transactions must catch up at the speed of the network, without
 //! slowing the other servers.
 
-use super::{Ensemble, LOOPBACK, NETWORK};
+use super::{Ensemble, NETWORK};
 use std::time::Duration;
 use types::ServerId;
 
@@ -65,21 +65,19 @@ impl Ensemble {
 
 #[test]
 fn follower_paused_under_load_catches_up_within_a_second() {
-    for settings in [LOOPBACK, NETWORK] {
-        let mut ensemble = Ensemble::with_client(settings, 1);
-        let slow = ensemble.learners()[0];
-        ensemble.load(200, 4, 1000);
-        ensemble.pause_ms(slow, 2000);
-        ensemble.load(2000, 4, 1000);
-        assert!(ensemble.lag(slow) > 7000);
-        let lags = ensemble.lags(slow, 15, 4, 1000);
-        assert!(lags[10..].iter().all(|lag| *lag < 400), "{lags:?}");
-    }
+    let mut ensemble = Ensemble::with_client(NETWORK, 1);
+    let slow = ensemble.learners()[0];
+    ensemble.load(200, 4, 1000);
+    ensemble.pause_ms(slow, 2000);
+    ensemble.load(2000, 4, 1000);
+    assert!(ensemble.lag(slow) > 7000);
+    let lags = ensemble.lags(slow, 15, 4, 1000);
+    assert!(lags[10..].iter().all(|lag| *lag < 400), "{lags:?}");
 }
 
 #[test]
 fn follower_restarted_under_load_catches_up_within_a_second() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 2);
+    let mut ensemble = Ensemble::with_client(NETWORK, 2);
     let restarted = ensemble.learners()[0];
     ensemble.load(500, 2, 1000);
     ensemble.world.kill(restarted);
@@ -92,8 +90,8 @@ fn follower_restarted_under_load_catches_up_within_a_second() {
 
 #[test]
 fn one_percent_loss_rarely_delays_a_follower_by_more_than_100_ms() {
-    for (settings, bytes) in [(LOOPBACK, 1000), (NETWORK, 1000), (NETWORK, 2000)] {
-        let mut ensemble = Ensemble::with_client(settings, 3);
+    for bytes in [1000, 2000] {
+        let mut ensemble = Ensemble::with_client(NETWORK, 3);
         ensemble.world.network.loss = 10;
         for sid in ensemble.learners() {
             let lags = ensemble.lags(sid, 20, 2, bytes);
@@ -110,7 +108,7 @@ fn one_percent_loss_rarely_delays_a_follower_by_more_than_100_ms() {
 
 #[test]
 fn lost_transactions_are_retransmitted_about_once() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 4);
+    let mut ensemble = Ensemble::with_client(NETWORK, 4);
     let slow = ensemble.learners()[0];
     ensemble.pause_ms(slow, 2000);
     ensemble.load(2000, 4, 1000);
@@ -128,8 +126,8 @@ fn nothing_is_sent_to_or_queued_for_a_dead_follower() {
         let (leader, learners) = (ensemble.leader(), ensemble.learners());
         let (dead, other) = (learners[0], learners[1]);
         let queued = |ensemble: &Ensemble| {
-            let transport = &ensemble.server(leader).link_layer.transport;
-            transport.queued(ServerId(dead))
+            let transport = ensemble.server(leader).link_layer.transport();
+            transport.buffered_bytes(ServerId(dead))
         };
         // An earlier rejoin must not make the leader keep sending.
         ensemble.world.kill(dead);
@@ -157,7 +155,7 @@ fn nothing_is_sent_to_or_queued_for_a_dead_follower() {
 
 #[test]
 fn learner_serves_only_after_applying_what_was_committed_when_it_joined() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 6);
+    let mut ensemble = Ensemble::with_client(NETWORK, 6);
     let late = ensemble.learners()[0];
     ensemble.miss_30_mb(late);
     let committed = ensemble.state(ensemble.leader()).zab().committed();
@@ -168,7 +166,7 @@ fn learner_serves_only_after_applying_what_was_committed_when_it_joined() {
 
 #[test]
 fn large_synchronization_is_encoded_once_and_in_the_background() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 6);
+    let mut ensemble = Ensemble::with_client(NETWORK, 6);
     let (leader, learners) = (ensemble.leader(), ensemble.learners());
     let (late, next) = (learners[0], learners[1]);
     ensemble.miss_30_mb(late);
@@ -188,17 +186,23 @@ fn large_synchronization_is_encoded_once_and_in_the_background() {
 fn follower_behind_by_more_than_sync_limit_stops_serving_until_it_catches_up() {
     let mut ensemble = Ensemble::with_client(NETWORK, 7);
     let slow = ensemble.learners()[0];
-    // Proposals exceed this size, but heartbeats and commits do not.
-    ensemble.world.network.black_hole = Some((slow, 200));
-    ensemble.load(9_000, 1, 200);
+    // The writes need five times this bandwidth.
+    ensemble.world.network.narrow.insert(slow, 100_000);
+    let load = |ensemble: &mut Ensemble, seconds| {
+        for _ in 0..50 * seconds {
+            ensemble.write(10_000);
+            ensemble.run_ms(20);
+        }
+    };
+    load(&mut ensemble, 9);
     assert!(ensemble.state(slow).serving(), "syncLimit has not passed");
-    ensemble.load(2_500, 1, 200);
+    load(&mut ensemble, 16);
     assert!(!ensemble.state(slow).serving());
     assert!(
         ensemble.state(slow).zab().serving(),
         "it still has a leader"
     );
-    ensemble.world.network.black_hole = None;
-    ensemble.load(1_500, 1, 200);
+    ensemble.world.network.narrow.clear();
+    load(&mut ensemble, 5);
     assert!(ensemble.state(slow).serving());
 }

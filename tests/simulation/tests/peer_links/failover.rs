@@ -1,9 +1,8 @@
 //! Restarts and failures of the leader must cost one election, and not a wait for `syncLimit` or
 //! `initLimit`.
 
-use super::{Ensemble, LOOPBACK, NETWORK};
+use super::{Ensemble, NETWORK};
 use crate::Settings;
-use peer::encoding::encode;
 use service::PeerMsg;
 use types::{Epoch, ServerId};
 use zab::{Message, Notice};
@@ -12,7 +11,7 @@ use zab::{Message, Notice};
 const WITH_OBSERVER: Settings = Settings {
     servers: 4,
     observers: 1,
-    ..LOOPBACK
+    ..NETWORK
 };
 
 #[test]
@@ -62,7 +61,7 @@ fn learners_find_out_that_their_leader_has_stepped_down() {
 
 #[test]
 fn server_that_starts_during_an_election_leaves_no_server_following_a_follower() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 14);
+    let mut ensemble = Ensemble::with_client(NETWORK, 14);
     for late_ms in (20..=200).step_by(20) {
         (1..=3).for_each(|sid| ensemble.world.kill(sid));
         for (sid, gap_ms) in [(1, 400), (2, late_ms), (3, 0)] {
@@ -75,20 +74,13 @@ fn server_that_starts_during_an_election_leaves_no_server_following_a_follower()
 
 #[test]
 fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 13);
+    let mut ensemble = Ensemble::with_client(NETWORK, 13);
     let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
     let epoch = ensemble.state(follower).zab().epoch().unwrap();
     for (ended, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
         ensemble.world.iterate(leader, |server| {
             let notice = PeerMsg::Zab(Message::Notice(Notice::NotLeading(Some(ended))));
-            let (now, bytes) = (
-                server.io.now,
-                encode(&notice).expect("the message is small"),
-            );
-            server
-                .link_layer
-                .transport
-                .send(now, ServerId(follower), None, bytes);
+            server.link_layer.send(ServerId(follower), &notice);
         });
         ensemble.run_ms(1);
         assert_eq!(ensemble.state(follower).serving(), still_serves, "{ended}");
@@ -111,7 +103,7 @@ fn observer_finds_out_that_its_leader_follows_another_server() {
 
 #[test]
 fn prospective_leader_that_loses_its_last_follower_joins_the_next_election() {
-    let mut ensemble = Ensemble::with_client(LOOPBACK, 11);
+    let mut ensemble = Ensemble::with_client(NETWORK, 11);
     ensemble.world.kill(3);
     ensemble.run_ms(11_000);
     assert_eq!(ensemble.leader(), 2);
@@ -132,7 +124,7 @@ fn prospective_leader_that_loses_its_last_follower_joins_the_next_election() {
 fn sole_voter_waits_for_its_disk_beyond_init_limit() {
     let alone = Settings {
         servers: 1,
-        ..LOOPBACK
+        ..NETWORK
     };
     let mut ensemble = Ensemble::start(alone, 1);
     ensemble.world.kill(1);

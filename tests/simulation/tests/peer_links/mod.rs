@@ -1,4 +1,4 @@
-//! Scripted tests of the peer link layer: catching up, failover and network partitions.
+//! Scripted tests of the peer link layer: catching up, failover, partitions and difficult paths.
 //!
 //! These tests need exact write rates and a probe for "this leader can commit now". They therefore
 //! disable the simulated clients and pass requests directly to the leader's event loop.
@@ -8,6 +8,7 @@
 mod catching_up;
 mod failover;
 mod partitions;
+mod paths;
 
 use crate::experiments::of;
 use crate::machine::Around;
@@ -31,11 +32,6 @@ const NETWORK: Settings = Settings {
     tick_ms: 2000,
     ..Settings::PLAIN
 };
-/// The same servers on one machine, where a datagram holds 32 KB instead of 1,400 bytes.
-const LOOPBACK: Settings = Settings {
-    loopback: true,
-    ..NETWORK
-};
 
 /// A simulated ensemble with one scripted client.
 struct Ensemble {
@@ -44,10 +40,10 @@ struct Ensemble {
 }
 
 impl Ensemble {
-    /// Starts the servers. For every third seed, peer traffic is encrypted.
+    /// Starts the servers. For every third seed, they have a key.
     fn start(settings: Settings, seed: u64) -> Self {
         let mut options = of(Settings {
-            encrypts: seed.is_multiple_of(3),
+            has_key: seed.is_multiple_of(3),
             ..settings
         });
         options.subset.clients = Some(0);

@@ -1,6 +1,6 @@
 //! An ensemble must have a leader whenever some server has working links to a quorum.
 
-use super::{Ensemble, LOOPBACK};
+use super::{Ensemble, NETWORK};
 use crate::Settings;
 use server::rng::Rng;
 use std::collections::BTreeSet;
@@ -11,13 +11,7 @@ type FailedLinks = BTreeSet<(u8, u8)>;
 
 impl Ensemble {
     fn of_voters(servers: u8, seed: u64) -> Self {
-        Self::serving(
-            Settings {
-                servers,
-                ..LOOPBACK
-            },
-            seed,
-        )
+        Self::serving(Settings { servers, ..NETWORK }, seed)
     }
 
     /// Moves leadership down to `leader` by pausing each server with a higher id.
@@ -81,12 +75,13 @@ fn three_servers_have_a_leader_in_every_directed_link_graph_that_allows_one() {
     }
 }
 
+/// Tries a sample of the 1,024 graphs. A test of the actors alone tries all of them.
 #[test]
-fn five_servers_have_a_leader_in_every_undirected_link_graph_that_allows_one() {
+fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
     let pairs: Vec<(u8, u8)> = (1..=5)
         .flat_map(|one| (one + 1..=5).map(move |other| (one, other)))
         .collect();
-    for graph in 0..1024 {
+    for graph in (0..1024).step_by(7) {
         let failed = select(&pairs, graph).flat_map(|(one, other)| [(one, other), (other, one)]);
         Ensemble::of_voters(5, graph).assert_leader_if_possible(failed.collect());
     }
@@ -108,8 +103,11 @@ fn leader_is_established_within_a_second_after_every_link_change() {
             ensemble.run_ms(duration_ms.min(1000));
             if duration_ms >= 1000 && ensemble.can_have_leader() {
                 checks += 1;
+                // An isolated leader keeps its role for 1.35 s, although it cannot commit.
+                let leaders = ensemble.leaders().into_iter();
+                let newest = leaders.max_by_key(|sid| ensemble.state(*sid).zab().epoch());
                 assert!(
-                    ensemble.has_one_working_leader(),
+                    newest.is_some_and(|leader| ensemble.can_commit(leader)),
                     "the failed links changed from {before:?} to {:?}",
                     ensemble.world.network.cut
                 );

@@ -1,18 +1,18 @@
-//! Compares the encoding of every kind of message and datagram with the bytes in `golden.txt`.
+//! Compares the encoding of heartbeats and of every kind of message with the bytes in `golden.txt`.
 //!
 //! The wire format must not change unnoticed. Otherwise servers of two versions could interpret the
 //! same bytes differently.
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::transport::wire::{self, Ack, Datagram, Fragment, MessageId, MessageInfo};
-use crate::transport::{LinkHeartbeat, ServerId};
+use crate::encoding::encode;
+use crate::transport::links::Heartbeat;
 use jute::{CreateMode, Reconfiguration};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, StreamId};
 use service::{PeerMsg, ZooKeeper};
 use std::sync::Arc;
-use types::{Epoch, EpochId, Round, Zxid};
+use types::{Epoch, EpochId, Round, ServerId, Zxid};
 use zab::lineage::Reason;
 use zab::{
     Difference, DiskState, Divergence, Entry, EpochRecord, Lineage, Message, Notification,
@@ -311,52 +311,23 @@ fn client_address(host: &str) -> members::Address {
     members::Address::Clients(members::Endpoint { host, port })
 }
 
-fn datagrams() -> Vec<Vec<u8>> {
-    let own = ServerId(2);
-    let write = |write: &dyn Fn(&mut Vec<u8>)| {
-        let mut datagram = Vec::new();
-        write(&mut datagram);
-        datagram
-    };
-    let fragment = |total| Fragment {
-        id: MessageId(7),
-        info: MessageInfo {
-            total,
-            checksum: wire::checksum(b"whole"),
-            chunk: 3,
-        },
-        index: 1,
-        bytes: b"le",
-    };
-    let ack = Ack {
-        id: MessageId(7),
-        base: 1,
-        bits: vec![2],
-    };
-    let heartbeat = LinkHeartbeat {
-        sequence: 5,
-        receives_from: [1, 3].map(ServerId).into_iter().collect(),
-        shutting_down: false,
+/// Returns a heartbeat and a frame. The lines for messages omit the header of their frame.
+fn envelopes() -> [String; 2] {
+    let heartbeat = Heartbeat {
+        from: ServerId(2),
+        to: Some(ServerId(1)),
+        ensemble: Some(zab::EnsembleId::NONE),
+        incarnation: 7,
         has_data: true,
+        is_admitted: false,
+        tick: 5,
+        receives_from: [1, 3].map(ServerId).into_iter().collect(),
     };
-    vec![
-        write(&|datagram| {
-            wire::begin_messages(datagram, own);
-            wire::push_message(datagram, b"one");
-            wire::push_message(datagram, b"other");
-            wire::seal(datagram);
-        }),
-        write(&|datagram| wire::write_fragment(datagram, own, &fragment(5))),
-        write(&|datagram| {
-            let fragment = Fragment {
-                bytes: b"ole",
-                ..fragment(1 << 32)
-            };
-            wire::write_fragment(datagram, own, &fragment);
-        }),
-        write(&|datagram| wire::write_ack(datagram, own, &ack)),
-        write(&|datagram| wire::write_has_data(datagram, own)),
-        write(&|datagram| wire::write_heartbeat(datagram, own, heartbeat)),
+    let heartbeat = postcard::to_stdvec(&heartbeat).expect("in memory");
+    let frame = encode(&PeerMsg::DeclineLeadership { epoch: EPOCH }).expect("in memory");
+    [
+        line("transport heartbeat", &heartbeat),
+        line("transport frame", &frame),
     ]
 }
 
@@ -368,26 +339,16 @@ fn line(name: &str, bytes: &[u8]) -> String {
 
 #[test]
 fn wire_format_matches_the_golden_file() {
-    let datagrams = datagrams().into_iter().map(|datagram| {
-        let name = match wire::read(&datagram).expect("a valid datagram").1 {
-            Datagram::Messages(_) => "messages",
-            Datagram::Fragment(_) => "fragment",
-            Datagram::Ack(_) => "acknowledgement",
-            Datagram::HasData => "data notice",
-            Datagram::LinkHeartbeat(_) => "heartbeat",
-        };
-        line(&format!("datagram {name}"), &datagram)
-    });
     let messages = messages().into_iter().map(|message| {
         let bytes = postcard::to_stdvec(&message).expect("in memory");
         line(&message.to_string(), &bytes)
     });
-    let found: Vec<_> = datagrams.chain(messages).collect();
+    let found: Vec<_> = envelopes().into_iter().chain(messages).collect();
     let written = include_str!("golden.txt").lines();
     let written: Vec<_> = written.filter(|line| !line.starts_with('#')).collect();
     assert!(
         found == written,
-        "the wire format differs from golden.txt. If the change is intended, raise VERSION in wire.rs, state in \
+        "the wire format differs from golden.txt. If the change is intended, raise the version in PROTOCOL, state in \
                  CHANGELOG.md that all servers must be stopped before the upgrade, and replace the lines with:\n{}",
         found.join("\n")
     );

@@ -1,0 +1,171 @@
+//! The peer link layer, which connects the replica actor to the transport.
+//!
+//! It passes messages on, and reports links, transfers and congestion. It does no I/O, and it acts
+//! like the model checker's network: it may lose, delay and reorder messages. The actor alone
+//! decides what to send and what to repeat.
+//!
+//! Spec: `spec/6-server.md`.
+
+use crate::encoding::{self, Encoding, Received};
+use crate::transport::{Datagrams, Transport, links::MIN_TIMEOUT_TICKS};
+use parking_lot::{Mutex, MutexGuard};
+use service::{Input, PeerMsg, ZooKeeper};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use types::{ServerId, quorum::ServerSet};
+use zab::{Contact, State, Storage, Zab};
+
+/// An incoming message counts as making progress for this time after a part of it has arrived.
+const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
+
+/// The peer link layer of one server.
+pub struct LinkLayer {
+    /// The number of chunks by which an [`Encoding`] job may run ahead of its stream.
+    pub max_encoded_chunks: usize,
+    /// The transport, which [`crate::network`] keeps running while the event loop is busy.
+    pub(crate) transport: Arc<Mutex<Transport>>,
+    /// Received messages that are not yet processed, each with its sender.
+    arrived: VecDeque<(ServerId, Received)>,
+    /// The time at which a part of a long message last arrived from each peer.
+    progress: BTreeMap<ServerId, Instant>,
+    /// The number of messages that could not be decoded. The caller may reset it.
+    pub undecodable: u64,
+    /// The encoding jobs that no thread has taken yet.
+    to_encode: Vec<Encoding>,
+}
+
+impl LinkLayer {
+    /// Creates a link layer on top of `transport`.
+    pub fn new(transport: Transport) -> Self {
+        Self {
+            max_encoded_chunks: 16,
+            transport: Arc::new(Mutex::new(transport)),
+            arrived: VecDeque::new(),
+            progress: BTreeMap::new(),
+            undecodable: 0,
+            to_encode: Vec::new(),
+        }
+    }
+
+    /// Locks and returns the transport. Drop the guard before the next call to this link layer.
+    pub fn transport(&self) -> MutexGuard<'_, Transport> {
+        self.transport.lock()
+    }
+
+    /// Sets what this server's heartbeats state about its data.
+    pub fn describe(&mut self, storage: &Storage<ZooKeeper>) {
+        let own = &mut self.transport().own;
+        (own.ensemble, own.has_data) = (storage.ensemble(), storage.has_data());
+    }
+
+    /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
+    /// connection, if the queue is full, or if it is a transaction that is already in transit.
+    pub fn send(&mut self, to: ServerId, message: &PeerMsg) {
+        let mut transport = self.transport.lock();
+        let has_transfer = || transport.serving(to).any(|it| it.outgoing.has_transfer());
+        let is_long = encoding::is_long(message);
+        if is_long && has_transfer() {
+            return; // The actor repeats the message if it is still needed.
+        }
+        match transport.primary(to).map(|it| &mut it.outgoing) {
+            Some(outgoing) if is_long => {
+                let (chunks, source) = tokio::sync::mpsc::channel(self.max_encoded_chunks);
+                outgoing.start_transfer(message, source);
+                self.to_encode.push(Encoding(to, message.clone(), chunks));
+            }
+            outgoing => {
+                let is_queued = outgoing.is_some_and(|it| it.send(message));
+                transport.counters.dropped += u64::from(!is_queued);
+            }
+        }
+    }
+
+    /// Takes the encoding jobs. Run each one on a thread that may block.
+    pub fn take_encodings(&mut self) -> Vec<Encoding> {
+        std::mem::take(&mut self.to_encode)
+    }
+
+    /// Returns the peers for which a large amount of data is being encoded or is not yet delivered.
+    pub fn congested(&self) -> ServerSet {
+        (self.transport()).peers_where(|_, it| it.outgoing.update_congestion())
+    }
+
+    /// Reads the messages that have arrived in the transport.
+    pub fn receive(&mut self, now: Instant) {
+        let advancing = self.transport.lock().peers_where(|peer, it| {
+            it.is_readable && it.read(|message| self.arrived.push_back((peer, message)))
+        });
+        self.progress.extend(advancing.iter().map(|id| (id, now)));
+    }
+
+    /// Returns the next message that [`Self::receive`] has read, and its sender.
+    pub fn take_message(&mut self) -> Option<(ServerId, PeerMsg)> {
+        loop {
+            let (peer, received) = self.arrived.pop_front()?;
+            match received.finish() {
+                Some(message) => return Some((peer, message)),
+                None => self.undecodable += 1,
+            }
+        }
+    }
+
+    /// Returns the next input for the actor, or `None` if no input remains until the next
+    /// [`Self::receive`].
+    ///
+    /// The first report of links waits until all voters are reachable or had time to connect. A
+    /// link that was down only briefly is reported as down once.
+    pub fn next_input(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Input> {
+        let mut transport = self.transport();
+        while let Some((peer, has_data)) = transport.contacts.pop_first() {
+            if state.is_relevant(Contact { peer, has_data }) {
+                return Some(Input::Contact(Contact { peer, has_data }));
+            }
+        }
+        let reached = transport.links().union(&ServerSet::of(transport.own.from));
+        let missing = || zab.voter_config(state).voters().difference(&reached);
+        if are_known(&transport, state) || missing().is_empty() {
+            let lost = std::mem::take(&mut transport.lost);
+            let up = transport.links().difference(&lost);
+            if state.links() != Some(up) {
+                return Some(Input::Links(up));
+            }
+        }
+        drop(transport);
+        self.take_message().map(|(id, it)| Input::Peer(id, it))
+    }
+
+    /// Returns the peers with which a long message is making progress, in either direction.
+    pub fn transferring(&self, now: Instant) -> ServerSet {
+        let recent = (self.progress.iter()).filter(|(_, at)| now < **at + TRANSFER_WINDOW);
+        let sending = (self.transport()).peers_where(|_, it| it.outgoing.is_advancing());
+        sending.union(&recent.map(|(peer, _)| *peer).collect())
+    }
+
+    /// Emits all datagrams that are due. Call it after each loop iteration and at
+    /// [`Self::deadline`]. The backlog of any server that is not in `partners` is dropped.
+    pub fn transmit(&mut self, now: Instant, partners: ServerSet, emit: impl FnMut(Datagrams<'_>)) {
+        let mut transport = self.transport();
+        let connections = transport.connections.values_mut();
+        for it in connections.filter(|it| it.outgoing.bytes() > 0 || it.outgoing.has_transfer()) {
+            let is_partner = it.peer.is_some_and(|peer| partners.contains(peer));
+            it.outgoing.flush(&mut it.quic, is_partner);
+            it.is_dirty = true;
+        }
+        transport.transmit(now, emit);
+    }
+
+    /// Returns the next time at which there is an input to deliver or a datagram to send, even
+    /// without new events.
+    pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
+        let transport = self.transport();
+        let has_news = are_known(&transport, state) && !transport.lost.is_empty();
+        has_news.then_some(now).or_else(|| transport.deadline())
+    }
+}
+
+/// Returns whether the actor already knows its links, or the startup period for detecting them is
+/// over.
+fn are_known(transport: &Transport, state: &State<ZooKeeper>) -> bool {
+    state.links().is_some() || transport.own.tick > MIN_TIMEOUT_TICKS
+}

@@ -1,0 +1,332 @@
+//! Connects the transport to a real network.
+//!
+//! A server has a UDP socket for each of its own addresses, and one for each dialed connection.
+//! `quinn-udp` sends and receives many datagrams per system call, and forbids IP fragmentation.
+//! Background tasks read the sockets, resolve names and reload the credentials. A name that cannot
+//! be resolved never stops the server, not even its own.
+//!
+//! A snapshot or a long request may block the event loop for longer than peers wait for a
+//! heartbeat. Replacing a busy leader would not help, because its successor would have the same
+//! work. A thread therefore keeps the connections alive for a limited time. It neither delivers
+//! messages nor sends those of the unfinished iteration.
+//!
+//! Spec: `spec/6-server.md`.
+
+use crate::transport::{Datagrams, HEARTBEAT_INTERVAL, Socket, Transport};
+use crate::{identity::Identity, link_layer::LinkLayer};
+use config::Config;
+use members::{Endpoint, PeerAddress};
+use parking_lot::Mutex;
+use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
+use socket2::{Domain, Type};
+use std::io::{self, ErrorKind, IoSliceMut};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+use std::{collections::BTreeMap, sync::Arc, thread};
+use tokio::io::{Interest, unix::AsyncFd};
+use tokio::task::{JoinHandle, spawn_local, yield_now};
+use tokio::{runtime::Handle, sync::Notify};
+use types::ServerId;
+
+/// The interval at which names are resolved while an address may be wrong. Other names of peers are
+/// resolved every 60 intervals, and the server's own names every 5.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The requested size of the kernel's socket buffers. The kernel may grant less.
+const SOCKET_BUFFER_BYTES: usize = 8 << 20;
+/// The number of receive buffers, which one system call can fill, and the size of each.
+const BUFFERS: usize = 16;
+const BUFFER_BYTES: usize = 1 << 16;
+/// The events of a socket. An ICMP error does not make it readable. Tokio's `UdpSocket` would also
+/// wake the runtime after each send (`findings/tokio-udp-wakes-after-each-send.sh`).
+const EVENTS: Interest = Interest::READABLE.add(Interest::ERROR);
+
+/// The reason why a server cannot communicate with its peers.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The server with this id cannot use this address from its own line.
+    #[error("cannot listen for peers on {1}: {2}; correct server.{0}, or free the port")]
+    Listen(ServerId, Endpoint, io::Error),
+    /// The keepalive thread cannot be started.
+    #[error("cannot start the keepalive thread: {0}")]
+    Keepalive(#[from] io::Error),
+}
+
+/// The sockets and background tasks of a server's transport. Its methods must be called on a
+/// `LocalSet`. Lock the transport before any other field.
+pub struct Network {
+    /// Signals that the event loop should process peer messages and end an iteration.
+    pub wake: Notify,
+    /// The time at which the event loop last ended an iteration. The loop must keep it up to date.
+    pub last_iteration: Mutex<Instant>,
+    me: ServerId,
+    /// Whether this server listens on all addresses, because of `quorumListenOnAllIPs` or a
+    /// wildcard in its own line. A reconfiguration replaces a wildcard with an address that may not
+    /// be a local one.
+    listen_on_all_ips: bool,
+    transport: Arc<Mutex<Transport>>,
+    /// Each socket, and the task that reads it.
+    sockets: Mutex<BTreeMap<Socket, (Arc<Udp>, Task)>>,
+    /// The line of each server, and the task that resolves it.
+    watches: Mutex<BTreeMap<ServerId, (PeerAddress, Task)>>,
+    buffer: Mutex<Vec<u8>>,
+}
+
+struct Udp(AsyncFd<UdpSocket>, UdpSocketState);
+
+/// A task that ends when this handle is dropped.
+struct Task(JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Network {
+    /// Binds the addresses in this server's line `own`. A standalone server has none.
+    ///
+    /// # Errors
+    /// Fails if a port is in use, if an IP address in the line is not a local one, or if a thread
+    /// cannot be started.
+    pub async fn open(
+        config: &Config,
+        own: Option<&PeerAddress>,
+        link_layer: &LinkLayer,
+    ) -> Result<Arc<Self>, OpenError> {
+        let is_wildcard = own.is_some_and(|own| own.peer().is_wildcard());
+        let network = Arc::new(Self {
+            wake: Notify::new(),
+            last_iteration: Mutex::new(Instant::now()),
+            me: config.my_id,
+            listen_on_all_ips: config.peers.listen_on_all_ips || is_wildcard,
+            transport: Arc::clone(&link_layer.transport),
+            sockets: Mutex::default(),
+            watches: Mutex::default(),
+            buffer: Mutex::new(vec![0; BUFFERS * BUFFER_BYTES]),
+        });
+        let Some(own) = own else { return Ok(network) };
+        for at in own.addresses.iter().map(|it| &it.peer) {
+            // DNS may not know a new host yet, or may still have its previous address.
+            if let Err(error) = network.listen(at).await
+                && (at.host.parse::<IpAddr>().is_ok() || error.kind() == ErrorKind::AddrInUse)
+            {
+                return Err(OpenError::Listen(config.my_id, at.clone(), error));
+            }
+        }
+        let (shared, limit) = (Arc::clone(&network), config.tick_time * config.sync_limit);
+        let thread = thread::Builder::new().name("keepalive".to_owned());
+        thread.spawn(move || shared.keep_alive(limit))?;
+        let files = config.peers.credentials.iter().flat_map(|it| it.files());
+        let (files, config) = (files.collect(), config.clone());
+        let transport = Arc::clone(&network.transport);
+        let apply = move |identity| {
+            transport.lock().set_identity(identity);
+            tracing::info!("reloaded peer credentials");
+        };
+        tls::reload_on_change(files, move || Identity::load(&config), apply);
+        Ok(network)
+    }
+
+    /// Resolves the addresses of exactly these servers from now on, and rebinds if this server's
+    /// own address has changed.
+    pub fn watch(self: &Arc<Self>, servers: &BTreeMap<ServerId, PeerAddress>) {
+        let mut watches = self.watches.lock();
+        watches.retain(|id, (known, _)| servers.get(id) == Some(known));
+        for (id, line) in servers {
+            let watch = Arc::clone(self).watch_server(*id, line.clone());
+            let start = || (line.clone(), Task(spawn_local(watch)));
+            watches.entry(*id).or_insert_with(start);
+        }
+    }
+
+    /// Sends datagrams. If that fails, they are lost, as in any network.
+    pub fn send(self: &Arc<Self>, datagrams: Datagrams<'_>) {
+        // The keepalive thread cannot start the task that reads a new socket.
+        if matches!(datagrams.socket, Socket::Dialed(_)) && Handle::try_current().is_ok() {
+            let _ = self.open_socket(datagrams.socket, datagrams.remote);
+        }
+        let sockets = self.sockets.lock();
+        let Some(Udp(io, state)) = sockets.get(&datagrams.socket).map(|(udp, _)| &**udp) else {
+            return;
+        };
+        let batch_bytes = datagrams.segment_size * state.max_gso_segments();
+        for contents in datagrams.bytes.chunks(batch_bytes) {
+            let transmit = Transmit {
+                destination: datagrams.remote,
+                ecn: None,
+                contents,
+                segment_size: Some(datagrams.segment_size),
+                src_ip: datagrams.local_ip,
+            };
+            // The first attempt may only report the ICMP error of an earlier datagram.
+            let send = || state.try_send(io.get_ref().into(), &transmit);
+            if let Err(error) = send().or_else(|_| send()) {
+                tracing::debug!(to = %datagrams.remote, %error, "failed to send datagram");
+            }
+        }
+    }
+
+    /// Passes the datagrams of one system call to the transport. Returns whether more may be
+    /// waiting.
+    fn receive(&self, socket: Socket, Udp(io, state): &Udp) -> bool {
+        let (mut transport, mut buffer) = (self.transport.lock(), self.buffer.lock());
+        let mut parts = Vec::from_iter(buffer.chunks_mut(BUFFER_BYTES).map(IoSliceMut::new));
+        let mut metas = [RecvMeta::default(); BUFFERS];
+        let received = state.recv(io.get_ref().into(), &mut parts, &mut metas);
+        let (received, now) = (received.map_err(|error| error.kind()), Instant::now());
+        for (part, meta) in parts.iter().zip(&metas).take(received.unwrap_or(0)) {
+            let datagrams = Datagrams {
+                socket,
+                remote: meta.addr,
+                local_ip: meta.dst_ip,
+                bytes: &part[..meta.len],
+                segment_size: meta.stride,
+            };
+            transport.on_datagrams(now, datagrams);
+        }
+        if received == Err(ErrorKind::ConnectionRefused) {
+            transport.on_port_closed(now, socket);
+        }
+        self.wake.notify_one();
+        let is_full = |count| count == BUFFERS.min(quinn_udp::BATCH_SIZE);
+        received.map_or_else(|error| error != ErrorKind::WouldBlock, is_full)
+    }
+
+    /// Opens a socket, unless it is open already. A dialed socket is connected to `address`, so
+    /// that it receives ICMP errors.
+    fn open_socket(self: &Arc<Self>, id: Socket, address: SocketAddr) -> io::Result<Socket> {
+        if self.sockets.lock().contains_key(&id) {
+            return Ok(id);
+        }
+        let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+        let _ = socket.set_only_v6(true); // IPv4 has its own socket.
+        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
+        let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
+        match id {
+            Socket::Listening(_) => socket.bind(&address.into())?,
+            // Other systems reject the destination that quinn-udp passes with each datagram.
+            Socket::Dialed(_) if cfg!(target_os = "linux") => socket.connect(&address.into())?,
+            Socket::Dialed(_) => {}
+        }
+        let state = UdpSocketState::new((&socket).into())?;
+        // The deprecation concerns types that do not own their descriptor. This type does, and the
+        // replacement is unsafe.
+        #[allow(deprecated)]
+        let udp = Arc::new(Udp(AsyncFd::with_interest(socket.into(), EVENTS)?, state));
+        let (network, watched) = (Arc::clone(self), Arc::clone(&udp));
+        let task = spawn_local(async move {
+            while let Ok(mut ready) = watched.0.ready(EVENTS).await {
+                if network.receive(id, &watched) {
+                    yield_now().await; // A flood must not starve the event loop.
+                } else {
+                    ready.clear_ready();
+                }
+            }
+        });
+        self.sockets.lock().insert(id, (udp, Task(task)));
+        Ok(id)
+    }
+
+    /// Binds the local addresses of one of this server's endpoints, and returns their sockets.
+    async fn listen(self: &Arc<Self>, own: &Endpoint) -> io::Result<Vec<Socket>> {
+        // The second family of a wildcard or loopback address lets an ensemble mix IPv4 and IPv6.
+        let mut optional: Vec<IpAddr> = Vec::new();
+        let needed = if self.listen_on_all_ips || own.is_wildcard() {
+            optional.push(Ipv6Addr::UNSPECIFIED.into());
+            vec![(Ipv4Addr::UNSPECIFIED, own.port).into()]
+        } else {
+            resolve(own).await?
+        };
+        if needed.iter().all(|it| it.ip().is_loopback()) {
+            let both = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+            let is_missing = |ip: &IpAddr| needed.iter().all(|it| it.is_ipv4() != ip.is_ipv4());
+            optional.extend(both.into_iter().filter(is_missing));
+            // Some systems map their own name to loopback, while other hosts resolve it correctly.
+            // The dialed sockets show the addresses at which those hosts reach this one.
+            if own.host != "localhost" && own.host.parse::<IpAddr>().is_err() {
+                let sockets = self.sockets.lock();
+                let local = (sockets.values()).flat_map(|it| it.0.0.get_ref().local_addr());
+                optional.extend(local.map(|it| it.ip()).filter(|ip| !ip.is_loopback()));
+            }
+        }
+        let bind = |address| self.open_socket(Socket::Listening(address), address);
+        let mut bound = Vec::new();
+        for result in needed.into_iter().map(bind) {
+            // A name may also have addresses of other hosts.
+            if !matches!(&result, Err(error) if error.kind() == ErrorKind::AddrNotAvailable) {
+                bound.push(result?);
+            }
+        }
+        bound.first().ok_or(ErrorKind::AddrNotAvailable)?;
+        bound.extend(optional.iter().flat_map(|ip| bind((*ip, own.port).into())));
+        Ok(bound)
+    }
+
+    /// Keeps the addresses of a peer, or the listening sockets of this server, up to date.
+    async fn watch_server(self: Arc<Self>, id: ServerId, line: PeerAddress) {
+        let (period, mut was_failing) = (if id == self.me { 5 } else { 60 }, false);
+        for interval in (0..period).cycle() {
+            let is_missing = id != self.me && self.transport.lock().needs_address(id);
+            if interval == 0 || is_missing || was_failing {
+                was_failing = self.refresh(id, &line, was_failing).await;
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Resolves the line of one server. Returns whether this server lacks one of its own sockets.
+    async fn refresh(self: &Arc<Self>, id: ServerId, line: &PeerAddress, is_retry: bool) -> bool {
+        let (mut sockets, mut addresses, mut problem) = (Vec::new(), Vec::new(), None);
+        for at in line.addresses.iter().map(|it| &it.peer) {
+            let result = if id == self.me {
+                self.listen(at).await.map(|found| sockets.extend(found))
+            } else {
+                resolve(at).await.map(|found| addresses.extend(found))
+            };
+            problem = problem.or(result.err().map(|error| format!("{at}: {error}")));
+        }
+        if id != self.me {
+            let found = problem.take().filter(|_| addresses.is_empty());
+            let mut transport = self.transport.lock();
+            transport.set_addresses(Instant::now(), id, found.map_or(Ok(addresses), Err));
+            self.wake.notify_one();
+        } else if problem.is_none() {
+            // The previous sockets stay open until all new ones work.
+            let is_wanted = |id: &Socket| matches!(id, Socket::Dialed(_)) || sockets.contains(id);
+            self.sockets.lock().retain(|id, _| is_wanted(id));
+        } else if !is_retry {
+            tracing::warn!(problem, "cannot listen on own peer address; retrying");
+        }
+        problem.is_some()
+    }
+
+    /// Closes unused sockets, and runs the transport while the event loop is late by less than
+    /// `limit`. Returns when no other reference to this network is left.
+    fn keep_alive(self: Arc<Self>, limit: Duration) {
+        while Arc::strong_count(&self) > 1 {
+            let (transport, mut sockets) = (self.transport.lock(), self.sockets.lock());
+            sockets.retain(|id, _| matches!(id, Socket::Listening(_)) || transport.uses(*id));
+            let open = Vec::from_iter(sockets.iter().map(|(id, it)| (*id, Arc::clone(&it.0))));
+            let has_started = transport.own.tick > 0;
+            drop((transport, sockets));
+            let late = self.last_iteration.lock().elapsed();
+            if has_started && late > 2 * HEARTBEAT_INTERVAL && late < limit {
+                for (id, udp) in &open {
+                    (0..8).all(|_| self.receive(*id, udp));
+                }
+                let mut transport = self.transport.lock();
+                transport.transmit(Instant::now(), |datagrams| self.send(datagrams));
+            }
+            drop(open);
+            thread::sleep(HEARTBEAT_INTERVAL);
+        }
+    }
+}
+
+/// Returns the addresses of an endpoint. As a destination, a wildcard means this host.
+async fn resolve(endpoint: &Endpoint) -> io::Result<Vec<SocketAddr>> {
+    let host = Some(&*endpoint.host).filter(|_| !endpoint.is_wildcard());
+    let found = tokio::net::lookup_host((host.unwrap_or("127.0.0.1"), endpoint.port)).await?;
+    let canonical = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
+    Ok(found.map(canonical).collect())
+}

@@ -1,0 +1,177 @@
+//! Tests of authentication, and of the rules that admit or reject a server.
+
+use super::*;
+use crate::identity::IdentityError;
+use config::Certificates;
+use proptest::prelude::*;
+use std::path::Path;
+use zab::EnsembleId;
+
+/// Loads a certificate from `tests/tls` for a server whose own line has `host`.
+fn certified(file: &str, host: Option<&str>, accepts_all: bool) -> Result<Identity, IdentityError> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/tls");
+    let files = Certificates {
+        key_store: folder.join(file),
+        trust_store: folder.join("ca.pem"),
+        verify_hostnames: [true; 2],
+    };
+    let peers = Peers {
+        credentials: Some(Credentials::Certificates(files)),
+        allow_unauthenticated: accepts_all,
+        ..Peers::default()
+    };
+    Identity::new(&peers, ServerId(0), host)
+}
+
+fn ensemble(epoch: u32) -> Option<EnsembleId> {
+    Some(EnsembleId {
+        epoch: Epoch(epoch),
+        ..EnsembleId::NONE
+    })
+}
+
+#[test]
+fn servers_connect_only_if_each_accepts_the_credentials_of_the_other() {
+    let none = || Identity::new(&Peers::default(), ServerId(0), None).unwrap();
+    let certificate = |file, accepts_all| certified(file, None, accepts_all).unwrap();
+    let valid = || certificate("server.pem", false);
+    for (one, other, connects) in [
+        (keys(&[1, 2]), keys(&[2, 1]), true),
+        (keys(&[1]), keys(&[2, 1]), false),
+        (keys(&[1]), none(), false),
+        (keys(&[1]), load_keys(&[1], true), true),
+        (keys(&[1]), valid(), false),
+        (none(), load_keys(&[1], true), true),
+        (none(), certificate("server.pem", true), true),
+        (valid(), certificate("server.pem", true), true),
+        (valid(), none(), false),
+        (valid(), certificate("client.pem", false), false), // It is for another host.
+    ] {
+        let mut net = Net::empty();
+        net.start(1, 1, one);
+        net.start(2, 2, other);
+        net.transport(2).own.has_data = true;
+        net.run(100);
+        assert_eq!(net.transport(1).contacts.len(), usize::from(connects));
+        for (host, peer) in [(1, 2), (2, 1)] {
+            let label = net.problem(host, peer).map(|problem| problem.label());
+            assert_eq!(label, (!connects).then_some("handshake_rejected"));
+        }
+    }
+}
+
+#[test]
+fn server_rejects_its_own_certificate_if_its_peers_would() {
+    let error = |file, host| {
+        certified(file, Some(host), false)
+            .err()
+            .map(|it| it.to_string())
+    };
+    assert_eq!(error("server.pem", "localhost"), None);
+    assert!(
+        error("server.pem", "other")
+            .unwrap()
+            .contains("alternative name")
+    );
+    assert!(
+        error("untrusted.pem", "ann")
+            .unwrap()
+            .contains("trustStore")
+    );
+}
+
+#[test]
+fn key_rotation_keeps_the_links_except_to_a_server_with_only_the_old_key() {
+    let mut net = Net::empty().connect();
+    for secrets in [&[1, 2][..], &[2, 1], &[2]] {
+        for host in [1, 2] {
+            net.transport(host).set_identity(keys(secrets));
+            net.run(300);
+        }
+    }
+    net.run(10_100);
+    assert_eq!((net.lost(1), net.links(1)), (ids([3]), ids([2])));
+}
+
+#[test]
+fn copy_does_not_displace_a_live_member_and_both_report_the_conflict() {
+    let mut net = Net::empty().connect();
+    net.start(9, 3, keys(&[1]));
+    net.run(1000);
+    assert_eq!((net.lost(1), net.links(9)), (ids([]), ids([])));
+    let conflict = Some(Problem::Duplicate(ServerId(3)));
+    assert_eq!(
+        [net.problem(1, 3), net.problem(9, 1)],
+        [conflict.clone(), conflict]
+    );
+}
+
+#[test]
+fn member_at_its_address_replaces_a_copy_that_connected_during_its_restart() {
+    let mut net = Net::empty();
+    net.start(1, 1, keys(&[1]));
+    net.start(9, 3, keys(&[1]));
+    net.run(400);
+    assert_eq!(net.links(9), ids([1]));
+    net.start(3, 3, keys(&[1]));
+    net.run(700);
+    assert_eq!((net.links(3), net.links(9)), (ids([1]), ids([])));
+}
+
+#[test]
+fn server_of_another_ensemble_is_reported_and_admitted_only_at_the_configured_address() {
+    for host in [9, 3] {
+        let mut net = Net::empty();
+        for (host, id) in [(1, 1), (host, 3)] {
+            net.start(host, id, keys(&[1]));
+            net.transport(host).own.ensemble = ensemble(id.into());
+        }
+        net.run(600);
+        assert_eq!(net.links(1).is_empty(), host == 9);
+        for problem in [net.problem(1, 3), net.problem(host, 1)] {
+            assert_eq!(problem.unwrap().label(), "wrong_ensemble");
+        }
+    }
+}
+
+#[test]
+fn unlisted_server_is_rejected_but_learns_that_the_ensemble_has_data() {
+    let mut net = Net::empty();
+    net.start(1, 1, keys(&[1]));
+    net.start(4, 4, keys(&[1]));
+    net.transport(1).own.has_data = true;
+    net.run(100);
+    assert_eq!(net.problem(4, 1), Some(Problem::NotAMember(ServerId(4))));
+    assert_eq!(net.transport(4).contacts, [(ServerId(1), true)].into());
+    assert_eq!(net.transport(1).contacts, [].into());
+}
+
+#[test]
+fn wrong_server_at_an_address_is_reported() {
+    let mut net = Net::empty();
+    net.start(1, 1, keys(&[1]));
+    net.start(2, 3, keys(&[1]));
+    net.run(100);
+    let [expected, found] = [2, 3].map(ServerId);
+    assert_eq!(
+        net.problem(1, 2),
+        Some(Problem::WrongServer { expected, found })
+    );
+    assert_eq!(net.links(1), ids([3]));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+    #[test]
+    fn corrupt_copies_of_datagrams_disturb_no_link(at: prop::sample::Index, bits: u8) {
+        let mut net = Net::empty().connect();
+        for _ in 0..40 {
+            net.run(5);
+            for (_, to, mut bytes) in net.in_transit.clone() {
+                *at.get_mut(&mut bytes) ^= bits;
+                net.deliver(address(9), to, &bytes[..bytes.len() - 1]);
+            }
+        }
+        prop_assert_eq!((net.lost(1), net.links(1)), (ids([]), ids([2, 3])));
+    }
+}

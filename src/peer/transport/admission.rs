@@ -1,0 +1,216 @@
+//! Accepts connections, identifies the server at the other end, and decides whether to admit it.
+//!
+//! TLS authenticates the other end, and its first heartbeat states its server id, ensemble id and
+//! incarnation. The source address has no meaning. No message is read from a connection before it
+//! is admitted.
+//!
+//! Spec: `spec/6-server.md`, `spec/15-bootstrap.md`. Differs from ZooKeeper: D23 in
+//! `spec/deviations.toml`.
+
+use super::connection::{Close, Connection, parameters};
+use super::{Handle, Heartbeat, Link, Problem, Socket, Transport, links::ticks};
+use quinn_proto::{ConnectionError, EndpointEvent, Event, Incoming, TransportErrorCode};
+use std::time::Instant;
+
+/// The limit on incoming connections that are not admitted. A failed one counts for a while too, so
+/// this also limits the rate of handshakes.
+const MAX_PENDING_CONNECTIONS: usize = 128;
+
+impl Transport {
+    /// Handles an ICMP port unreachable for a dialed socket. If the host is up but the server is
+    /// not, this detects a failure without waiting for the timeout.
+    pub fn on_port_closed(&mut self, now: Instant, socket: Socket) {
+        for handle in self.handles(|it| it.is_dialed() && it.socket == socket) {
+            self.end_connection(now, handle, true);
+            self.report(None, Some(handle), Problem::PortClosed);
+            self.remove(handle);
+        }
+    }
+
+    /// Starts the handshake of an incoming connection, unless there are too many.
+    pub(super) fn accept(&mut self, now: Instant, socket: Socket, incoming: Incoming) {
+        let pending = self.handles(|it| !it.is_admitted && !it.is_dialed()).len();
+        if pending >= MAX_PENDING_CONNECTIONS || matches!(socket, Socket::Dialed(_)) {
+            self.counters.garbage += 1;
+            return self.endpoint.ignore(incoming);
+        }
+        let (mut config, mut out) = (self.identity.server.clone(), Vec::new());
+        config.transport_config(parameters(incoming.remote_address()));
+        match (self.endpoint).accept(incoming, now, &mut out, Some(config.into())) {
+            Ok((handle, quic)) => {
+                let connection = Connection::new(quic, socket, None);
+                self.connections.insert(handle, connection);
+            }
+            Err(error) => {
+                self.counters.garbage += 1;
+                (self.responses).extend(error.response.map(|close| (socket, close, out)));
+            }
+        }
+    }
+
+    /// Handles everything that has happened on a connection. This may remove the connection.
+    pub(super) fn process_events(&mut self, now: Instant, handle: Handle) {
+        self.connection(handle).is_dirty = true;
+        let own = self.own;
+        while let Some(event) = self.connection(handle).quic.poll() {
+            match event {
+                Event::Connected => self.connection(handle).send_heartbeat(own),
+                Event::Stream(_) => self.connection(handle).is_readable = true,
+                Event::ConnectionLost { reason } => self.on_lost(now, handle, &reason),
+                _ => {}
+            }
+        }
+        while let Some(bytes) = self.connection(handle).quic.datagrams().recv() {
+            if let Ok(heartbeat) = postcard::from_bytes(&bytes)
+                && !self.connection(handle).quic.is_closed()
+            {
+                self.on_heartbeat(now, handle, heartbeat);
+            }
+        }
+        while let Some(event) = self.connection(handle).quic.poll_endpoint_events() {
+            if event.is_drained() {
+                return self.remove(handle);
+            }
+            if let Some(response) = self.endpoint.handle_event(handle, event) {
+                self.connection(handle).quic.handle_event(response);
+            }
+        }
+    }
+
+    /// Removes a connection that is not admitted, without notifying the other end.
+    pub(super) fn remove(&mut self, handle: Handle) {
+        self.endpoint.handle_event(handle, EndpointEvent::drained());
+        self.connections.remove(&handle);
+    }
+
+    fn on_heartbeat(&mut self, now: Instant, handle: Handle, heartbeat: Heartbeat) {
+        let id = self.connection(handle).peer.unwrap_or(heartbeat.from);
+        if !self.connection(handle).is_admitted {
+            let checked = self.identify(handle, &heartbeat);
+            if let Err(problem) = checked.and_then(|()| self.check(&heartbeat)) {
+                let reason = Close::Rejected(self.own, problem.clone());
+                self.connection(handle).close(now, &reason);
+                return self.report(Some(id), Some(handle), problem);
+            }
+            self.admit(now, handle, heartbeat);
+        }
+        self.connection(handle).is_confirmed |= heartbeat.is_admitted;
+        self.contacts.insert(id, heartbeat.has_data);
+        if let Some(link) = &mut self.peers.entry(id).or_default().link {
+            link.on_heartbeat(self.settings.id, heartbeat);
+        }
+        self.update_link(id);
+        if let Some(problem) = self.compare_ensembles(&heartbeat) {
+            self.report(Some(id), Some(handle), problem);
+        }
+    }
+
+    /// Checks that the sender of a heartbeat is the server that it claims to be, and the one that
+    /// was dialed. Records what the heartbeat shows even if the connection is then rejected.
+    fn identify(&mut self, handle: Handle, heartbeat: &Heartbeat) -> Result<(), Problem> {
+        let (connection, me, from) = (&self.connections[&handle], self.settings.id, heartbeat.from);
+        let peer = self.peers.entry(from).or_default();
+        // A joining server has no configured host.
+        if let Some(host) = &peer.host {
+            let verified = self.identity.verify_host(&connection.quic, host);
+            verified.map_err(|error| Problem::Handshake(error.to_string()))?;
+        }
+        // An empty server must learn that an ensemble exists even if a member list is outdated.
+        // The opposite report counts only from an admitted server.
+        if heartbeat.has_data {
+            self.contacts.insert(from, true);
+        }
+        for (dialed, found) in [(connection.peer, from), (heartbeat.to, me)] {
+            if let Some(expected) = dialed.filter(|expected| *expected != found) {
+                return Err(Problem::WrongServer { expected, found });
+            }
+        }
+        if connection.is_dialed() {
+            peer.located = Some(heartbeat.incarnation);
+        }
+        Ok(())
+    }
+
+    /// Checks that an identified server may exchange messages with this one.
+    fn check(&self, heartbeat: &Heartbeat) -> Result<(), Problem> {
+        let (id, peer) = (heartbeat.from, &self.peers[&heartbeat.from]);
+        if peer.host.is_none() && !self.settings.admits_non_members {
+            return Err(Problem::NotAMember(id));
+        }
+        // A member with foreign data is admitted at its configured address, so that the actor can
+        // report where the histories diverge.
+        let is_located = peer.located == Some(heartbeat.incarnation);
+        if let Some(problem) = self.compare_ensembles(heartbeat).filter(|_| !is_located) {
+            return Err(problem);
+        }
+        // A copy that dialed in while the member was restarting must not lock the member out.
+        let has_priority = is_located && !self.serving(id).any(Connection::is_dialed);
+        let live = peer.link.as_ref().filter(|link| link.is_receiving());
+        let has_rival = live.is_some_and(|link| link.latest.incarnation != heartbeat.incarnation);
+        if id == self.settings.id || has_rival && !has_priority {
+            return Err(Problem::Duplicate(id));
+        }
+        Ok(())
+    }
+
+    fn compare_ensembles(&self, heartbeat: &Heartbeat) -> Option<Problem> {
+        let (ours, theirs) = (self.own.ensemble?, heartbeat.ensemble?);
+        (ours != theirs).then_some(Problem::WrongEnsemble(ours, theirs))
+    }
+
+    fn admit(&mut self, now: Instant, handle: Handle, heartbeat: Heartbeat) {
+        let id = heartbeat.from;
+        let known = self.peers[&id].link.as_ref();
+        if known.is_none_or(|link| link.latest.incarnation != heartbeat.incarnation) {
+            self.close_where(now, &Close::Unused, |it| it.serves(id));
+            self.update_link(id); // The actor must learn that the previous process is gone.
+            let peer = self.peers.entry(id).or_default();
+            let link = peer.link.insert(Link::default());
+            (link.latest, link.fixed) = (heartbeat, self.settings.failure_timeout.map(ticks));
+            peer.backoff = 0;
+        }
+        self.own.receives_from.insert(id);
+        let (own, connection) = (self.own, self.connection(handle));
+        (connection.peer, connection.is_admitted) = (Some(id), true);
+        connection.send_heartbeat(own);
+        if connection.is_dialed() {
+            let is_attempt = |it: &Connection| it.peer == Some(id) && !it.is_admitted;
+            self.close_where(now, &Close::Unused, is_attempt);
+        }
+    }
+
+    fn on_lost(&mut self, now: Instant, handle: Handle, error: &ConnectionError) {
+        let (connection, mut has_ended) = (&self.connections[&handle], false);
+        match error {
+            ConnectionError::Reset => has_ended = connection.is_dialed(),
+            ConnectionError::ApplicationClosed(it) => match postcard::from_bytes(&it.reason) {
+                Ok(Close::Rejected(sender, problem)) => {
+                    let problem = self.identify(handle, &sender).err().unwrap_or(problem);
+                    self.report(Some(sender.from), Some(handle), problem);
+                }
+                reason => has_ended = matches!(reason, Ok(Close::Shutdown)),
+            },
+            // The other end has abandoned a redundant attempt.
+            ConnectionError::ConnectionClosed(close)
+                if close.error_code == TransportErrorCode::APPLICATION_ERROR => {}
+            _ if connection.is_admitted => tracing::debug!(%error, "peer connection failed"),
+            _ => self.report(None, Some(handle), Problem::Handshake(error.to_string())),
+        }
+        self.end_connection(now, handle, has_ended);
+    }
+
+    /// Stops using a connection. `has_ended` is true if the process at its other end seems to be
+    /// gone, which takes the link down immediately.
+    fn end_connection(&mut self, now: Instant, handle: Handle, has_ended: bool) {
+        let connection = self.connection(handle);
+        let id = connection.peer.filter(|_| connection.is_admitted);
+        let (is_current, quiet) = (connection.expires.is_none(), connection.quiet);
+        connection.close(now, &Close::Unused);
+        let Some(id) = id else { return };
+        // A peer that is still running also forgets outdated and silent connections.
+        if let Some(link) = &mut self.peers.entry(id).or_default().link {
+            link.has_ended |= has_ended && is_current && quiet < link.timeout();
+        }
+        self.update_link(id);
+    }
+}

@@ -1,0 +1,198 @@
+//! One QUIC connection, and the QUIC parameters of all connections.
+//!
+//! Spec: `spec/6-server.md`.
+
+use super::outgoing::{Outgoing, WINDOW_BYTES};
+use super::{Datagrams, Socket, links::Heartbeat};
+use crate::encoding::{Decoder, Received};
+use crate::status::{Path, Problem};
+use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig};
+use quinn_proto::{Connection as Quic, Dir, ReadError, StreamId, Transmit};
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
+use std::{net::SocketAddr, sync::Arc};
+use types::ServerId;
+
+/// The largest UDP payload that path MTU discovery tries on loopback, where large packets save
+/// most of the cost per byte. Two of them fit in one system call.
+pub(super) const MAX_LOOPBACK_PAYLOAD_BYTES: u16 = 32_000;
+
+/// The reason why a server closes a connection. It is sent to the other end.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Close {
+    /// The connection is silent, outdated or redundant.
+    Unused,
+    /// The server is shutting down.
+    Shutdown,
+    /// The sender of this heartbeat does not admit the other end.
+    Rejected(Heartbeat, Problem),
+}
+
+/// Returns the QUIC parameters for a connection with `remote`.
+pub(super) fn parameters(remote: SocketAddr) -> Arc<TransportConfig> {
+    let mut discovery = MtuDiscoveryConfig::default();
+    // Ordinary loss is sometimes mistaken for a black hole, so try larger packets again soon.
+    discovery.black_hole_cooldown(Duration::from_secs(5));
+    if remote.ip().is_loopback() {
+        discovery.upper_bound(MAX_LOOPBACK_PAYLOAD_BYTES);
+    }
+    // Most packets get a response within this delay, which then carries the acknowledgement.
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(4u8.into())
+        .reordering_threshold(1u8.into())
+        .max_ack_delay(Some(Duration::from_millis(2)));
+    let mut config = TransportConfig::default();
+    config
+        .max_idle_timeout(None) // The failure detector closes silent connections.
+        .initial_rtt(Duration::from_millis(100))
+        .mtu_discovery_config(Some(discovery))
+        .ack_frequency_config(Some(acks))
+        // Detect loss mainly by time, so that slight reordering does not reduce the window.
+        .packet_threshold(64)
+        .time_threshold(1.25)
+        .max_concurrent_bidi_streams(0u8.into())
+        .max_concurrent_uni_streams(8u8.into())
+        .stream_receive_window(WINDOW_BYTES.into())
+        .send_window(u64::MAX) // A shared limit would let a transfer block the other streams.
+        // Keep only the latest heartbeat. An old one would look like a pause of this server.
+        .datagram_send_buffer_size(112);
+    Arc::new(config)
+}
+
+/// A connection with another server, in any stage.
+pub(crate) struct Connection {
+    pub(crate) quic: Box<Quic>,
+    pub(super) socket: Socket,
+    /// The server that was dialed or admitted.
+    pub(crate) peer: Option<ServerId>,
+    /// Whether this server has admitted the peer, and whether the peer has admitted this server.
+    pub(super) is_admitted: bool,
+    pub(super) is_confirmed: bool,
+    /// The ticks since the connection was opened or closed, and since its last authentic packet.
+    pub(super) age: u32,
+    pub(super) quiet: u32,
+    /// The age at which the connection is closed, because its credentials or its address are
+    /// outdated.
+    pub(super) expires: Option<u32>,
+    pub(crate) outgoing: Outgoing,
+    incoming: Vec<(StreamId, Decoder)>,
+    /// The number of received frames at the last tick.
+    frames: u64,
+    /// Whether a stream may have new data.
+    pub(crate) is_readable: bool,
+    /// Whether there may be packets to send.
+    pub(crate) is_dirty: bool,
+    /// The time at which to run the timers of the QUIC state machine.
+    pub(super) deadline: Option<Instant>,
+}
+
+impl Connection {
+    pub(super) fn new(quic: Quic, socket: Socket, peer: Option<ServerId>) -> Self {
+        Self {
+            quic: Box::new(quic),
+            socket,
+            peer,
+            is_admitted: false,
+            is_confirmed: false,
+            age: 0,
+            quiet: 0,
+            expires: None,
+            outgoing: Outgoing::default(),
+            incoming: Vec::new(),
+            frames: 0,
+            is_readable: false,
+            is_dirty: true,
+            deadline: None,
+        }
+    }
+
+    /// Returns whether this server opened the connection.
+    pub(super) fn is_dialed(&self) -> bool {
+        self.quic.side().is_client()
+    }
+
+    /// Returns whether this is an admitted connection with `peer`.
+    pub(super) fn serves(&self, peer: ServerId) -> bool {
+        self.is_admitted && self.peer == Some(peer)
+    }
+
+    /// Advances time by one tick.
+    pub(super) fn tick(&mut self) {
+        // Count frames, because quinn's count of datagrams includes forged and replayed ones.
+        let received = self.quic.stats().frame_rx;
+        let frames = received.acks + received.stream + received.datagram + received.ping;
+        let is_quiet = std::mem::replace(&mut self.frames, frames) == frames;
+        self.quiet = 1 + u32::from(is_quiet) * self.quiet;
+        self.age = self.age.saturating_add(1);
+    }
+
+    /// Sends a heartbeat as a QUIC datagram, which precedes all stream data.
+    pub(super) fn send_heartbeat(&mut self, mut own: Heartbeat) {
+        (own.to, own.is_admitted) = (self.peer, self.is_admitted);
+        if !self.quic.is_handshaking() && !self.quic.is_closed() {
+            let bytes = postcard::to_stdvec(&own).unwrap_or_default();
+            self.is_dirty |= self.quic.datagrams().send(bytes.into(), true).is_ok();
+        }
+    }
+
+    /// Closes the connection, and drops the messages that are in transit.
+    pub(super) fn close(&mut self, now: Instant, reason: &Close) {
+        let reason = postcard::to_stdvec(reason).unwrap_or_default();
+        self.quic.close(now, 0u8.into(), reason.into());
+        (self.outgoing, self.incoming, self.age) = Default::default();
+        (self.is_admitted, self.is_dirty) = (false, true);
+    }
+
+    /// Passes the messages that have arrived to `deliver`. Returns whether a part of a long message
+    /// has arrived.
+    pub(crate) fn read(&mut self, mut deliver: impl FnMut(Received)) -> bool {
+        (self.is_readable, self.is_dirty) = (false, true);
+        while let Some(id) = self.quic.streams().accept(Dir::Uni) {
+            self.incoming.push((id, Decoder::default()));
+        }
+        let mut has_advanced = false;
+        self.incoming.retain_mut(|(id, decoder)| {
+            let mut stream = self.quic.recv_stream(*id);
+            let Ok(mut chunks) = stream.read(true) else {
+                return false;
+            };
+            let before = decoder.buffer.len();
+            let is_open = loop {
+                match chunks.next(usize::MAX) {
+                    Ok(Some(chunk)) => decoder.buffer.extend_from_slice(&chunk.bytes),
+                    end => break matches!(end, Err(ReadError::Blocked)),
+                }
+            };
+            if decoder.buffer.len() > before {
+                decoder.decode(&mut deliver);
+                has_advanced |= decoder.is_advancing();
+            }
+            is_open
+        });
+        has_advanced
+    }
+
+    pub(super) fn path(&self) -> Path {
+        let stats = self.quic.stats().path;
+        Path {
+            address: self.quic.remote_address(),
+            rtt: stats.rtt,
+            mtu: stats.current_mtu,
+            sent_packets: stats.sent_packets,
+            lost_packets: stats.lost_packets,
+        }
+    }
+}
+
+impl Socket {
+    /// Describes the datagrams that quinn has written to `buffer` for this socket.
+    pub(super) fn datagrams<'a>(self, transmit: &Transmit, buffer: &'a [u8]) -> Datagrams<'a> {
+        Datagrams {
+            socket: self,
+            remote: transmit.destination,
+            local_ip: transmit.src_ip,
+            bytes: &buffer[..transmit.size],
+            segment_size: transmit.segment_size.unwrap_or(transmit.size),
+        }
+    }
+}
