@@ -58,7 +58,9 @@ impl ReloadingAcceptor {
 }
 
 /// Starts a task on the current `LocalSet` that checks `files` once per second. After a change, it
-/// runs `load` on another thread, and passes the result to `apply` or logs the error.
+/// runs `load` on another thread, and passes the result to `apply` or logs the error. It
+/// repeats a failed `load` every second, because the cause may be a permission or a certificate
+/// that is not valid yet.
 pub fn reload_on_change<T: Send + 'static, E: Display + Send + 'static>(
     files: Vec<PathBuf>,
     load: impl Fn() -> Result<T, E> + Clone + Send + 'static,
@@ -66,19 +68,22 @@ pub fn reload_on_change<T: Send + 'static, E: Display + Send + 'static>(
 ) {
     let modified =
         move || Vec::from_iter(files.iter().map(|it| it.metadata().ok()?.modified().ok()));
-    let mut known = modified();
+    let (mut known, mut has_failed) = (modified(), false);
     spawn_local(async move {
         loop {
             sleep(POLL_INTERVAL).await;
-            if std::mem::replace(&mut known, modified()) == known {
+            let has_changed = std::mem::replace(&mut known, modified()) != known;
+            if !has_changed && !has_failed {
                 continue;
             }
-            match spawn_blocking(load.clone()).await {
+            let result = spawn_blocking(load.clone()).await;
+            has_failed = matches!(result, Ok(Err(_)));
+            match result {
                 Ok(Ok(new)) => apply(new),
-                Ok(Err(error)) => {
+                Ok(Err(error)) if has_changed => {
                     tracing::error!(%error, "failed to reload credentials; keeping the old ones")
                 }
-                Err(_) => {} // The server is shutting down.
+                _ => {} // The error is already logged, or the server is shutting down.
             }
         }
     });
