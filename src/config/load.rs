@@ -188,7 +188,7 @@ impl Parser {
         }
         let (my_id, members) = self.ensemble(&data_dir)?;
         let security = self.security()?;
-        let peers = self.peers(my_id, members.as_ref())?;
+        let peers = self.peers(members.as_ref())?;
         let monitoring = self.monitoring()?;
         let read_only_mode = self.flag("readonlymode.enabled")?;
         for key in ["initLimit", "syncLimit"] {

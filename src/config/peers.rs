@@ -11,7 +11,6 @@ use members::Members;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use types::ServerId;
 
 /// The settings for traffic between servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,8 +20,8 @@ pub struct Peers {
     /// Whether unauthenticated peers are still accepted while keys are being rolled out
     /// (`portUnification`).
     pub allow_unauthenticated: bool,
-    /// Whether other hosts can pose as a peer: unauthenticated peers are accepted, and some peer is
-    /// not on a loopback address.
+    /// Whether other hosts can pose as a peer: unauthenticated peers are accepted, and some server
+    /// listens on an address other than loopback.
     pub is_exposed: bool,
     /// Whether this server listens on all addresses, regardless of its server line
     /// (`quorumListenOnAllIPs`).
@@ -81,11 +80,7 @@ const MAKE_KEY: &str = "create a key with `keepright keygen FILE`, copy it to al
 
 impl Parser {
     /// Builds and validates the peer settings.
-    pub(crate) fn peers(
-        &mut self,
-        me: ServerId,
-        members: Option<&Members>,
-    ) -> Result<Peers, ConfigError> {
+    pub(crate) fn peers(&mut self, members: Option<&Members>) -> Result<Peers, ConfigError> {
         let hint = format!("remove the quorum.auth lines, and {MAKE_KEY}");
         self.reject(&SASL, "SASL between servers is not supported", &hint)?;
         self.reject_revocation("ssl.quorum")?;
@@ -99,7 +94,9 @@ impl Parser {
         }
         let credentials = self.credentials()?;
         let allow_unauthenticated = self.flag("portUnification")?;
-        let has_remote = servers().any(|(id, at)| *id != me && !is_loopback(&at.peer().host));
+        let listen_on_all_ips = self.flag("quorumListenOnAllIPs")?;
+        let has_remote =
+            servers().any(|(_, at)| listen_on_all_ips || !is_loopback(&at.peer().host));
         let is_exposed = has_remote && (credentials.is_none() || allow_unauthenticated);
         if is_exposed {
             self.warnings.push(match credentials {
@@ -117,7 +114,7 @@ impl Parser {
             allow_unauthenticated,
             failure_timeout: self.get("peerFailureTimeoutMs").map(Duration::from_millis),
             is_exposed,
-            listen_on_all_ips: self.flag("quorumListenOnAllIPs")?,
+            listen_on_all_ips,
         })
     }
 
