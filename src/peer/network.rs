@@ -22,7 +22,7 @@ use socket2::{Domain, Type};
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
-use std::{collections::BTreeMap, sync::Arc, thread};
+use std::{collections::BTreeMap, sync::Arc, sync::Once, thread};
 use tokio::io::{Interest, unix::AsyncFd};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::{runtime::Handle, sync::Notify};
@@ -104,8 +104,7 @@ impl Network {
             watches: Mutex::default(),
             buffer: Mutex::new(vec![0; BUFFERS * BUFFER_BYTES]),
         });
-        let Some(own) = own else { return Ok(network) };
-        for at in own.addresses.iter().map(|it| &it.peer) {
+        for at in own.iter().flat_map(|it| &it.addresses).map(|it| &it.peer) {
             // DNS may not know a new host yet, or may still have its previous address.
             if let Err(error) = network.listen(at).await
                 && (at.host.parse::<IpAddr>().is_ok() || error.kind() == ErrorKind::AddrInUse)
@@ -142,8 +141,13 @@ impl Network {
     /// Sends datagrams. If that fails, they are lost, as in any network.
     pub fn send(self: &Arc<Self>, datagrams: Datagrams<'_>) {
         // The keepalive thread cannot start the task that reads a new socket.
-        if matches!(datagrams.socket, Socket::Dialed(_)) && Handle::try_current().is_ok() {
-            let _ = self.open_socket(datagrams.socket, datagrams.remote);
+        if matches!(datagrams.socket, Socket::Dialed(_))
+            && Handle::try_current().is_ok()
+            && let Err(error) = self.open_socket(datagrams.socket, datagrams.remote)
+        {
+            static FIRST: Once = Once::new();
+            FIRST
+                .call_once(|| tracing::warn!(to = %datagrams.remote, %error, "cannot open socket"));
         }
         let sockets = self.sockets.lock();
         let Some(Udp(io, state)) = sockets.get(&datagrams.socket).map(|(udp, _)| &**udp) else {
@@ -327,6 +331,9 @@ impl Network {
 async fn resolve(endpoint: &Endpoint) -> io::Result<Vec<SocketAddr>> {
     let host = Some(&*endpoint.host).filter(|_| !endpoint.is_wildcard());
     let found = tokio::net::lookup_host((host.unwrap_or("127.0.0.1"), endpoint.port)).await?;
-    let canonical = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
-    Ok(found.map(canonical).collect())
+    let mut found = Vec::from_iter(found);
+    found
+        .iter_mut()
+        .for_each(|at| at.set_ip(at.ip().to_canonical()));
+    Ok(found)
 }

@@ -160,6 +160,54 @@ fn wrong_server_at_an_address_is_reported() {
     assert_eq!(net.links(1), ids([3]));
 }
 
+#[test]
+fn member_connects_while_many_senders_cannot_receive() {
+    let mut net = Net::empty();
+    net.drops = |from, to| to >= 10 || (from, to) == (1, 3);
+    net.start(1, 1, keys(&[1]));
+    for host in 10..40 {
+        net.start(host, 2, keys(&[1]));
+    }
+    net.run(1200);
+    // Server 1 dials a wrong address, so only an incoming connection can succeed.
+    let moved = Ok(vec![address(9)]);
+    net.transport(1).set_addresses(net.now, ServerId(3), moved);
+    net.drops = |_, to| to >= 10;
+    net.start(3, 3, keys(&[1]));
+    net.run(200);
+    assert_eq!(net.links(3), ids([1]));
+}
+
+#[test]
+fn certificate_is_checked_again_when_the_host_of_a_member_changes() {
+    let mut net = Net::empty();
+    for id in [1, 2] {
+        net.start(id, id, certified("server.pem", None, false).unwrap());
+    }
+    for (host, links) in [("localhost", ids([2])), ("other", ids([]))] {
+        net.run(400);
+        let members = [(ServerId(2), host.to_owned())];
+        net.transport(1).set_members(members.into());
+        net.run(100);
+        assert_eq!(net.links(1), links);
+    }
+}
+
+#[test]
+fn attempts_at_an_outdated_address_do_not_hide_an_unresolved_name() {
+    let mut net = Net::empty();
+    net.start(1, 1, keys(&[1]));
+    net.run(3000);
+    let error = Err("no such host".to_owned());
+    net.transport(1).set_addresses(net.now, ServerId(2), error);
+    let mut label_after = |millis| {
+        net.run(millis);
+        net.problem(1, 2).unwrap().label()
+    };
+    assert_eq!(label_after(900), "name_not_resolved");
+    assert_eq!(label_after(2000), "no_packets");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
     #[test]

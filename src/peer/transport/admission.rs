@@ -35,6 +35,11 @@ impl Transport {
             return self.endpoint.ignore(incoming);
         }
         let (mut config, mut out) = (self.identity.server.clone(), Vec::new());
+        // Reserve half of the limit for senders that can receive at their source address.
+        if pending >= MAX_PENDING_CONNECTIONS / 2 && incoming.may_retry() {
+            let retry = self.endpoint.retry(incoming, &mut out);
+            return self.responses.extend(retry.map(|it| (socket, it, out)));
+        }
         config.transport_config(parameters(incoming.remote_address()));
         match (self.endpoint).accept(incoming, now, &mut out, Some(config.into())) {
             Ok((handle, quic)) => {
@@ -54,7 +59,10 @@ impl Transport {
         let own = self.own;
         while let Some(event) = self.connection(handle).quic.poll() {
             match event {
-                Event::Connected => self.connection(handle).send_heartbeat(own),
+                Event::Connected => {
+                    self.connection(handle).is_secured = true;
+                    self.connection(handle).send_heartbeat(own);
+                }
                 Event::Stream(_) => self.connection(handle).is_readable = true,
                 Event::ConnectionLost { reason } => self.on_lost(now, handle, &reason),
                 _ => {}
@@ -183,6 +191,7 @@ impl Transport {
         let (connection, mut has_ended) = (&self.connections[&handle], false);
         match error {
             ConnectionError::Reset => has_ended = connection.is_dialed(),
+            ConnectionError::ApplicationClosed(_) if !connection.is_secured => {}
             ConnectionError::ApplicationClosed(it) => match postcard::from_bytes(&it.reason) {
                 Ok(Close::Rejected(sender, problem)) => {
                     let problem = self.identify(handle, &sender).err().unwrap_or(problem);

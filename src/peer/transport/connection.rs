@@ -65,6 +65,8 @@ pub(crate) struct Connection {
     pub(super) socket: Socket,
     /// The server that was dialed or admitted.
     pub(crate) peer: Option<ServerId>,
+    /// Whether the TLS handshake is complete. Nothing from the other end is trusted before that.
+    pub(super) is_secured: bool,
     /// Whether this server has admitted the peer, and whether the peer has admitted this server.
     pub(super) is_admitted: bool,
     pub(super) is_confirmed: bool,
@@ -92,6 +94,7 @@ impl Connection {
             quic: Box::new(quic),
             socket,
             peer,
+            is_secured: false,
             is_admitted: false,
             is_confirmed: false,
             age: 0,

@@ -39,6 +39,13 @@ impl Transport {
         for (id, host) in hosts {
             self.peers.entry(id).or_default().host = Some(host);
         }
+        // A server that connected before it became a member had no host to match.
+        for it in self.connections.values_mut().filter(|it| it.is_admitted) {
+            let host = it.peer.and_then(|id| self.peers[&id].host.as_ref());
+            if host.is_some_and(|host| self.identity.verify_host(&it.quic, host).is_err()) {
+                it.expires = Some(0);
+            }
+        }
     }
 
     /// Sets the result of resolving a member's names. An error keeps the previous addresses.
@@ -186,14 +193,20 @@ impl Transport {
         let id = on.and_then(|it| it.peer).or(id);
         let peer = id.map(|id| self.peers.entry(id).or_default());
         // A peer that does not respond may only be restarting.
-        let is_early = matches!(problem, Problem::NoPackets | Problem::PortClosed)
-            && peer.as_ref().is_none_or(|peer| peer.down < WARN_TICKS);
+        let is_vague = |it: &Problem| matches!(it, Problem::NoPackets | Problem::PortClosed);
+        let is_early =
+            is_vague(&problem) && peer.as_ref().is_none_or(|peer| peer.down < WARN_TICKS);
         if !is_early && self.logged.insert((id, problem.label())) {
             let address = on.map(|it| it.quic.remote_address().to_string());
             let (peer, kind, problem) = (id.map(|id| id.0), problem.label(), problem.to_string());
             tracing::warn!(peer, address, kind, problem, "cannot connect to peer");
         }
-        if let Some(peer) = peer {
+        // Attempts at an outdated or second address must not hide a more precise cause.
+        if let Some(peer) = peer
+            && (!is_vague(&problem)
+                || peer.problem_age > ATTEMPT_TICKS
+                || peer.problem.iter().all(is_vague))
+        {
             (peer.problem, peer.problem_age) = (Some(problem), 0);
         }
     }
