@@ -23,7 +23,8 @@ def write(field, text):
         browser.press(key)
 
 
-with tempfile.TemporaryDirectory() as profile:
+# The helper processes of Chromium may still write to the profile after it has exited.
+with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
     browser = Browser(profile, width=390, height=600)
     try:
         browser.open(sys.argv[1])

@@ -48,7 +48,8 @@ COMMITTED = "document.querySelectorAll('.server .log .committed').length"
 VIOLATED = "document.getElementById('verdict').classList.contains('violated')"
 LEADERS = "document.querySelectorAll('.server[data-role=leading]').length"
 
-with tempfile.TemporaryDirectory() as profile:
+# The helper processes of Chromium may still write to the profile after it has exited.
+with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
     browser = Browser(profile)
     try:
         print("an ensemble:")
