@@ -286,8 +286,8 @@ fn init_limit_is_extended_during_and_after_a_transfer_that_matters() {
 }
 
 #[test]
-fn learner_of_a_leader_without_a_quorum_leaves_only_for_a_higher_rival() {
-    let leaves = |voters, leader, rival| {
+fn learner_responds_to_a_rival_for_a_leader_that_may_lack_a_quorum() {
+    let responds = |voters, leader, rival| {
         let mut cluster = Cluster::new(config(voters, 0));
         cluster.start(s(1));
         let (round, established) = (cluster.state(s(1)).role.round(), false);
@@ -296,9 +296,10 @@ fn learner_of_a_leader_without_a_quorum_leaves_only_for_a_higher_rival() {
         send(&mut cluster, leader, 1, notification);
         assert_eq!(cluster.state(s(1)).following(), Some(s(leader)));
         let notice = Message::Notice(Notice::Leading { round, established });
-        starts(&send(&mut cluster, rival, 1, notice), Timer::Abandon)
+        let effects = send(&mut cluster, rival, 1, notice.clone());
+        effects.sent.iter().any(|sent| sent.message == notice)
     };
-    assert!(leaves(5, 4, 5));
-    assert!(!leaves(5, 5, 4), "one of the two attempts must continue");
-    assert!(!leaves(3, 2, 3), "the leader has a quorum");
+    assert!(responds(5, 4, 5));
+    assert!(!responds(5, 4, 4), "the sender is the learner's own leader");
+    assert!(!responds(3, 2, 3), "the leader has a quorum");
 }

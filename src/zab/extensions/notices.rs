@@ -11,8 +11,8 @@
 //! Conversely, a prospective leader takes no part in elections, and its learners may be unable to
 //! give it a quorum: their disks may hang or be empty. It gives way to a voter that will not join
 //! it, because that voter is in a later round or is a leader itself. The next election then
-//! includes both servers. If two such leaders cannot reach each other, the learners of one of them
-//! start that election.
+//! includes both servers. If two such leaders cannot reach each other, their learners respond for
+//! them.
 //!
 //! A server never leaves its role in the step that handles such a message. It starts
 //! [`Timer::Abandon`], which fires at once and has the same effect as any other timeout. Safety
@@ -76,14 +76,15 @@ impl<P: Payload> Step<'_, '_, P> {
             {
                 self.set_timer(Timer::Abandon);
             }
-            // Two prospective leaders without a link between them may split the other voters.
-            (Role::Following(follower), Notice::Leading { round, .. })
+            // Two prospective leaders may have split the voters, and may have no link to each other.
+            (Role::Following(follower), Notice::Leading { .. })
                 if follower.epoch.is_none()
-                    && (round, peer) > (follower.round, follower.leader)
-                    && self.may_cooperate_with(peer)
+                    && follower.leader != peer
                     && !self.is_quorum_with_me(&ServerSet::of(follower.leader)) =>
             {
-                self.set_timer(Timer::Abandon);
+                let (round, established) = (follower.round, false);
+                let response = Notice::Leading { round, established };
+                self.send(peer, Message::Notice(response));
             }
             (Role::Leading(leader), Notice::Leading { established, .. })
                 if leader.established() && !established =>
