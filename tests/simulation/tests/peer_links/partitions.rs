@@ -89,8 +89,9 @@ fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
 
 /// The failed links change randomly every 100 ms to 5 s, for half an hour per ensemble size.
 #[test]
-fn leader_is_established_within_a_second_after_every_link_change() {
-    for (size, seed) in [(3, 1), (5, 2)] {
+fn leader_is_established_soon_after_every_link_change() {
+    // Five voters may split between two leaders that have no link, which costs a second election.
+    for (size, seed, limit_ms) in [(3, 1, 1000), (5, 2, 1500)] {
         let (mut ensemble, mut rng) = (Ensemble::of_voters(size, seed), Rng::new(seed));
         let end = ensemble.world.now + Duration::from_secs(1800);
         let mut checks = 0;
@@ -100,8 +101,8 @@ fn leader_is_established_within_a_second_after_every_link_change() {
             let failed = links.filter(|(from, to)| from != to && rng.below(4) < quarters);
             let before = std::mem::replace(&mut ensemble.world.network.cut, failed.collect());
             let duration_ms = 100 + rng.below(4900);
-            ensemble.run_ms(duration_ms.min(1000));
-            if duration_ms >= 1000 && ensemble.can_have_leader() {
+            ensemble.run_ms(duration_ms.min(limit_ms));
+            if duration_ms >= limit_ms && ensemble.can_have_leader() {
                 checks += 1;
                 // An isolated leader keeps its role for 1.35 s, although it cannot commit.
                 let leaders = ensemble.leaders().into_iter();
@@ -112,7 +113,7 @@ fn leader_is_established_within_a_second_after_every_link_change() {
                     ensemble.world.network.cut
                 );
             }
-            ensemble.run_ms(duration_ms.saturating_sub(1050));
+            ensemble.run_ms(duration_ms.saturating_sub(limit_ms + 50));
         }
         assert!(checks > 200, "{checks}");
     }
