@@ -16,9 +16,9 @@
 //!
 //! Spec: `spec/1-election.md`.
 
-use crate::actor::{Elections, Timer, Zab};
-use crate::extensions::disk_health::DiskHealth;
-use crate::message::{Message, Notice};
+use crate::actor::{Timer, Zab};
+use crate::config::Elections;
+use crate::message::{DiskHealth, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};

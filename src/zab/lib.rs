@@ -163,7 +163,9 @@ mod retransmission;
 mod step;
 
 // Data types.
+mod config;
 pub mod display;
+mod inflow;
 mod message;
 mod outcome;
 mod state;
@@ -172,16 +174,18 @@ mod vote;
 #[cfg(test)]
 mod testing;
 
-pub use actor::{Config, Elections, FlowControl, Out, Timer, Zab};
-pub use extensions::bootstrap::{Bootstrap, Contact, Search};
-pub use extensions::disk_health::DiskHealth;
+pub use actor::{Out, Timer, Zab};
+pub use config::{Bootstrap, Config, Elections, FlowControl};
 pub use extensions::readiness::Readiness;
 pub use history::*;
+pub use inflow::Inflow;
 pub use message::{
-    Ack, AckEpoch, Commit, Fetch, FollowerInfo, Inform, Message, Msg, NewEpoch, NewLeader, Notice,
-    Proposal, Rejection, SyncStep,
+    Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Inform, Message, Msg,
+    NewEpoch, NewLeader, Notice, Proposal, Rejection, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
-pub use state::{Broadcast, Diverged, Follower, Leader, Report, Role, Stage, State};
+pub use state::{
+    Broadcast, Diverged, Follower, Leader, Progress, Report, Role, Search, Stage, State,
+};
 pub use step::Step;
 pub use vote::{Election, Notification, PeerState, Penalty, Vote};

@@ -7,8 +7,6 @@
 //! Spec: the "Messages" sections of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
-use crate::extensions::bootstrap::Contact;
-use crate::extensions::disk_health::DiskHealth;
 use crate::vote::Notification;
 use history::{Difference, DiskState, Divergence, Entry, Lineage, Payload, Snapshot, StateSummary};
 use serde::{Deserialize, Serialize};
@@ -307,4 +305,26 @@ impl<P: Payload> Message<P> {
             | Self::Inform(Inform { epoch, .. }) => Some(*epoch),
         }
     }
+}
+
+/// A fact that the runtime reports: a server has contacted this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Contact {
+    /// The other server. It need not be a member.
+    pub peer: ServerId,
+    /// Whether that server [has data](history::Storage::has_data).
+    pub has_data: bool,
+}
+
+/// How quickly a server's disk completes saves, as its runtime has measured it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DiskHealth {
+    /// No recent save took longer than [`Config::disk_timeout`](crate::Config::disk_timeout).
+    #[default]
+    Healthy,
+    /// The latest save took longer than that limit, but it completed.
+    Slow,
+    /// A save is pending for longer than that limit, and for much longer than the previous save
+    /// took. It may never complete.
+    Stalled,
 }

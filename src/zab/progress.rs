@@ -19,31 +19,12 @@ use crate::actor::Zab;
 use crate::extensions::recovering::NOT_CAUGHT_UP;
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
-use crate::state::{Role, State};
+use crate::state::{Progress, Role, State};
 use crate::step::Step;
 use history::{History, Payload, Snapshot, retained};
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-
-/// The progress of one learner in the leader's epoch, in addition to its
-/// [acknowledged zxid](crate::Broadcast::acked).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Progress {
-    /// The zxid at which the learner's history will end after the DIFF or snapshot that the leader
-    /// has sent. It is `None` once the learner has acknowledged that zxid.
-    pub sync_target: Option<Zxid>,
-    /// For a recovering voter that has not caught up, the commit point at its first Ack.
-    pub catch_up_target: Option<Zxid>,
-    /// Whether the learner has acknowledged anything new since the last probe.
-    pub has_advanced: bool,
-    /// The time for which the learner has lacked transactions without acknowledging any, counted
-    /// in heartbeats.
-    pub idle: Duration,
-    /// Whether `idle` has exceeded [`stall_timeout`](crate::FlowControl::stall_timeout).
-    pub is_stalled: bool,
-}
 
 impl<P: Payload> State<P> {
     /// Returns this leader's healthy learners. They are streaming and are not waiting for a DIFF or

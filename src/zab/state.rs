@@ -5,11 +5,9 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::catch_up::Inflow;
-use crate::extensions::bootstrap::Search;
-use crate::extensions::disk_health::DiskHealth;
-use crate::message::AckEpoch;
-use crate::progress::Progress;
+use crate::config::Bootstrap;
+use crate::inflow::Inflow;
+use crate::message::{AckEpoch, DiskHealth};
 use crate::vote::Election;
 use history::lineage::HistoryId;
 use history::{
@@ -17,6 +15,7 @@ use history::{
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
 
@@ -165,6 +164,24 @@ pub struct Broadcast {
     pub established: bool,
 }
 
+/// The progress of one learner in the leader's epoch, in addition to its
+/// [acknowledged zxid](crate::Broadcast::acked).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Progress {
+    /// The zxid at which the learner's history will end after the DIFF or snapshot that the leader
+    /// has sent. It is `None` once the learner has acknowledged that zxid.
+    pub sync_target: Option<Zxid>,
+    /// For a recovering voter that has not caught up, the commit point at its first Ack.
+    pub catch_up_target: Option<Zxid>,
+    /// Whether the learner has acknowledged anything new since the last probe.
+    pub has_advanced: bool,
+    /// The time for which the learner has lacked transactions without acknowledging any, counted
+    /// in heartbeats.
+    pub idle: Duration,
+    /// Whether `idle` has exceeded [`stall_timeout`](crate::FlowControl::stall_timeout).
+    pub is_stalled: bool,
+}
+
 /// The content of a learner's [`AckEpoch`], as the leader stores it during discovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
@@ -198,6 +215,22 @@ pub struct Diverged {
     pub summary: StateSummary,
     /// The election round in which the divergence was detected.
     pub round: Round,
+}
+
+/// The progress of a server's [search](crate::extensions::bootstrap) for an existing ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Search {
+    /// The server has no evidence so far.
+    Running {
+        /// The remaining time.
+        left: Bootstrap,
+        /// The voters whose responses the server still waits for.
+        silent: ServerSet,
+    },
+    /// An ensemble exists, because these servers have data.
+    Found(ServerSet),
+    /// The search has ended without evidence, so the server may help to start an ensemble.
+    NothingFound,
 }
 
 impl<P: Payload> State<P> {

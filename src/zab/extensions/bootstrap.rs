@@ -21,53 +21,17 @@
 //! Spec: `spec/15-bootstrap.md`. Departs from ZooKeeper: D121 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::config::Bootstrap;
+use crate::message::Contact;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::{Role, State};
+use crate::state::{Role, Search, State};
 use crate::step::Step;
 use crate::vote::PeerState;
 use history::{DiskState, Payload};
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-
-/// The time limits of the search for an existing ensemble.
-///
-/// The server measures them in [heartbeats](crate::Config::heartbeat), so that a pause of the
-/// process does not count as time in which it has listened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Bootstrap {
-    /// The minimum duration of the search.
-    pub listen: Duration,
-    /// The time for which the server waits for a voter that does not respond. `None` means forever.
-    pub wait: Option<Duration>,
-}
-
-/// A fact that the runtime reports: a server has contacted this one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Contact {
-    /// The other server. It need not be a member.
-    pub peer: ServerId,
-    /// Whether that server [has data](history::Storage::has_data).
-    pub has_data: bool,
-}
-
-/// The progress of a server's search for an existing ensemble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Search {
-    /// The server has no evidence so far.
-    Running {
-        /// The remaining time.
-        left: Bootstrap,
-        /// The voters whose responses the server still waits for.
-        silent: ServerSet,
-    },
-    /// An ensemble exists, because these servers have data.
-    Found(ServerSet),
-    /// The search has ended without evidence, so the server may help to start an ensemble.
-    NothingFound,
-}
 
 impl Search {
     /// Returns the servers that are known to have data.

@@ -21,27 +21,14 @@
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D140 in `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
+use crate::message::DiskHealth;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
 use history::Payload;
-use serde::{Deserialize, Serialize};
 use types::ServerId;
 use types::quorum::ServerSet;
-
-/// How quickly a server's disk completes saves, as its runtime has measured it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum DiskHealth {
-    /// No recent save took longer than [`Config::disk_timeout`](crate::Config::disk_timeout).
-    #[default]
-    Healthy,
-    /// The latest save took longer than that limit, but it completed.
-    Slow,
-    /// A save is pending for longer than that limit, and for much longer than the previous save
-    /// took. It may never complete.
-    Stalled,
-}
 
 impl<P: Payload> Zab<P> {
     /// Returns whether a server should leave leadership to others because its disk is stalled. That

@@ -11,9 +11,8 @@
 //!
 //! Spec: `spec/10-lineage.md`.
 
-use super::bootstrap::Contact;
-use crate::actor::Elections;
-use crate::message::{Message, NewEpoch, Rejection};
+use crate::config::Elections;
+use crate::message::{Contact, Message, NewEpoch, Rejection};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Diverged, Role, Stage, State};

@@ -21,7 +21,8 @@
 //!
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
-use crate::actor::{Elections, Timer};
+use crate::actor::Timer;
+use crate::config::Elections;
 use crate::message::{Ack, AckEpoch, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
