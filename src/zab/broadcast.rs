@@ -280,7 +280,10 @@ impl<P: Payload> Step<'_, '_, P> {
     /// is durable; `on_saved` calls this again.
     pub(crate) fn acknowledge(&mut self, epoch: Epoch) {
         let durable = self.state.durable;
-        let zxid = (durable.current_epoch == epoch).then_some(durable.last_zxid);
+        let breaks_promise =
+            epoch < self.state.storage.accepted_epoch && self.may_vote_at(durable.last_zxid);
+        let may_send = durable.current_epoch == epoch && !breaks_promise;
+        let zxid = may_send.then_some(durable.last_zxid);
         mutant!(self.hooks, zxid = acknowledged_zxid(self.state));
         if let Some(zxid) = zxid {
             let recovering = self.zab.config.strict_reconfig && durable.is_wiped;
@@ -291,6 +294,18 @@ impl<P: Payload> Step<'_, '_, P> {
             };
             self.send(self.follower().leader, Message::Ack(ack));
         }
+    }
+
+    /// Returns false if the history up to `zxid` is known to give this server no vote.
+    ///
+    /// A server follows despite a promise for a later epoch if its history *in memory* gives it no
+    /// vote. An Ack describes the *durable* history, which a pending save may be about to replace.
+    /// If the server votes there, its Ack could commit a transaction that the later epoch lacks.
+    fn may_vote_at(&self, zxid: Zxid) -> bool {
+        let history = &self.state.storage.history;
+        let is_known = history.snapshot().zxid <= zxid && history.contains(zxid);
+        let voters = history.voter_config_at(&self.zab.config.membership, zxid);
+        !is_known || voters.votes(self.me)
     }
 
     /// Steps f.2.2 and f.3.3: advances the commit point, which lets the service deliver the

@@ -3,13 +3,13 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`.
 
-use crate::cluster::{ACTIVATE, Cluster, Envelope, config, s, voters, z};
+use crate::cluster::{ACTIVATE, Cluster, Envelope, Numbers, config, s, voters, z};
 use crate::sim::{Faults, Random, Sim, with_seeds};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use verification::invariants;
-use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg};
+use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer};
 
 /// Returns a serving ensemble with the voters 1 to `count`, and non-members up to the id `all`.
 fn serving(count: u8, all: u8) -> Sim {
@@ -291,6 +291,113 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         Zxid::ZERO,
         "the history came without a promise"
     );
+}
+
+/// A cluster with an election oracle, and a network that delivers only what a test selects.
+struct Script {
+    cluster: Cluster,
+    in_flight: Vec<Envelope>,
+}
+
+impl Script {
+    /// Makes server `id` leave its role and join `leader`.
+    fn elect(&mut self, id: u8, leader: u8) {
+        if let Some(old) = self.cluster.state(s(id)).following() {
+            self.cluster.fire(s(id), Timer::Peer(old));
+        }
+        self.input(id, Msg::Elected(s(leader)));
+    }
+
+    fn input(&mut self, id: u8, input: Msg<Numbers>) {
+        self.in_flight.extend(self.cluster.input(s(id), input).sent);
+    }
+
+    fn deliver(&mut self, envelope: &Envelope) {
+        self.in_flight.extend(self.cluster.deliver(envelope).sent);
+    }
+
+    /// Completes the saves of the servers `ids`, and delivers the messages among them that
+    /// `is_delivered` selects, until none is left. Returns the other messages.
+    fn run(&mut self, ids: &[u8], is_delivered: fn(&Message<Numbers>) -> bool) -> Vec<Envelope> {
+        let mut delayed = Vec::new();
+        loop {
+            for id in ids.iter().copied().map(s) {
+                while !self.cluster.nodes[&id].unsaved.is_empty() {
+                    self.in_flight.extend(self.cluster.flush(id, 1).sent);
+                }
+            }
+            if self.in_flight.is_empty() {
+                return delayed;
+            }
+            let next = self.in_flight.remove(0);
+            if ids.contains(&next.src.0) && ids.contains(&next.dst.0) && is_delivered(&next.message)
+            {
+                self.deliver(&next);
+            } else {
+                delayed.push(next);
+            }
+        }
+    }
+}
+
+#[test]
+fn pending_removal_does_not_release_a_voter_from_its_promise() {
+    let config = Config {
+        elections: Elections::External,
+        retain: 0,
+        ..config(4, 0)
+    };
+    let (cluster, in_flight) = (Cluster::new(config).with_non_members(&[5]), Vec::new());
+    let mut script = Script { cluster, in_flight };
+    let any = |_: &Message<Numbers>| true;
+
+    // Server 5 becomes a voter in epoch 1 without learning of it. Only servers 1 and 4 log write 7.
+    for id in 1..=5 {
+        script.cluster.start(s(id));
+        script.elect(id, 1);
+    }
+    let delayed = script.run(&[1, 2, 3, 4], any);
+    script.deliver(&delayed[0]);
+    let first_epoch = script.in_flight.pop().expect("NewEpoch for server 5");
+    script.input(1, Msg::Propose(voters(&[1, 2, 3, 4, 5])));
+    script.run(&[1, 2, 3, 4], any);
+    script.input(1, Msg::Propose(7));
+    script.run(&[1, 4], any);
+
+    // Epoch 2 begins without the write, with a promise of server 5.
+    [2, 3, 5].into_iter().for_each(|id| script.elect(id, 2));
+    let delayed = script.run(&[2, 3, 5], |it| !matches!(it, Message::Sync(_)));
+    assert!(
+        script.cluster.state(s(2)).broadcast().is_some(),
+        "{delayed:?}"
+    );
+
+    // Server 5 returns to epoch 1 as a non-voter, and receives both its vote and the write.
+    script.elect(5, 1);
+    script.deliver(&first_epoch);
+    script.run(&[1, 5], |it| !matches!(it, Message::FollowerInfo(_)));
+    assert_eq!(script.cluster.mark(s(5)).last_zxid, z(1, 3));
+
+    // Epoch 2 removes server 5, and sends it a snapshot that its disk is slow to save.
+    script.elect(4, 2);
+    script.run(&[2, 3, 4], any);
+    script.input(2, Msg::Propose(voters(&[2, 3, 4])));
+    script.run(&[2, 3, 4], any);
+    script.cluster.fire(s(2), Timer::Peer(s(5)));
+    script.cluster.snapshot(s(2));
+    script.elect(5, 2);
+    let delayed = script.run(&[2, 5], |it| !matches!(it, Message::Sync(_)));
+    script.deliver(&delayed[0]);
+    assert_eq!(script.cluster.state(s(5)).summary().last_zxid, z(2, 2));
+
+    // In memory, server 5 has no vote again. Its disk still ends with the write.
+    script.elect(5, 1);
+    script.deliver(&first_epoch);
+    let is_ack = |it: &&Envelope| matches!(it.message, Message::Ack(_));
+    for ack in script.in_flight.clone().iter().filter(is_ack) {
+        script.deliver(ack);
+    }
+    assert_eq!(script.cluster.state(s(1)).committed(), z(1, 2));
 }
 
 /// Runs five servers with changing voters, crashes, partitions and message loss.
