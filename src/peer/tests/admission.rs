@@ -119,6 +119,15 @@ fn member_at_its_address_replaces_a_copy_that_connected_during_its_restart() {
 }
 
 #[test]
+fn new_process_does_not_wait_for_the_extended_timeout_of_its_predecessor() {
+    let mut net = Net::after_long_pauses();
+    net.hosts.remove(&3);
+    net.start(9, 3, keys(&[1]));
+    net.run(1000);
+    assert_eq!(net.links(9), ids([1, 2]));
+}
+
+#[test]
 fn server_of_another_ensemble_is_reported_and_admitted_only_at_the_configured_address() {
     for host in [9, 3] {
         let mut net = Net::empty();

@@ -70,6 +70,14 @@ fn peer_that_has_paused_gets_more_time_but_lost_heartbeats_give_none() {
 }
 
 #[test]
+fn peer_that_has_paused_is_down_after_one_and_a_half_seconds() {
+    let mut net = Net::after_long_pauses();
+    net.hosts.remove(&3);
+    net.run(1600);
+    assert_eq!(net.links(1), ids([2]));
+}
+
+#[test]
 fn end_of_a_process_is_detected_without_a_timeout() {
     let ends: [fn(&mut Net); 3] = [
         |net| net.transport(3).close(net.now),

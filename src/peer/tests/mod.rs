@@ -104,6 +104,19 @@ impl Net {
         self
     }
 
+    /// Connects the three members, and pauses server 3 until its failure timeout is at the maximum.
+    fn after_long_pauses() -> Self {
+        let mut net = Self::empty().connect();
+        for millis in [350, 850] {
+            let paused = net.hosts.remove(&3).unwrap();
+            net.run(millis);
+            net.hosts.insert(3, paused);
+            net.run(100);
+        }
+        assert_eq!(net.lost(1), ids([]));
+        net
+    }
+
     /// Starts a new process on a host, without notice to the peers of the previous one.
     fn start(&mut self, host: u8, id: u8, identity: Identity) {
         self.starts += 1;

@@ -153,7 +153,7 @@ impl Transport {
         }
         // A copy that dialed in while the member was restarting must not lock the member out.
         let has_priority = is_located && !self.serving(id).any(Connection::is_dialed);
-        let live = peer.link.as_ref().filter(|link| link.is_receiving());
+        let live = peer.link.as_ref().filter(|link| link.is_live());
         let has_rival = live.is_some_and(|link| link.latest.incarnation != heartbeat.incarnation);
         if id == self.settings.id || has_rival && !has_priority {
             return Err(Problem::Duplicate(id));

@@ -15,9 +15,10 @@ use zab::EnsembleId;
 
 /// The interval between link heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
-/// The bounds of the adaptive timeout: half a second, and the usual `syncLimit` of ZooKeeper.
+/// The bounds of the adaptive timeout: half a second, and 1.5 s. The upper bound leaves time to
+/// replace a failed leader within two seconds.
 pub(crate) const MIN_TIMEOUT_TICKS: u32 = 10;
-const MAX_TIMEOUT_TICKS: u32 = 200;
+const MAX_TIMEOUT_TICKS: u32 = 30;
 /// The time by which the adaptive timeout grows while all peers are silent. In total it outlasts an
 /// outage of one second, and an isolated leader still steps down within a second of its
 /// replacement.
@@ -83,6 +84,12 @@ impl Link {
 
     pub(super) fn is_receiving(&self) -> bool {
         !self.has_ended && self.quiet < self.timeout()
+    }
+
+    /// Returns whether the peer has sent a packet so recently that it must still be running. Unlike
+    /// the failure timeout, this limit does not grow with pauses and congestion.
+    pub(super) fn is_live(&self) -> bool {
+        !self.has_ended && self.quiet < self.fixed.unwrap_or(MIN_TIMEOUT_TICKS)
     }
 
     /// Returns whether nothing suggests that the peer has stopped receiving from this server.
