@@ -73,9 +73,12 @@ impl World {
         if !self.health.is_monitored {
             return;
         }
-        // From now on the ensemble must survive the loss of its leader, so a new voter counts.
+        // From now on the ensemble must survive the loss of its leader. A new voter that is needed
+        // for that must therefore count.
+        let leader = self.oracle.leader().map(ServerId).into_iter().collect();
         if let Some(sid) = self.operator.new_voter.take()
             && self.members().membership().voters.contains(ServerId(sid))
+            && !self.has_quorum_without(leader)
         {
             self.machine(sid).has_data = true;
         }

@@ -290,7 +290,7 @@ impl World {
     /// Injects a fault. `sid` applies to faults of one server, and `lasts` to temporary faults.
     pub(super) fn inject_fault(&mut self, kind: FaultKind, sid: u8, lasts: Duration) {
         if kind.is_failure() {
-            self.health.on_failure();
+            self.health.on_failure(sid);
         }
         match kind {
             FaultKind::DegradedNetwork => {
@@ -483,7 +483,7 @@ impl World {
     }
 
     pub(super) fn kill(&mut self, sid: u8) {
-        self.health.on_failure();
+        self.health.on_failure(sid);
         let rng = &mut self.rng;
         if let Some(machine) = self.machines.get_mut(&sid) {
             machine.kill(rng);
@@ -492,7 +492,7 @@ impl World {
     }
 
     pub(super) fn cut_power(&mut self, sid: u8) {
-        self.health.on_failure();
+        self.health.on_failure(sid);
         let rng = &mut self.rng;
         if let Some(machine) = self.machines.get_mut(&sid) {
             machine.cut_power(rng);

@@ -11,6 +11,7 @@ use super::{Event, FLUSH, World};
 use bytes::Bytes;
 use jute::ConnectRequest;
 use service::{ClientInput, Input};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use types::quorum::{Membership, ServerSet};
@@ -59,16 +60,29 @@ pub struct Health {
     pub is_measured: bool,
     /// The time since which a healthy quorum has been connected and nothing new has failed.
     since: Option<Instant>,
+    /// The time at which each server's datagrams in transit have all arrived.
+    last_arrivals: BTreeMap<u8, Instant>,
+    /// The time at which the datagrams of all failed servers have arrived. Until then, their peers
+    /// cannot detect the failures.
+    detectable_at: Option<Instant>,
     /// The open connections of the check's own writes, as server, process id and connection id.
     probes: Vec<(u8, u64, u64)>,
     pub coverage: Coverage,
 }
 
 impl Health {
-    /// Restarts the time limit, because a server or a link has just failed. No protocol makes
-    /// progress if each new leader fails before its first commit.
-    pub fn on_failure(&mut self) {
+    /// Restarts the time limit, because the server `sid` or a link has just failed. No protocol
+    /// makes progress if each new leader fails before its first commit.
+    pub fn on_failure(&mut self, sid: u8) {
         self.since = None;
+        let last_arrival = self.last_arrivals.get(&sid).copied();
+        self.detectable_at = self.detectable_at.max(last_arrival);
+    }
+
+    /// Records that a datagram from the server `sid` will arrive at the time `at`.
+    pub fn on_datagram_sent(&mut self, sid: u8, at: Instant) {
+        let last = self.last_arrivals.entry(sid).or_insert(at);
+        *last = at.max(*last);
     }
 }
 
@@ -114,7 +128,11 @@ impl World {
         let memberships = self.deciding_memberships();
         let quorum = self.healthy_quorum(&memberships);
         let stable_for = match quorum {
-            Some(_) => Some(self.now - *self.health.since.get_or_insert(self.now)),
+            Some(_) => {
+                let start = self.health.detectable_at.unwrap_or(self.now).max(self.now);
+                let since = *self.health.since.get_or_insert(start);
+                Some(self.now.saturating_duration_since(since))
+            }
             None => {
                 self.health.since = None;
                 None

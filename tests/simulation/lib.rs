@@ -551,6 +551,8 @@ impl World {
             std::mem::take(&mut io.outputs),
         );
         let saves = std::mem::take(&mut io.saves);
+        let snapshots = io.sent_snapshots.drain(..);
+        self.limits.sent_snapshots.extend(snapshots);
         let (process_id, flush) = (process.process_id, machine.flush);
         let writes = process.queue(saves);
         if writes && flush > FLUSH {
@@ -619,6 +621,8 @@ impl World {
                 bytes,
                 buffered: false,
             };
+            let arrival = self.now + distance + after;
+            self.health.on_datagram_sent(from, arrival);
             self.schedule(distance + after, event);
         }
     }

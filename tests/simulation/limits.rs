@@ -32,8 +32,8 @@ pub struct Limits {
     /// The servers that have held the data of another ensemble.
     pub foreign: ServerSet,
     servers: BTreeMap<u8, Observed>,
-    /// The zxids of the leaders' snapshots, which distinguish them from a learner's own.
-    snapshots: BTreeSet<Zxid>,
+    /// The snapshots that leaders have sent, each as its recipient and zxid.
+    pub sent_snapshots: BTreeSet<(ServerId, Zxid)>,
     /// The last change of the lease znode, and the time for which the ensemble has worked since.
     lease: (Zxid, Duration),
 }
@@ -70,11 +70,11 @@ impl Limits {
         let is_same_process = observed.process_id == process_id;
         let is_undisturbed = is_same_process && observed.epoch == zab.epoch() && !state.serving();
         let mut received = observed.received * u32::from(is_undisturbed);
-        if zab.is_leading() {
-            self.snapshots.insert(snapshot);
-        } else if is_same_process
+        // A learner that appends many transactions in one step may also compact them in that step.
+        // Its own snapshot then has the same zxid as one of the leader's.
+        if is_same_process
             && history.start() > observed.last
-            && self.snapshots.contains(&snapshot)
+            && self.sent_snapshots.contains(&(ServerId(sid), snapshot))
         {
             // A learner needs another snapshot if the leader may not keep what it lacks.
             let was_needed = oracle.bytes_after(observed.last) > retained_bytes() / 2;

@@ -23,7 +23,7 @@ use server::journal::Journal;
 use server::rng::Rng;
 use service::clock::Time;
 use service::sessions::secret::SECRET_BYTES;
-use service::{ClientOutput, Replica, ZooKeeper};
+use service::{ClientOutput, PeerMsg, Replica, ZooKeeper};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -34,7 +34,7 @@ use storage::testing::{Fault, Faults, Log, Plan, open};
 use storage::{Save, StorageError};
 use types::{Epoch, ServerId, Zxid};
 use verification::Mutant;
-use zab::{StepOutcome, Storage};
+use zab::{Difference, Message, StepOutcome, Storage};
 
 /// The interval at which the fsync of a hung disk or a paused server checks whether the fault has
 /// ended.
@@ -174,6 +174,8 @@ pub struct Around {
     pub sockets: Sockets,
     pub outputs: Vec<(ConnectionId, ClientOutput)>,
     pub saves: Vec<Save<ZooKeeper>>,
+    /// The snapshots that the actor has sent, each as its recipient and zxid.
+    pub sent_snapshots: Vec<(ServerId, Zxid)>,
 }
 
 impl Io for Around {
@@ -196,6 +198,14 @@ impl Io for Around {
     fn on_step_outcome(&mut self, reaction: StepOutcome) {
         if let StepOutcome::Ignored(why) = reaction {
             run_log::on_ignored(why);
+        }
+    }
+
+    fn on_peer_message_sent(&mut self, to: ServerId, message: &PeerMsg) {
+        if let PeerMsg::Zab(Message::Sync(sync)) = message
+            && let Difference::Snap { snapshot, .. } = &sync.step
+        {
+            self.sent_snapshots.push((to, snapshot.zxid));
         }
     }
 
@@ -391,6 +401,7 @@ impl Machine {
             sockets: Sockets::new(rng.next_u64() as u16),
             outputs: Vec::new(),
             saves: Vec::new(),
+            sent_snapshots: Vec::new(),
         };
         let throttling = &config.throttling;
         let scheduler = Scheduler::new(throttling.outstanding, throttling.max_concurrent_requests);

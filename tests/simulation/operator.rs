@@ -216,7 +216,7 @@ impl World {
             return self.kill(sid);
         }
         self.note(|| format!("server {sid} is stopped"));
-        self.health.on_failure();
+        self.health.on_failure(sid);
         self.iterate(sid, |server| {
             server.end_iteration();
             server.send_shutdown_notice();
