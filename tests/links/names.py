@@ -4,22 +4,19 @@ session.sh runs it in separate namespaces with their own /etc/hosts. It prints P
 """
 
 import os
-import sys
-import tempfile
 
-from network import Network, run
+from ensemble import MovableEnsemble, run_tests
+from network import run
 from session import IDS, Server, wait_until, whole
 
 # The time limit in seconds. It is far below the minute after which every name is resolved again.
 TIMEOUT_S = 20
 
 
-class Ensemble:
+class Ensemble(MovableEnsemble):
     def __init__(self, binary, folder):
-        self.binary, self.folder = binary, folder
-        # A server later moves to the last host.
-        self.network = Network([*IDS, 4])
-        self.servers, self.known = {}, {}
+        super().__init__(binary, folder)
+        self.known = {}
         self.hosts = os.path.join(folder, "hosts")
         self.name({})
         run("mount", "--bind", self.hosts, "/etc/hosts")
@@ -32,11 +29,6 @@ class Ensemble:
 
     def start(self, sid):
         self.servers[sid] = Server(sid, self.binary, self.network, self.folder, self.known.get(sid), "server{}.test".format)
-
-    def stop(self, sid):
-        server = self.servers.pop(sid)
-        server.process.kill()
-        server.process.wait()
 
 
 def a_name_that_is_not_known_at_the_start_is_waited_for(ensemble):
@@ -57,19 +49,9 @@ def a_name_that_moves_is_followed(ensemble):
     whole(ensemble.servers.values(), TIMEOUT_S)
 
 
-def main():
-    with tempfile.TemporaryDirectory(prefix="keepright-names-") as folder:
-        ensemble = Ensemble(os.path.abspath(sys.argv[1]), folder)
-        try:
-            for test in (a_name_that_is_not_known_at_the_start_is_waited_for, a_name_that_moves_is_followed):
-                test(ensemble)
-                print("ok:", test.__name__.replace("_", " "), flush=True)
-        finally:
-            for sid in list(ensemble.servers):
-                ensemble.stop(sid)
-            ensemble.network.end()
-    print("PASSED")
-
-
 if __name__ == "__main__":
-    main()
+    run_tests(
+        Ensemble,
+        a_name_that_is_not_known_at_the_start_is_waited_for,
+        a_name_that_moves_is_followed,
+    )

@@ -3,25 +3,20 @@
 session.sh runs it in a separate namespace. It prints PASSED on success.
 """
 
-import os
 import shutil
 import subprocess
-import sys
-import tempfile
 
-from network import Network, run
+from ensemble import MovableEnsemble, run_tests
+from network import run
 from session import IDS, Server, Writer, wait_until, whole
 
 
-class Ensemble:
+class Ensemble(MovableEnsemble):
     """Three servers. With nftables, they know each other only by translated addresses."""
 
     def __init__(self, binary, folder):
-        self.binary, self.folder = binary, folder
+        super().__init__(binary, folder)
         self.translates = shutil.which("nft") is not None
-        # A server later moves to the last host.
-        self.network = Network([*IDS, 4])
-        self.servers = {}
 
     def start(self, sid, host):
         def name(peer):
@@ -35,11 +30,6 @@ class Ensemble:
             rule = f"insert rule ip nat services ip daddr 10.96.0.{sid} dnat to {self.network.address(host)}"
             run("nft", "-f", "-", text=f"add table ip nat\n{chain}\n{rule}\n")
         self.servers[sid] = Server(sid, self.binary, self.network, self.folder, host, name)
-
-    def stop(self, sid):
-        process = self.servers.pop(sid).process
-        process.kill()
-        process.wait()
 
     def fragments(self, host):
         """Return the number of IP fragments that a host has sent."""
@@ -72,19 +62,9 @@ def a_server_is_reached_after_its_translation_changes(ensemble):
     whole(ensemble.servers.values())
 
 
-def main():
-    with tempfile.TemporaryDirectory(prefix="keepright-paths-") as folder:
-        ensemble = Ensemble(os.path.abspath(sys.argv[1]), folder)
-        try:
-            for test in (large_writes_pass_a_small_mtu_without_fragments, a_server_is_reached_after_its_translation_changes):
-                test(ensemble)
-                print("ok:", test.__name__.replace("_", " "), flush=True)
-        finally:
-            for sid in list(ensemble.servers):
-                ensemble.stop(sid)
-            ensemble.network.end()
-    print("PASSED")
-
-
 if __name__ == "__main__":
-    main()
+    run_tests(
+        Ensemble,
+        large_writes_pass_a_small_mtu_without_fragments,
+        a_server_is_reached_after_its_translation_changes,
+    )
