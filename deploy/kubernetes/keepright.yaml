@@ -116,8 +116,10 @@ spec:
           livenessProbe:
             httpGet: {path: /live, port: admin}
             timeoutSeconds: 5
+          # A replaced pod has a new address. Delay the next replacement until DNS caches know it.
           readinessProbe:
             httpGet: {path: /ready, port: admin}
+            initialDelaySeconds: 40
             periodSeconds: 2
             failureThreshold: 1
           resources:
