@@ -18,18 +18,17 @@ Exit code: 0 if the check passes. 1 if an invariant is violated, if the recorded
 
 pub const RUN: &str = "\
 Examples:
-  check run                                search every recorded configuration
   check run zab                            search the recorded configurations of one model
   check run zab --writes 2 --timeouts 2    choose the bounds
-  check run zab --crashes 1 --pending-saves
+  check run zab --writes 1 --crashes 1 --pending-saves
   check run zab --crashes 1 --coverage     show which handlers were exercised
-  check run ensemble --max-time 60         stop each search after a minute
-  check run unbounded                      cover executions of any length in an abstract model
+  check run election --max-time 60         stop each search after a minute
+  check run unbounded --max-in-flight 2    cover executions of any length in an abstract model
   check run service --scenario locks --expirations 1
   check run paxos                          also find the known weaknesses of Paxos
   check run paxos --proposers 2 --acceptors 3 --timeouts 0 --crashes 1
   check run two_phase --claim coordinator_blocks --svg it.svg
-  check run ensemble --workers 2           use two processes
+  check run election --workers 2           use two processes
 
 Without a bound option, a model is searched in all its recorded configurations (see check list MODEL). If you give any bound, the other bounds take the defaults shown above.";
 
@@ -64,7 +63,7 @@ To run Zab, start real servers: keepright cluster --help";
 
 pub const EXACT: &str = "\
 Examples:
-  check exact --max-states 1000000         compare the recorded configurations up to this size
+  check exact --max-states 10000           compare the recorded configurations up to this size
   check exact service --scenario locks --expirations 1
 
 Exit code: 1 if the counts differ. In that case, two different states have the same hash, and the normal search misses the successors of one of them.";
@@ -95,9 +94,9 @@ Exit code: 1 if an invariant is violated.";
 
 pub const SIMULATE: &str = "\
 Examples:
-  check simulate                           simulate every model (several minutes)
-  check simulate zab --seed 100000         use different seeds
-  check simulate zab --runs 50000 --shard 2/8
+  check simulate --runs 200                simulate every model
+  check simulate zab --runs 200 --seed 9   start at a different seed
+  check simulate zab --runs 2000 --shard 2/8
   check simulate zab --mutant zk4643 --invariant committed_survives
 
 Exit code: 1 if an invariant is violated, if an expected kind of event never occurred, or if a limit or a signal stopped the simulation. With --mutant: 0 if a violation is found, otherwise 1.";
@@ -112,10 +111,10 @@ Exit code: the same as for check simulate. It is also 1 if a shard is missing.";
 
 pub const LIVE: &str = "\
 Examples:
-  check live                               all liveness checks with their default bounds
+  check live                               all liveness checks (several minutes)
   check live ensemble --worst              one model, and its slowest recovery
   check live zab --writes 1 --crashes 1    one model with other bounds
-  check live service                       requests complete and sessions are cleaned up
+  check live service --scenario locks      sessions are cleaned up
   check live service --scenario moves --reconnects 1
   check live unbounded                     every fair run of the unbounded model
   check live --election                    the same with the real election
@@ -129,7 +128,7 @@ pub const INDUCT: &str = "\
 Examples:
   check induct                             two epochs, and histories of one transaction
   check induct --max-history 2             histories of two transactions
-  check induct --epochs 3                  three epochs (takes several minutes)
+  check induct --epochs 3 --max-history 0  three epochs, and empty histories
   check induct --pending-saves             saves that take time to become durable
   check induct --snapshots                 snapshots and log compaction
   check induct --mutant keep_own_history   find a step that violates a lemma
