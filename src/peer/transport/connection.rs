@@ -2,8 +2,8 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::outgoing::{Outgoing, WINDOW_BYTES};
-use super::{Datagrams, Socket, links::Heartbeat};
+use super::links::{HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS};
+use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
 use crate::encoding::{Decoder, Received};
 use crate::status::{Path, Problem};
 use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig};
@@ -120,11 +120,16 @@ impl Connection {
     }
 
     /// Advances time by one tick.
-    pub(super) fn tick(&mut self) {
+    pub(super) fn tick(&mut self, now: Instant) {
         // Count frames, because quinn's count of datagrams includes forged and replayed ones.
         let received = self.quic.stats().frame_rx;
         let frames = received.acks + received.stream + received.datagram + received.ping;
         let is_quiet = std::mem::replace(&mut self.frames, frames) == frames;
+        // Measure the path again after an outage. With a long round trip from before, each of the
+        // retransmission timeouts that reveal a smaller MTU would take much too long.
+        if !is_quiet && self.quiet >= MIN_TIMEOUT_TICKS && self.quic.rtt() > HEARTBEAT_INTERVAL {
+            self.quic.path_changed(now);
+        }
         self.quiet = 1 + u32::from(is_quiet) * self.quiet;
         self.age = self.age.saturating_add(1);
     }

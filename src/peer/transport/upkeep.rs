@@ -86,7 +86,7 @@ impl Transport {
         if self.own.tick.is_multiple_of(LOG_TICKS) {
             self.logged.clear();
         }
-        self.connections.values_mut().for_each(Connection::tick);
+        self.connections.values_mut().for_each(|it| it.tick(now));
         // This includes closed connections. If they accumulated, they would block all handshakes.
         for handle in self.handles(|it| !it.is_admitted && it.age >= ATTEMPT_TICKS) {
             if !self.connection(handle).quic.is_closed() {
@@ -194,8 +194,7 @@ impl Transport {
         let peer = id.map(|id| self.peers.entry(id).or_default());
         // A peer that does not respond may only be restarting.
         let is_vague = |it: &Problem| matches!(it, Problem::NoPackets | Problem::PortClosed);
-        let is_early =
-            is_vague(&problem) && peer.as_ref().is_none_or(|peer| peer.down < WARN_TICKS);
+        let is_early = is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS);
         if !is_early && self.logged.insert((id, problem.label())) {
             let address = on.map(|it| it.quic.remote_address().to_string());
             let (peer, kind, problem) = (id.map(|id| id.0), problem.label(), problem.to_string());

@@ -71,6 +71,23 @@ fn large_writes_pass_a_path_with_a_small_mtu() {
 }
 
 #[test]
+fn short_path_with_a_small_mtu_replaces_a_long_one_after_an_outage() {
+    let mut ensemble = Ensemble::with_client(NETWORK, 1);
+    let usual = ensemble.world.network.clone();
+    ensemble.world.network.delay = Duration::from_millis(100);
+    ensemble.run_ms(5000);
+    let links = ensemble
+        .sids()
+        .flat_map(|a| ensemble.sids().map(move |b| (a, b)));
+    ensemble.world.network.cut = links.collect();
+    ensemble.run_ms(700);
+    ensemble.world.network = usual;
+    ensemble.world.network.mtu = ensemble.sids().map(|sid| (sid, 1252)).collect();
+    ensemble.run_ms(300);
+    ensemble.assert_replicated_within(100_000, 500);
+}
+
+#[test]
 fn writes_continue_without_an_election_when_the_mtu_shrinks() {
     for (seed, bytes) in [(1, 1300), (2, 5000), (3, 900_000)] {
         let mut ensemble = Ensemble::with_client(NETWORK, seed);
