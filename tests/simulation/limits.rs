@@ -23,6 +23,8 @@ const MAX_SNAPSHOTS: u32 = 3;
 /// The time by which a TTL znode may outlive its TTL. It covers the check interval, and the
 /// elections in which the ensemble commits nothing.
 const LEASE_SLACK: Duration = Duration::from_secs(3);
+/// The value of `znode.container.checkIntervalMs`.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state that the checks keep between steps.
 #[derive(Default)]
@@ -36,6 +38,8 @@ pub struct Limits {
     pub sent_snapshots: BTreeSet<(ServerId, Zxid)>,
     /// The last change of the lease znode, and the time for which the ensemble has worked since.
     lease: (Zxid, Duration),
+    /// The processes that have led since that change.
+    lease_leaders: BTreeSet<u64>,
 }
 
 /// The state of one server process after its previous step.
@@ -156,8 +160,8 @@ impl World {
         }
     }
 
-    /// Checks that the lease znode is deleted once the ensemble has worked for its TTL, however
-    /// often the servers have restarted. `is_stable` is true if nothing has failed for a while.
+    /// Checks that the lease znode is deleted once the ensemble has worked for its TTL, even
+    /// if the servers have restarted. `is_stable` is true if nothing has failed for a while.
     pub(super) fn check_lease(&mut self, has_quorum: bool, is_stable: bool) {
         let tree = self.oracle.tree(self.oracle.last());
         let lease = tree.and_then(|tree| tree.node(&format!("/t{LEASE_MS}")));
@@ -166,13 +170,18 @@ impl World {
         };
         if self.limits.lease.0 != changed {
             self.limits.lease = (changed, Duration::ZERO);
+            self.limits.lease_leaders.clear();
         }
-        let mut machines = self.machines.values();
-        if has_quorum && machines.any(|machine| machine.leads() && machine.serves()) {
+        let leader = self.machines.values().find(|it| it.leads() && it.serves());
+        if has_quorum && let Some(process) = leader.and_then(|it| it.process.as_ref()) {
             self.limits.lease.1 += SAMPLE_INTERVAL;
+            self.limits.lease_leaders.insert(process.process_id);
         }
+        // Each leader may take the time since its last checkpoint with it (`spec/5-service.md`).
+        let lost = CHECK_INTERVAL.max(Duration::from_millis(self.settings.tick_ms / 2));
+        let slack = LEASE_SLACK.max(lost * (self.limits.lease_leaders.len() as u32 + 1));
         let (ttl, age) = (Duration::from_millis(LEASE_MS as u64), self.limits.lease.1);
-        if is_stable && age > ttl + LEASE_SLACK {
+        if is_stable && age > ttl + slack {
             self.fail(format!(
                 "a znode outlives its TTL of {ttl:?}: the ensemble has served for {age:?} since its last change"
             ));
