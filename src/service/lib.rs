@@ -531,8 +531,14 @@ impl Service {
                 PeerMsg::DeclineLeadership { epoch } => self.yielding = Some(epoch),
                 _ => {} // The message is for a leader, or about an earlier stream.
             },
+            // A learner that is still catching up would otherwise win against all that yield.
+            ServingRole::NotServing => {
+                if let PeerMsg::DeclineLeadership { epoch } = message {
+                    self.yielding = Some(epoch);
+                }
+            }
             // The sender will learn about the current leader through Zab.
-            ServingRole::Learner { .. } | ServingRole::NotServing => {}
+            ServingRole::Learner { .. } => {}
         }
     }
 

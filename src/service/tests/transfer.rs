@@ -87,6 +87,14 @@ fn decline_request_from_a_non_leader_is_ignored() {
 }
 
 #[test]
+fn learner_that_is_catching_up_yields_too() {
+    let (mut harness, _) = harness();
+    harness.at(3, |service, env| service.end(env));
+    harness.deliver(3, 1, PeerMsg::DeclineLeadership { epoch: Epoch(1) });
+    assert_eq!(yielding_servers(&harness), [3]);
+}
+
+#[test]
 fn transfer_fails_without_a_successor_or_permission() {
     let (mut harness, client) = harness();
     let other_client = harness.connect(3, 2);
