@@ -74,11 +74,13 @@ impl World {
             return;
         }
         // From now on the ensemble must survive the loss of its leader. A new voter that is needed
-        // for that must therefore count.
+        // for that must therefore count, unless the leader has lost contact with it.
         let leader = self.oracle.leader().map(ServerId).into_iter().collect();
+        let is_leader_gone = self.current_leader().is_none();
         if let Some(sid) = self.operator.new_voter.take()
             && self.members().membership().voters.contains(ServerId(sid))
             && !self.has_quorum_without(leader)
+            && (is_leader_gone || self.is_joined(sid))
         {
             self.machine(sid).has_data = true;
         }
