@@ -264,8 +264,8 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 };
                 is_earlier && is_lost
             }
-            (PeerState::Leading { established }, PeerState::Leading { established: true }) => {
-                let is_earlier = (n.round, established) < (other.round, true);
+            (PeerState::Leading { has_quorum }, PeerState::Leading { has_quorum: true }) => {
+                let is_earlier = (n.round, has_quorum) < (other.round, true);
                 // A server that joins this leader continues in the later of the two rounds.
                 is_earlier && (n.round == other.round || other.round <= least)
             }
@@ -308,7 +308,7 @@ fn least_epoch<P: Payload>(
 
 /// Returns whether a notification belongs to a round that its recipient has permanently left. A
 /// vote is not obsolete while the response to it may be useful to its sender, and a notification
-/// from an established leader never is.
+/// from a leader with a quorum never is.
 fn is_over<P: Payload>(
     zab: &Zab<P>,
     from: Sender,
@@ -325,8 +325,8 @@ fn is_over<P: Payload>(
     match n.peer_state {
         PeerState::Looking(_) => !response_is_useful && n.round < least,
         PeerState::Asking => !response_is_useful && n.round <= least,
-        PeerState::Leading { established: true } => false,
-        PeerState::Following(_) | PeerState::Leading { established: false } => n.round < least,
+        PeerState::Leading { has_quorum: true } => false,
+        PeerState::Following(_) | PeerState::Leading { has_quorum: false } => n.round < least,
     }
 }
 

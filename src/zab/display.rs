@@ -70,8 +70,8 @@ impl Display for Notice {
             Self::NotLeading(None) => f.write_str("does not lead"),
             Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),
             Self::Leading { round, established } => {
-                let peer_state = PeerState::Leading { established };
-                Notification { round, peer_state }.fmt(f)
+                let suffix = if established { ", established" } else { "" };
+                write!(f, "round {round}, leads{suffix}")
             }
         }
     }
@@ -97,10 +97,8 @@ impl Display for Notification {
             ),
             PeerState::Asking => f.write_str("who leads?"),
             PeerState::Following(leader) => write!(f, "round {round}, follows {leader}"),
-            PeerState::Leading { established: true } => {
-                write!(f, "round {round}, leads, established")
-            }
-            PeerState::Leading { established: false } => write!(f, "round {round}, leads"),
+            PeerState::Leading { has_quorum: true } => write!(f, "round {round}, leads a quorum"),
+            PeerState::Leading { has_quorum: false } => write!(f, "round {round}, leads"),
         }
     }
 }

@@ -142,15 +142,15 @@ impl<P: Payload> Step<'_, '_, P> {
             PeerState::Leading { .. } if !self.may_support(peer) => {
                 StepOutcome::Ignored(Ignored::NoData)
             }
-            PeerState::Leading { established } => {
-                if self.still_rejects_leader(peer, round, established) {
+            PeerState::Leading { has_quorum } => {
+                if self.still_rejects_leader(peer, round, has_quorum) {
                     return StepOutcome::Ignored(Ignored::Diverged);
                 }
-                // A server that starts late may be several rounds ahead or behind, so it joins an
-                // established leader in any round (ZOOKEEPER-1514). It joins a prospective leader
-                // only if that leader's round is not outdated.
-                mutant!(self.hooks, established = joins_in_any_round());
-                if !established && round < own_round {
+                // A server that starts late may be several rounds ahead or behind, so it joins a
+                // leader with a quorum in any round (ZOOKEEPER-1514). It joins another leader only
+                // if that leader's round is not outdated.
+                mutant!(self.hooks, has_quorum = joins_in_any_round());
+                if !has_quorum && round < own_round {
                     return StepOutcome::Ignored(Ignored::EarlierRound);
                 }
                 self.conclude_election(peer, round.max(own_round));
@@ -253,8 +253,9 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Does nothing until a quorum supports this server's vote. Then ends the election at once if
-    /// all reachable voters support the vote and the candidate's last membership change is the same
-    /// as this server's. Otherwise starts [`Timer::Finalize`] to wait for a better vote.
+    /// all reachable servers except observers support the vote, and the candidate's last membership
+    /// change is the same as this server's. Otherwise starts [`Timer::Finalize`] to wait for a better
+    /// vote.
     pub(crate) fn check_support(&mut self) {
         let Election {
             round,
@@ -265,10 +266,10 @@ impl<P: Payload> Step<'_, '_, P> {
         if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
         }
-        let missing = self
-            .zab
-            .reachable_voters(self.state)
-            .difference(&supporters);
+        // A link to a non-member may lead to a voter that this server does not know yet.
+        let members = self.voter_config();
+        let peers = self.state.links.unwrap_or(members.voters());
+        let missing = peers.difference(&members.observers().union(&supporters));
         // If the candidate has a different membership, this server may not know all voters.
         let knows_all_voters = vote.change == self.state.storage.history.last_change();
         if missing.is_empty() && knows_all_voters {
@@ -345,8 +346,10 @@ impl<P: Payload> Step<'_, '_, P> {
             Role::Looking(_) => (Round::default(), PeerState::Asking),
             Role::Following(follower) => (follower.round, PeerState::Following(follower.leader)),
             Role::Leading(leader) => {
-                let established = leader.established();
-                (leader.round, PeerState::Leading { established })
+                // A voter that joins during a slow transfer may complete the quorum much sooner.
+                let transfers = !self.transfer_peers().is_empty() && self.state.storage.has_data();
+                let has_quorum = leader.established() || transfers;
+                (leader.round, PeerState::Leading { has_quorum })
             }
         };
         Message::Notification(Notification { round, peer_state })

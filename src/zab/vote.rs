@@ -135,7 +135,8 @@ pub enum PeerState {
     Following(ServerId),
     /// The sender is LEADING.
     Leading {
-        /// Whether a quorum has synchronized with the sender.
-        established: bool,
+        /// Whether a quorum has synchronized with the sender, or waits for a long state transfer
+        /// to do so. The recipient then joins the sender, even if it is in a later round.
+        has_quorum: bool,
     },
 }

@@ -109,7 +109,7 @@ impl Forger<'_> {
             1 => PeerState::Asking,
             2 => PeerState::Following(self.sid()),
             _ => PeerState::Leading {
-                established: self.random.chance(50),
+                has_quorum: self.random.chance(50),
             },
         };
         let round = Round {

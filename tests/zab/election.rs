@@ -554,7 +554,9 @@ fn leader_is_joined_if_it_is_established_or_not_in_an_earlier_round() {
             3,
             1,
             round,
-            PeerState::Leading { established },
+            PeerState::Leading {
+                has_quorum: established,
+            },
         );
         assert_eq!(effects.changed, follows, "{round} {established}");
         let leader = cluster.state(s(1)).following();

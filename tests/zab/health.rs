@@ -24,14 +24,19 @@ fn established() -> Cluster {
 /// Returns three servers that have elected server 3. It has proposed epoch 1, but has not saved it.
 fn elected() -> Cluster {
     let mut cluster = Cluster::new(config(3, 0));
+    hold_election(&mut cluster);
+    assert_eq!(cluster.state(s(3)).epoch(), Some(Epoch(1)));
+    cluster
+}
+
+/// Starts three servers, and delivers their messages until they all wait for their disks.
+fn hold_election(cluster: &mut Cluster) {
     let started = [1, 2, 3].map(|id| cluster.start(s(id)).sent);
     let mut queue: Vec<Envelope> = started.into_iter().flatten().collect();
     while !queue.is_empty() {
         let envelope = queue.remove(0);
         queue.extend(cluster.deliver(&envelope).sent);
     }
-    assert_eq!(cluster.state(s(3)).epoch(), Some(Epoch(1)));
-    cluster
 }
 
 fn send(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Effects {
@@ -77,10 +82,15 @@ fn prospective_leader_with_a_stalled_disk_steps_down_unless_it_is_needed() {
     assert!(!cluster.zab.may_lead(s(3), cluster.state(s(3))));
 
     let mut cluster = elected();
+    // Server 1 may be able to reach server 2.
     cluster.input(s(3), Msg::Links(set(&[1])));
-    assert_eq!(cluster.input(s(3), STALLED).outcome, StepOutcome::Handled);
-    let outcome = cluster.input(s(3), Msg::Links(set(&[1, 2]))).outcome;
+    let outcome = cluster.input(s(3), STALLED).outcome;
     assert_eq!(outcome, election(ElectionReason::DiskStalled));
+
+    let mut pair = Cluster::new(config(2, 0));
+    pair.start(s(2));
+    pair.input(s(2), STALLED);
+    assert!(pair.zab.may_lead(s(2), pair.state(s(2))));
 }
 
 #[test]
@@ -98,6 +108,32 @@ fn established_leader_with_a_stalled_disk_steps_down_once_the_others_commit_with
     let outcome = cluster.fire(s(3), Timer::Disk).outcome;
     assert_eq!(outcome, election(ElectionReason::DiskStalled));
     assert!(!cluster.fire(s(3), Timer::Disk).changed);
+}
+
+#[test]
+fn leader_with_a_stalled_disk_steps_down_if_its_follower_may_reach_another_voter() {
+    let mut cluster = established();
+    cluster.input(s(3), Msg::Links(set(&[2])));
+    let proposal = cluster.input(s(3), Msg::Propose(1)).sent.remove(0);
+    cluster.input(s(3), STALLED);
+    assert!(starts(&cluster.fire(s(3), Timer::Disk), Timer::Disk));
+    cluster.deliver(&proposal);
+    let ack = cluster.flush(s(2), 1).sent.remove(0);
+    cluster.deliver(&ack);
+    let outcome = cluster.fire(s(3), Timer::Disk).outcome;
+    assert_eq!(outcome, election(ElectionReason::DiskStalled));
+}
+
+#[test]
+fn server_waits_for_a_better_vote_if_it_has_a_link_to_a_non_member() {
+    for (links, waits) in [(&[3][..], false), (&[3, 4], true)] {
+        let mut cluster = Cluster::new(config(3, 0));
+        cluster.start(s(1));
+        cluster.input(s(1), Msg::Links(set(links)));
+        let vote = cluster.start(s(3)).sent.remove(0);
+        assert_eq!(starts(&cluster.deliver(&vote), Timer::Finalize), waits);
+        assert_eq!(cluster.state(s(1)).following().is_none(), waits);
+    }
 }
 
 #[test]
@@ -218,7 +254,7 @@ fn follower_of_an_outvoted_server_leaves_only_if_the_candidate_may_need_it() {
         }
         let [own, better] = [2, 3].map(|id| PeerState::Looking(vote_of(&cluster, id)));
         cluster.input(s(1), Msg::Links(set(links)));
-        let leading = PeerState::Leading { established: false };
+        let leading = PeerState::Leading { has_quorum: false };
         send(&mut cluster, 2, 1, in_first_round(leading));
         for (vote, expected) in [(own, false), (better, leaves)] {
             let effects = send(&mut cluster, 2, 1, in_first_round(vote));
@@ -266,6 +302,23 @@ fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
 }
 
 #[test]
+fn voter_of_a_later_round_can_join_a_leader_that_is_transferring() {
+    let mut cluster = established();
+    for id in cluster.ids() {
+        cluster.crash(id, 0);
+    }
+    hold_election(&mut cluster);
+    let round = cluster.state(s(3)).role.round();
+    for (transfers, has_quorum) in [(&[][..], false), (&[2], true)] {
+        cluster.input(s(3), Msg::Transferring(set(transfers)));
+        let effects = send(&mut cluster, 1, 3, asking(Round::first(Epoch(2))));
+        let peer_state = PeerState::Leading { has_quorum };
+        let response = Message::Notification(Notification { round, peer_state });
+        assert_eq!(effects.sent[0].message, response);
+    }
+}
+
+#[test]
 fn init_limit_is_extended_during_and_after_a_transfer_that_matters() {
     for (id, peer, unrelated) in [(1, 3, 2), (3, 1, 9)] {
         let mut cluster = elected();
@@ -291,7 +344,7 @@ fn learner_responds_to_a_rival_for_a_leader_that_may_lack_a_quorum() {
         let mut cluster = Cluster::new(config(voters, 0));
         cluster.start(s(1));
         let (round, established) = (cluster.state(s(1)).role.round(), false);
-        let peer_state = PeerState::Leading { established };
+        let peer_state = PeerState::Leading { has_quorum: false };
         let notification = Message::Notification(Notification { round, peer_state });
         send(&mut cluster, leader, 1, notification);
         assert_eq!(cluster.state(s(1)).following(), Some(s(leader)));

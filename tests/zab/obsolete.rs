@@ -279,10 +279,10 @@ fn later_leading_notification_supersedes_one_with_the_same_result() {
         count: first.count + later,
         ..first
     };
-    let notification_of = |round, established| {
+    let notification_of = |round, has_quorum| {
         Message::<Numbers>::Notification(Notification {
             round,
-            peer_state: PeerState::Leading { established },
+            peer_state: PeerState::Leading { has_quorum },
         })
     };
     let superseded = |mutant: Mutant, message, other| {

@@ -155,7 +155,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         PeerState::Looking(vote),
         PeerState::Asking,
         PeerState::Following(ServerId(1)),
-        PeerState::Leading { established: true },
+        PeerState::Leading { has_quorum: true },
     ];
     let round = Round::first(EPOCH);
     let notifications =

@@ -102,7 +102,7 @@ fn follow(replica: &Replica, state: &mut Option<State>, epoch: Epoch, committed:
     let begin = [
         Message::Notification(Notification {
             round: types::Round::default(),
-            peer_state: PeerState::Leading { established: true },
+            peer_state: PeerState::Leading { has_quorum: true },
         }),
         Message::NewEpoch(zab::NewEpoch {
             epoch,

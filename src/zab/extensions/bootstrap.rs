@@ -149,7 +149,7 @@ impl<P: Payload> Step<'_, '_, P> {
         peer_state: PeerState,
     ) -> StepOutcome {
         let peer = match peer_state {
-            PeerState::Leading { established: true } => sender,
+            PeerState::Leading { has_quorum: true } => sender,
             PeerState::Looking(vote) if vote.last_zxid > Zxid::ZERO => vote.leader,
             _ => return StepOutcome::Handled,
         };

@@ -6,7 +6,7 @@
 //! 1. A candidate with a healthy disk beats any candidate with a slow disk.
 //! 2. A server with a stalled disk is not a candidate, and it steps down if it is a prospective
 //!    leader that still has to save its epoch.
-//! 3. An established leader with a stalled disk steps down if its followers commit without it.
+//! 3. An established leader with a stalled disk steps down if the others could commit without it.
 //! 4. An established leader steps down if it commits nothing for
 //!    [`Config::commit_timeout`](crate::Config::commit_timeout).
 //!
@@ -32,13 +32,12 @@ use types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
     /// Returns whether a server should leave leadership to others because its disk is stalled. That
-    /// is pointless if the other reachable voters are not a quorum: any leader would have to wait
-    /// for the same disk.
+    /// is pointless if the other voters are not a quorum: any leader would have to wait for the same
+    /// disk. Voters without a link to this server count, because they may reach each other.
     pub(crate) fn declines_for_disk(&self, me: ServerId, state: &State<P>) -> bool {
-        let declines = state.disk_health == DiskHealth::Stalled && {
-            let others = self.reachable_voters(state).difference(&ServerSet::of(me));
-            self.is_quorum(self.voter_config(state), &others)
-        };
+        let members = self.voter_config(state);
+        let declines = state.disk_health == DiskHealth::Stalled
+            && self.is_quorum(members, &members.voters().difference(&ServerSet::of(me)));
         mutant!(self.hooks, declines = declines_for_disk());
         declines
     }
@@ -68,20 +67,27 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Leader: steps down if its disk is still stalled, and a quorum has saved what it has not.
+    /// Leader: steps down if its disk is still stalled, and a quorum has saved what it has not. A
+    /// voter without a link counts too, because it may be able to continue with the followers.
     ///
     /// Disks that share a device stall and recover at almost the same time. A new leader would not
     /// help in that case, and the election would disconnect all clients.
     pub(crate) fn on_disk_timeout(&mut self) -> StepOutcome {
-        let Some(leader) = self.state.leading() else {
+        if !self.state.is_leading() {
             return StepOutcome::Ignored(Ignored::Obsolete);
-        };
-        let (durable, storage) = (self.state.durable, &self.state.storage);
-        let is_overtaken = leader.established()
-            && (durable.last_zxid < self.state.committed
-                || durable.current_epoch < storage.current_epoch);
-        if is_overtaken && self.zab.declines_for_disk(self.me, self.state) {
-            return self.step_down(ElectionReason::DiskStalled);
+        }
+        if self.state.disk_health == DiskHealth::Stalled && self.leader().established() {
+            let (durable, broadcast) = (self.state.durable, self.broadcast());
+            let saved = (durable.current_epoch == broadcast.epoch).then_some(durable.last_zxid);
+            let may_be_faster = |peer: &ServerId| {
+                self.is_unreachable(*peer) || broadcast.acked.get(peer).copied() > saved
+            };
+            let voters = self.voter_config().voters();
+            let is_overtaken = self.is_quorum(&voters.iter().filter(may_be_faster).collect());
+            mutant!(self.hooks, is_overtaken = declines_for_disk());
+            if is_overtaken {
+                return self.step_down(ElectionReason::DiskStalled);
+            }
         }
         self.check_own_disk()
     }

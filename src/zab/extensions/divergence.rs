@@ -282,18 +282,18 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Returns whether `leader` remains rejected. A leader that is established in a later round
-    /// is readmitted, because its history may have changed. Discovery then compares the histories
-    /// again. A prospective leader could step down before that, and win this server's vote again.
+    /// Returns whether `leader` remains rejected. A leader that has a quorum in a later round is
+    /// readmitted, because its history may have changed. Discovery then compares the histories
+    /// again. Another leader could step down before that, and win this server's vote again.
     pub(crate) fn still_rejects_leader(
         &mut self,
         leader: ServerId,
         round: Round,
-        established: bool,
+        has_quorum: bool,
     ) -> bool {
         match self.state.diverged.get(&leader) {
             None => false,
-            Some(diverged) if established && diverged.round < round => {
+            Some(diverged) if has_quorum && diverged.round < round => {
                 self.state.to_mut().diverged.remove(&leader);
                 false
             }

@@ -146,7 +146,8 @@ impl<P: Payload> Step<'_, '_, P> {
         };
         let supporters = ServerSet::of(leader).union(&ServerSet::of(vote.leader));
         vote.leader != leader
-            && self.zab.reachable_voters(self.state).contains(vote.leader)
+            && self.is_valid_vote(leader, &vote)
+            && (self.state.links).is_none_or(|links| links.contains(vote.leader))
             && !self.is_quorum(&supporters)
     }
 

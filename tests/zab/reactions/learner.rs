@@ -46,7 +46,7 @@ fn voter() -> Cluster {
 fn follow(cluster: &mut Cluster, learner: u8) {
     let leads = Notification {
         round: Round::default(),
-        peer_state: PeerState::Leading { established: true },
+        peer_state: PeerState::Leading { has_quorum: true },
     };
     let (src, dst, message) = (s(3), s(learner), Message::Notification(leads));
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);

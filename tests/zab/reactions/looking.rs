@@ -111,17 +111,17 @@ fn notification_reactions_match_the_recorded_ones() {
                 (6, notification_of(5, PeerState::Following(s(3))), ""),
                 (
                     2,
-                    notification_of(4, PeerState::Leading { established: false }),
+                    notification_of(4, PeerState::Leading { has_quorum: false }),
                     "",
                 ),
                 (
                     2,
-                    notification_of(4, PeerState::Leading { established: true }),
+                    notification_of(4, PeerState::Leading { has_quorum: true }),
                     "",
                 ),
                 (
                     2,
-                    notification_of(5, PeerState::Leading { established: false }),
+                    notification_of(5, PeerState::Leading { has_quorum: false }),
                     "",
                 ),
             ],
@@ -145,7 +145,7 @@ fn notification_reactions_match_the_recorded_ones() {
                 (2, notification_of(9, PeerState::Asking), ""),
                 (
                     4,
-                    notification_of(9, PeerState::Leading { established: true }),
+                    notification_of(9, PeerState::Leading { has_quorum: true }),
                     "",
                 ),
                 (2, notification_of(9, PeerState::Following(s(4))), ""),
@@ -159,7 +159,7 @@ fn notification_reactions_match_the_recorded_ones() {
                 let (src, dst, message) = (
                     s(3),
                     s(1),
-                    notification_of(5, PeerState::Leading { established: true }),
+                    notification_of(5, PeerState::Leading { has_quorum: true }),
                 );
                 cluster.deliver(&Envelope { src, dst, message });
                 cluster
@@ -253,7 +253,7 @@ fn notification_reactions_match_the_recorded_ones() {
             make: || {
                 let mut cluster = voting();
                 for message in [
-                    notification_of(5, PeerState::Leading { established: true }),
+                    notification_of(5, PeerState::Leading { has_quorum: true }),
                     rejection(),
                 ] {
                     let (src, dst) = (s(3), s(1));
@@ -269,17 +269,17 @@ fn notification_reactions_match_the_recorded_ones() {
                 (2, vote(6, 3, z(1, 4)), ""),
                 (
                     3,
-                    notification_of(5, PeerState::Leading { established: true }),
+                    notification_of(5, PeerState::Leading { has_quorum: true }),
                     "",
                 ),
                 (
                     3,
-                    notification_of(6, PeerState::Leading { established: true }),
+                    notification_of(6, PeerState::Leading { has_quorum: true }),
                     "",
                 ),
                 (
                     2,
-                    notification_of(6, PeerState::Leading { established: true }),
+                    notification_of(6, PeerState::Leading { has_quorum: true }),
                     "",
                 ),
             ],

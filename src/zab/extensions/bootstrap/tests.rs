@@ -96,12 +96,12 @@ fn searching_server_supports_only_servers_with_data() {
     let ignored = StepOutcome::Ignored(Ignored::NoData);
     assert_eq!(notify(&mut server, 3, vote(3, Zxid::ZERO)), ignored);
     assert_eq!(
-        notify(&mut server, 3, PeerState::Leading { established: false }),
+        notify(&mut server, 3, PeerState::Leading { has_quorum: false }),
         ignored
     );
     assert_eq!(notify(&mut server, 3, vote(2, at(1))), StepOutcome::Handled);
     assert_eq!(server.step().election().vote.leader, ServerId(2));
-    let _ = notify(&mut server, 3, PeerState::Leading { established: true });
+    let _ = notify(&mut server, 3, PeerState::Leading { has_quorum: true });
     assert_eq!(server.state.following(), Some(ServerId(3)));
     assert_eq!(server.state.search(), Some(Search::Found(set(&[2, 3]))));
 }
