@@ -502,3 +502,20 @@ fn no_source_file_exceeds_the_line_limit() {
         "more than {MAX_FILE_LINES} lines before the tests: {too_long:#?}"
     );
 }
+
+/// Otherwise only a batch of a thousand runs would reveal that a message has been reworded.
+#[test]
+fn every_coverage_mark_of_the_simulation_is_part_of_a_message() {
+    const LIST: &str = "tests/simulation/run_log.rs";
+    let mut paths = [files("src", "rs"), files("tests/simulation", "rs")].concat();
+    paths.retain(|path| path != LIST);
+    let code: String = paths.iter().map(read).collect();
+    let code = code.lines().filter(|line| !line.trim().starts_with("//"));
+    let code: String = code.collect();
+    let list = read(LIST);
+    let marks = quoted(between(&list, "pub const MARKS", "\n];"), '"');
+    assert!(marks.len() > 20, "{marks:?}");
+    for mark in marks {
+        assert!(code.contains(mark), "no message contains {mark:?}");
+    }
+}

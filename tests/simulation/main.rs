@@ -98,7 +98,7 @@ struct Arguments {
 }
 
 /// A batch of at least this many runs must reach every coverage mark.
-const MIN_RUNS_FOR_COVERAGE: u64 = 300;
+const MIN_RUNS_FOR_COVERAGE: u64 = 1000;
 
 fn main() -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| {

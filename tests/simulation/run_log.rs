@@ -21,15 +21,15 @@ const MAX_LINES: usize = 60;
 /// instead.
 pub const HOLE: &str = "a sector is missing";
 
-/// The coverage marks: rare branches that a few hundred runs must reach.
+/// The coverage marks: rare branches that a thousand runs must reach.
 ///
 /// Each mark is a fragment of a log line, or of the reason for which the actor ignored an input.
 pub const MARKS: [&str; 28] = [
     "left by an interrupted write",
     "failed to write snapshot",
     "history replaced by a snapshot",
-    "leader lost its quorum",
-    "the leader stepped down",
+    "the disk of this server is stalled",
+    "is no longer the leader",
     "the epoch was not established within initLimit",
     "lost contact with the leader",
     "no quorum remains",
