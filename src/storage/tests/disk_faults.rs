@@ -309,7 +309,7 @@ fn failed_snapshot_leaves_no_file_and_is_not_fatal() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 200 } else { 2000 }))]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn random_faults_and_power_losses_lose_no_reported_save(

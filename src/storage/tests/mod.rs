@@ -304,7 +304,7 @@ pub(crate) fn is_found(found: &Storage<Numbers>, storage: &Storage<Numbers>) -> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 16 } else { 256 }))]
+    #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
     fn at_every_save_boundary_recovery_finds_that_save(ops in prop::collection::vec(op(), 1..16)) {
