@@ -87,11 +87,15 @@ impl Search<'_> {
     /// Runs the search and returns its verdict and number of states, or `None` if it exceeds the
     /// limit.
     fn run(&self, setting: Setting) -> Option<(Verdict, usize)> {
+        self.run_within(setting, MANY)
+    }
+
+    fn run_within(&self, setting: Setting, max_states: usize) -> Option<(Verdict, usize)> {
         let environment = environment(setting, self.bounds, self.mutant, self.ids, self.witnesses);
         let limits = Limits {
             stop_at_first: self.stop_at_first,
-            max_states: Some(MANY),
-            ..Limits::none_in_tests(2)
+            max_states: Some(max_states),
+            ..Limits::none_in_tests(1)
         };
         let outcome = engine::search(&environment, limits, &Progress::default());
         let found = outcome.discoveries.iter();
@@ -314,7 +318,7 @@ fn por_hides_no_mutant_or_bug() {
         let model = environment(spec.setting, bounds, case.mutant, &ids, false);
         let limits = Limits {
             max_states: Some(3 * MANY),
-            ..Limits::none_in_tests(2)
+            ..Limits::none_in_tests(1)
         };
         let outcome = engine::search(&model, limits, &Progress::default());
         assert_eq!(outcome.end, End::Violation, "{name} is hidden in {bounds}");
@@ -349,7 +353,11 @@ fn reductions_preserve_counterexample_lengths() {
             witnesses: true,
             stop_at_first: true,
         };
-        compared += usize::from(search_case.compare(&format!("{name} {invariant}"), spec));
+        // An unreduced search of three servers is about six times as large, so this avoids most
+        // of the searches that would only reach the limit.
+        if search_case.run_within(spec.setting, MANY / 5).is_some() {
+            compared += usize::from(search_case.compare(&format!("{name} {invariant}"), spec));
+        }
     }
     println!("{compared} of {} were compared", cases.len());
     assert_eq!(

@@ -313,7 +313,7 @@ mod tests {
 
     const LIMITS: Limits = Limits {
         max_states: Some(20_000),
-        ..Limits::none_in_tests(2)
+        ..Limits::none_in_tests(1)
     };
 
     /// Compares whole and scoped evaluation in every state, for all predicates and for a subset.

@@ -29,7 +29,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-const LIMITS: Limits = Limits::none_in_tests(2);
+const LIMITS: Limits = Limits::none(2);
 
 fn of_zab() -> impl Iterator<Item = Named> {
     mutants::cases::all().map(|case| case.named())

@@ -61,7 +61,7 @@ fn request_after_a_write_waits_for_it_and_sees_it() {
             let bounds = Bounds::new(scenario([*first, *second]));
             for bounds in [bounds.with(1, 0, 0, 0), bounds.with(0, 0, 1, 0)] {
                 let model = Model::new(bounds, Mutant::Unmodified, &ids, false);
-                let limits = Limits::none_in_tests(2);
+                let limits = Limits::none_in_tests(1);
                 let outcome = engine::search(&model, limits, &Progress::default());
                 let violated: Vec<_> = outcome.discoveries.iter().map(|d| d.property).collect();
                 let context = format!("{first:?}, then {second:?}, {bounds}: {violated:?}");

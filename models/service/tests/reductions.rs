@@ -45,7 +45,7 @@ fn small() -> [Bounds; 9] {
 fn explore(model: &Model) -> Option<Outcome> {
     let limits = Limits {
         max_states: Some(MAX_STATES),
-        ..Limits::none_in_tests(2)
+        ..Limits::none_in_tests(1)
     };
     let outcome = engine::search(model, limits, &Progress::default());
     (outcome.end != End::Stopped).then_some(outcome)
