@@ -150,17 +150,19 @@ fn a_single_invariant_can_be_selected() {
     assert!(error.is_some_and(|error| error.to_string().contains("expected one of: leadership1")));
 }
 
+/// CI runs many more seeds with `check simulate`.
 #[test]
 fn unmodified_models_pass_and_make_progress() {
+    const RUNS: u64 = 50;
     for model in [
         "election", "zab", "ensemble", "replaced", "alone", "service",
     ] {
         let simulation = find(model, None, None).expect("a model");
-        let stats = simulation.batch(1..1 + MAX_RUNS, 1000, &|| false);
-        assert_eq!((stats.failed_seed, stats.runs), (None, MAX_RUNS), "{model}");
+        let stats = simulation.batch(1..1 + RUNS, 1000, &|| false);
+        assert_eq!((stats.failed_seed, stats.runs), (None, RUNS), "{model}");
         for (label, reached) in simulation.goals().iter().zip(&stats.goals) {
             assert!(
-                3 * reached.runs > 2 * MAX_RUNS,
+                3 * reached.runs > 2 * RUNS,
                 "{model}: {label} in {reached:?}"
             );
         }

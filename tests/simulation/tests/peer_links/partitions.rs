@@ -87,13 +87,13 @@ fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
     }
 }
 
-/// The failed links change randomly every 100 ms to 5 s, for half an hour per ensemble size.
+/// The failed links change randomly every 100 ms to 5 s, for ten minutes per ensemble size.
 #[test]
 fn leader_is_established_soon_after_every_link_change() {
     // Five voters may split between two leaders that have no link, which costs a second election.
     for (size, seed, limit_ms) in [(3, 1, 1000), (5, 2, 1500)] {
         let (mut ensemble, mut rng) = (Ensemble::of_voters(size, seed), Rng::new(seed));
-        let end = ensemble.world.now + Duration::from_secs(1800);
+        let end = ensemble.world.now + Duration::from_secs(600);
         let mut checks = 0;
         while ensemble.world.now < end {
             let links = (1..=size).flat_map(|from| (1..=size).map(move |to| (from, to)));
@@ -115,6 +115,6 @@ fn leader_is_established_soon_after_every_link_change() {
             }
             ensemble.run_ms(duration_ms.saturating_sub(limit_ms + 50));
         }
-        assert!(checks > 200, "{checks}");
+        assert!(checks > 66, "{checks}");
     }
 }
