@@ -6,7 +6,9 @@ set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 . "$root/tests/explorer/browser.sh"
 if [ "$#" = 0 ]; then
-    "$root/models/playground/build.sh"
-    set -- "${root}/target/playground.html"
+    # Optimizing would take much longer than the test. The book must not publish this slow page, so
+    # it has its own name.
+    set -- "$root/target/playground-unoptimized.html"
+    CARGO_PROFILE_RELEASE_OPT_LEVEL=0 "$root/models/playground/build.sh" "$1"
 fi
 python3 "$root/tests/explorer/playground.py" "$@"
