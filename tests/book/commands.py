@@ -34,7 +34,7 @@ SKIPPED = {
     r"^(cargo|deploy/|models/|tests/)": "needs a build",
     r"^(apt|install)\b|systemctl": "changes the system",
     r"^docker\b": "needs Docker; see tests/deploy/image.sh",
-    r"^kubectl\b": "needs a cluster; see tests/deploy/kubernetes.sh",
+    r"^(kubectl|set_keys)\b": "needs a cluster; see tests/deploy/kubernetes.sh",
 }
 # A command that needs one of these programs is skipped if the program is missing.
 OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
