@@ -11,7 +11,9 @@ ARG SOURCE_DATE_EPOCH
 RUN deploy/static.sh /out \
     && mkdir /data && chown 10001:10001 /data
 
-# The checker, for distributed jobs (deploy/kubernetes/simulate.yaml): --target check
+# The checker, for distributed jobs (deploy/kubernetes/simulate.yaml).
+#   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
+#   docker run --rm keepright-check:0.1.0 check run zab --writes 1
 FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .

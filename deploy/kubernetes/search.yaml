@@ -1,6 +1,7 @@
 # One exhaustive search that uses the memory of several machines. It needs the image of
 # simulate.yaml.
 #   kubectl apply -f search.yaml
+#   kubectl wait --for=jsonpath='{.status.ready}'=4 --timeout=10m job/keepright-search
 #   kubectl logs -f -l job-name=keepright-search,batch.kubernetes.io/job-completion-index=0
 # Port 2101 has no authentication, so restrict access to it with a NetworkPolicy.
 apiVersion: v1

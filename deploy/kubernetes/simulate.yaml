@@ -1,8 +1,10 @@
 # Random walks of the checker on several machines, as an indexed job. Build the image first:
 #   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
 #   kubectl apply -f simulate.yaml
-#   kubectl wait --for=condition=complete --timeout=24h job/keepright-simulate
+#   kubectl wait --for=jsonpath='{.status.conditions[0].status}'=True --timeout=24h \
+#       job/keepright-simulate
 #   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | check merge -
+# The wait ends when all pods have passed, or when the first pod fails.
 # The number of pods appears three times: in completions, parallelism and OF.
 apiVersion: batch/v1
 kind: Job
