@@ -174,7 +174,7 @@ impl World {
         self.now - since
     }
 
-    /// Returns whether a server follows a leader that counts it as active.
+    /// Returns whether a server follows an established leader that counts it as active.
     pub(super) fn is_joined(&self, sid: u8) -> bool {
         let zab = |sid: u8| {
             Some(
@@ -188,6 +188,9 @@ impl World {
             )
         };
         let leader = zab(sid).and_then(|learner| zab(learner.following()?.0));
-        matches!(leader.map(|leader| leader.role()), Some(Role::Leading(leader)) if leader.active.contains(ServerId(sid)))
+        let Some(Role::Leading(leader)) = leader.map(|leader| leader.role()) else {
+            return false;
+        };
+        leader.established() && leader.active.contains(ServerId(sid))
     }
 }

@@ -433,6 +433,11 @@ impl World {
     }
 
     fn dispatch(&mut self, event: Event) {
+        if let Event::Encoded { sid, .. } = event
+            && let Some(rest) = self.remaining_pause(sid)
+        {
+            return self.schedule(rest, event);
+        }
         match event {
             Event::Datagram {
                 route,

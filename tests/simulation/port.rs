@@ -71,12 +71,12 @@ impl World {
 
     /// Serves the next request, or schedules it if the server is busy.
     pub(super) fn serve(&mut self, sid: u8) {
-        let now = self.now;
+        let (now, is_paused) = (self.now, self.remaining_pause(sid).is_some());
         let Some(process) = &mut self.machine(sid).process else {
             return;
         };
         let port = &mut process.port;
-        if port.is_due || now < port.free {
+        if port.is_due || now < port.free || is_paused {
             return self.go_on(sid);
         }
         let service = process.event_loop.state().service();

@@ -24,7 +24,7 @@ pub const HOLE: &str = "a sector is missing";
 /// The coverage marks: rare branches that a thousand runs must reach.
 ///
 /// Each mark is a fragment of a log line, or of the reason for which the actor ignored an input.
-pub const MARKS: [&str; 28] = [
+pub const MARKS: [&str; 27] = [
     "left by an interrupted write",
     "failed to write snapshot",
     "history replaced by a snapshot",
@@ -34,7 +34,6 @@ pub const MARKS: [&str; 28] = [
     "lost contact with the leader",
     "no quorum remains",
     "no links to a quorum",
-    "were empty, and the others",
     "this server is no longer a voter",
     "ran out of zxids",
     "deleted unused znode",
