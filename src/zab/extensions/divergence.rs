@@ -89,7 +89,10 @@ impl<P: Payload> Step<'_, '_, P> {
     ) -> Result<(), Divergence> {
         let (ours, last) = (self.state.storage.history_id(), peer.last_zxid);
         let theirs = HistoryId { lineage, last };
-        let result = if peer >= self.state.summary() {
+        // A learner receives transactions before it adopts their epoch. After an interrupted
+        // synchronization, its history is therefore more recent than its current epoch suggests.
+        let recency = |it: StateSummary| (it.current_epoch.max(it.last_zxid.epoch()), it.last_zxid);
+        let result = if recency(peer) >= recency(self.state.summary()) {
             ours.may_follow(theirs, self.known_committed())
         } else {
             theirs.may_follow(ours, Zxid::ZERO)

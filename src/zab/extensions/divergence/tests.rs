@@ -135,6 +135,26 @@ fn learner_rejects_a_leader_that_would_truncate_committed_transactions() {
 }
 
 #[test]
+fn partly_synchronized_learner_accepts_a_prospective_leader_that_is_behind_it() {
+    let mut server = with_history(&[1, 2], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
+    server.state.to_mut().committed = at(2);
+    assert_eq!(server.state.storage.current_epoch, Epoch(0));
+    let mut lineage = server.state.storage.lineage.clone();
+    let mut leader = StateSummary {
+        current_epoch: Epoch(1),
+        last_zxid: at(1),
+    };
+    assert!(server.step().check_compatible(leader, &lineage).is_ok());
+    // A leader that has already started an epoch without the second transaction has diverged.
+    leader.current_epoch = Epoch(2);
+    lineage = Lineage::of(vec![
+        record(1, Zxid::ZERO, &[1, 2, 3]),
+        record(2, at(1), &[1, 2, 3]),
+    ]);
+    assert!(server.step().check_compatible(leader, &lineage).is_err());
+}
+
+#[test]
 fn epoch_ids_must_match_if_both_are_known() {
     let check = |current, epoch, id| {
         let mut server = with_history(&[], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
