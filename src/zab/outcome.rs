@@ -94,7 +94,7 @@ pub enum ElectionReason {
     Removed,
     /// This server's leader has stepped down or restarted, or it follows another server.
     LeaderSteppedDown(ServerId),
-    /// The prospective leader has found a voter that is in a later round or leads too.
+    /// The leader has no working quorum, and has found a voter in a later round or a rival.
     GaveWay,
     /// The leader's disk is stalled, and the other voters can continue without it.
     DiskStalled,

@@ -302,6 +302,27 @@ fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
 }
 
 #[test]
+fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() {
+    let mut config = config(3, 0);
+    config.flow_control = Some(zab::FlowControl::default());
+    let mut cluster = Sim::established(config, 1).cluster;
+    let (round, established) = (Round::first(Epoch(1)), false);
+    let rival = Message::Notice(Notice::Leading { round, established });
+    assert!(!starts(
+        &send(&mut cluster, 1, 3, rival.clone()),
+        Timer::Abandon
+    ));
+    assert!(!cluster.fire(s(3), Timer::Abandon).changed);
+    cluster.input(s(3), Msg::Propose(1));
+    for _ in 0..100 {
+        cluster.fire(s(3), Timer::Heartbeat);
+    }
+    assert!(starts(&send(&mut cluster, 1, 3, rival), Timer::Abandon));
+    let outcome = cluster.fire(s(3), Timer::Abandon).outcome;
+    assert_eq!(outcome, election(ElectionReason::GaveWay));
+}
+
+#[test]
 fn voter_of_a_later_round_can_join_a_leader_that_is_transferring() {
     let mut cluster = established();
     for id in cluster.ids() {

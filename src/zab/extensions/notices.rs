@@ -12,7 +12,7 @@
 //! give it a quorum: their disks may hang or be empty. It gives way to a voter that will not join
 //! it, because that voter is in a later round or is a leader itself. The next election then
 //! includes both servers. If two such leaders cannot reach each other, their learners respond for
-//! them.
+//! them. An established leader gives way to a prospective one if its own followers have stalled.
 //!
 //! A server never leaves its role in the step that handles such a message. It starts
 //! [`Timer::Abandon`], which fires at once and has the same effect as any other timeout. Safety
@@ -91,8 +91,14 @@ impl<P: Payload> Step<'_, '_, P> {
                 if leader.established() && !established =>
             {
                 let (round, established) = (leader.round, true);
-                let response = Notice::Leading { round, established };
-                self.send(peer, Message::Notice(response));
+                self.send(
+                    peer,
+                    Message::Notice(Notice::Leading { round, established }),
+                );
+                // The followers may have left unnoticed, and the rival may need this server.
+                if self.may_abandon_leadership() {
+                    self.set_timer(Timer::Abandon);
+                }
             }
             (Role::Leading(leader), Notice::Leading { round, .. })
                 if leader.is_overdue
@@ -178,13 +184,18 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
+    /// Leader: returns false if it is established, and a quorum keeps up with it.
+    fn may_abandon_leadership(&self) -> bool {
+        !self.leader().established() || !self.is_quorum_with_me(&self.state.streaming())
+    }
+
     /// Leaves a role that a message has shown to be futile.
     pub(crate) fn on_abandon_timeout(&mut self) -> StepOutcome {
         match &self.state.role {
             Role::Following(follower) => {
                 self.step_down(ElectionReason::LeaderSteppedDown(follower.leader))
             }
-            Role::Leading(leader) if !leader.established() => {
+            Role::Leading(_) if self.may_abandon_leadership() => {
                 self.step_down(ElectionReason::GaveWay)
             }
             Role::Looking(_) | Role::Leading(_) => StepOutcome::Ignored(Ignored::Obsolete),
