@@ -27,20 +27,6 @@ impl LinkGraph {
         })
     }
 
-    /// Builds an undirected graph on servers `1..=size`. Calls `is_linked` once for each pair.
-    #[cfg(test)]
-    pub fn mutual(size: u8, mut is_linked: impl FnMut(ServerId, ServerId) -> bool) -> Self {
-        let mut edges = 0;
-        for one in (1..=size).map(ServerId) {
-            for other in (one.0 + 1..=size).map(ServerId) {
-                if is_linked(one, other) {
-                    edges |= Self::edge(one, other) | Self::edge(other, one);
-                }
-            }
-        }
-        Self(edges)
-    }
-
     fn edge(from: ServerId, to: ServerId) -> u64 {
         1 << (8 * (from.0 - 1) + (to.0 - 1))
     }
@@ -101,6 +87,21 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl LinkGraph {
+        /// Builds an undirected graph on servers `1..=size`. Calls `is_linked` once for each pair.
+        pub fn mutual(size: u8, mut is_linked: impl FnMut(ServerId, ServerId) -> bool) -> Self {
+            let mut edges = 0;
+            for one in (1..=size).map(ServerId) {
+                for other in (one.0 + 1..=size).map(ServerId) {
+                    if is_linked(one, other) {
+                        edges |= Self::edge(one, other) | Self::edge(other, one);
+                    }
+                }
+            }
+            Self(edges)
+        }
+    }
 
     #[test]
     fn three_servers_have_64_graphs_of_which_8_are_undirected() {
