@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::lineage::Reason;
-use crate::testing::{TestServer, at};
+use crate::testing::{TestServer, at, set};
 use crate::{Diverged, Divergence};
 use std::borrow::Cow;
 use types::{Epoch, Zxid};
@@ -68,4 +68,16 @@ fn notification_has_no_effect_if_elections_are_external() {
     let outcome = step.on_notification(ServerId(2), notification);
     assert_eq!(outcome, StepOutcome::Ignored(Ignored::NoElection));
     assert!(matches!(state, Cow::Borrowed(_)) && out.is_empty());
+}
+
+#[test]
+fn server_waits_longer_for_a_successor_only_while_another_voter_is_reachable() {
+    let mut server = TestServer::new();
+    let _ = server.step().on_yield(true);
+    server.step().add_supporter(ServerId(2));
+    let usual = server.zab.config.finalize_wait;
+    let _ = server.step().on_links(set(&[2, 3, 9]));
+    assert!(server.step().finalize_wait() > usual);
+    let _ = server.step().on_links(set(&[2, 9]));
+    assert_eq!(server.step().finalize_wait(), usual, "9 is not a voter");
 }

@@ -8,13 +8,12 @@
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D88 in `spec/deviations.toml`.
 
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::Role;
 use crate::step::Step;
 use history::Payload;
 use std::time::Duration;
 
-/// The factor by which the wait for a better vote is longer if the best known candidate yields. The
-/// wait ends early when the successor has voted, or when the link to it is down.
+/// The factor by which the wait for a better vote is longer if the best known candidate yields. It
+/// applies only while a reachable voter, which may be the successor, does not support the vote.
 const SUCCESSOR_WAIT_FACTOR: u32 = 5;
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -32,12 +31,15 @@ impl<P: Payload> Step<'_, '_, P> {
         self.reconsider_candidacy(before, ElectionReason::LeadershipTransfer)
     }
 
-    /// Returns how long this server waits for a better vote.
+    /// Returns how long this LOOKING server waits for a better vote.
     pub(crate) fn finalize_wait(&self) -> Duration {
         let wait = self.zab.config.finalize_wait;
-        match &self.state.role {
-            Role::Looking(election) if election.vote.penalty.yields => wait * SUCCESSOR_WAIT_FACTOR,
-            Role::Looking(_) | Role::Following(_) | Role::Leading(_) => wait,
+        let election = self.election();
+        let voters = self.zab.reachable_voters(self.state);
+        if election.vote.penalty.yields && !voters.difference(&election.supporters).is_empty() {
+            wait * SUCCESSOR_WAIT_FACTOR
+        } else {
+            wait
         }
     }
 }
