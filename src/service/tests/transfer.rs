@@ -90,7 +90,7 @@ fn decline_request_from_a_non_leader_is_ignored() {
 fn learner_that_is_catching_up_yields_too() {
     let (mut harness, _) = harness();
     harness.at(3, |service, env| service.end(env));
-    harness.deliver(3, 1, PeerMsg::DeclineLeadership { epoch: Epoch(1) });
+    harness.deliver(1, 3, PeerMsg::DeclineLeadership { epoch: Epoch(1) });
     assert_eq!(yielding_servers(&harness), [3]);
 }
 
