@@ -7,9 +7,9 @@
 
 use super::action::Action;
 use super::bounds::Bounds;
+use super::durations::HEARTBEAT;
 use super::model::Environment;
 use super::state::{World, Writes};
-use super::timers::HEARTBEAT;
 use std::time::Duration;
 use types::ServerId;
 use types::quorum::Membership;

@@ -13,6 +13,7 @@ pub mod catalogue;
 mod checked;
 pub mod coverage;
 pub mod diagram;
+mod durations;
 mod enabled;
 pub mod events;
 pub(crate) mod explain;

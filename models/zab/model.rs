@@ -8,10 +8,10 @@
 use super::bootstrap;
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::coverage;
+use super::durations;
 use super::properties::{Scopes, properties};
 use super::state::{CachedProcess, Effect, Envelope, Inbox, Node, Process, World, Writes};
 use super::symmetry::Renamings;
-use super::timers;
 use explore::coverage::Coverage;
 use search::intern::{Interned, Interner};
 use smallvec::SmallVec;
@@ -174,21 +174,21 @@ impl Environment {
             retain: 0,
             elections: setting.elections,
             strict_reconfig: setting.strict_reconfig,
-            heartbeat: timers::HEARTBEAT,
-            finalize_wait: timers::FINALIZE,
-            peer_timeout: timers::PEER,
-            disk_timeout: timers::DISK,
-            commit_timeout: timers::PEER,
-            establish_timeout: timers::ESTABLISH,
+            heartbeat: durations::HEARTBEAT,
+            finalize_wait: durations::FINALIZE,
+            peer_timeout: durations::PEER,
+            disk_timeout: durations::DISK,
+            commit_timeout: durations::PEER,
+            establish_timeout: durations::ESTABLISH,
             ..Config::new(bounds.membership())
         };
         if setting.flow_control {
             (config.learner_log_bytes, config.retain_bytes) = (1, 1);
             (config.retain, config.repeat_window) = (2, 1);
             config.flow_control = Some(FlowControl {
-                stall_timeout: 2 * timers::HEARTBEAT,
-                probe_delay: timers::HEARTBEAT,
-                fetch_tick: timers::HEARTBEAT,
+                stall_timeout: 2 * durations::HEARTBEAT,
+                probe_delay: durations::HEARTBEAT,
+                fetch_tick: durations::HEARTBEAT,
                 max_fetch_ticks: 1,
                 min_window_bytes: 1,
                 max_window_bytes: 1,

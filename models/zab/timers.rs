@@ -1,9 +1,10 @@
-//! Timer durations in the models, and a check that every role keeps the timers that it needs.
+//! The running timers of a server, and a check that every role keeps the timers that it needs.
 //!
 //! A state does not record which timers are running, because the search lets any timer fire at any
 //! time. That alone would hide a handler that forgets to set a timer and waits forever, so every
 //! step is checked for this mistake.
 
+use super::durations::{DISK, ESTABLISH, FINALIZE, HEARTBEAT, PEER};
 use super::explain;
 use super::model::Environment;
 use super::state::{Step, Writes};
@@ -12,19 +13,6 @@ use std::time::Duration;
 use types::ServerId;
 use verification::runtime::Input;
 use zab::{DiskHealth, Elections, Role, State, Timer};
-
-/// The heartbeat interval. It defines one round of the fair scheduler.
-pub const HEARTBEAT: Duration = Duration::from_secs(1);
-/// The time that a server waits for a better vote. A vote takes one round to arrive.
-pub const FINALIZE: Duration = Duration::from_secs(2);
-/// The peer timeout. It has as many rounds as ZooKeeper's usual syncLimit has ticks.
-pub const PEER: Duration = Duration::from_secs(5);
-/// The time limit for discovery and synchronization. It has as many rounds as ZooKeeper's usual
-/// initLimit has ticks.
-pub const ESTABLISH: Duration = Duration::from_secs(10);
-
-/// The time for which an established leader waits for its stalled disk.
-pub const DISK: Duration = Duration::from_secs(2);
 
 /// The running timers of one server, with one byte per timer for the remaining rounds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
