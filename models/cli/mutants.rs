@@ -130,8 +130,8 @@ impl CaseOptions {
         Ok(())
     }
 
-    /// With `--smallest`, repeats `searches` within smaller bounds. Then prints the verdict, or the
-    /// JSON report of the given `kind` with `fields`. Returns whether the check passed.
+    /// With `--smallest`, checks that `searches` find no violation in the next smaller bounds.
+    /// Prints the verdict, or the JSON report of `kind` with `fields`. Returns whether it passed.
     pub fn finish(
         &self,
         kind: &str,

@@ -165,7 +165,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Leader: handles an Ack that reports no progress. It is a heartbeat or a delayed message, or
     /// the learner's disk was replaced. The learner may be stuck at a gap, so the leader resends
-    /// the next transaction.
+    /// the next transaction, unless the learner is stalled or congested.
     pub(crate) fn on_duplicate_ack(&mut self, peer: ServerId, zxid: Zxid) {
         if !self.state.progress(peer).is_stalled && !self.state.congested.contains(peer) {
             let count = 1;
