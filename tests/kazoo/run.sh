@@ -32,9 +32,10 @@ mkdir -p "$SUITE_LOGS"
 tests="$("$suite/venv/bin/python" -c 'import kazoo.tests, os; print(os.path.dirname(kazoo.tests.__file__))')"
 cd "$suite"
 status=0
-"$suite/venv/bin/python" -m pytest -p no:cacheprovider -ra -q --timeout=180 --timeout-method=thread "$@" "$tests" \
-    > "$suite/pytest.txt" 2>&1 || status=$?
-grep -aE '^(FAILED|ERROR|SKIPPED)' "$suite/pytest.txt" | sed "s|[^ ]*/kazoo/tests/||" || true
-grep -aE '^=* ?[0-9]+ (passed|failed|skipped|error)' "$suite/pytest.txt" | tail -1 || tail -5 "$suite/pytest.txt"
+cp "$here/suite_deviations.py" .
+"$suite/venv/bin/python" -m pytest -p no:cacheprovider -p suite_deviations -ra -q --timeout=180 \
+    --timeout-method=thread "$@" "$tests" > "$suite/pytest.txt" 2>&1 || status=$?
+grep -aE '^(FAILED|ERROR|SKIPPED|XFAIL)' "$suite/pytest.txt" | sed "s|[^ ]*/kazoo/tests/||" || true
+grep -aE '^=* ?[0-9]+ (passed|failed|skipped|xfailed|deselected|error)' "$suite/pytest.txt" | tail -1 || tail -5 "$suite/pytest.txt"
 echo "the output is in $suite/pytest.txt and $SUITE_LOGS"
 exit $status
