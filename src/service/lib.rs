@@ -55,7 +55,7 @@ use crate::leader::LeaderState;
 
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::{Outbox, StreamId};
+use crate::requests::forward::{self, Outbox, StreamId};
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::secret;
@@ -145,6 +145,9 @@ pub struct Config {
     /// A response above this size in bytes is not kept in memory if its read had to wait for an
     /// earlier request. The runtime builds it again when the client is ready to receive it.
     pub max_queued_response_bytes: usize,
+    /// The limits on forwarded writes. Only models change them, so they are not serialized.
+    #[serde(skip)]
+    pub forwarding: forward::Limits,
     /// The mutant that the model checker has injected. It is `None` in a server, and is not
     /// serialized.
     #[serde(skip)]
@@ -187,6 +190,7 @@ impl Config {
             snap_size: 4 << 30,
             keeper_operations: false,
             max_queued_response_bytes: requests::view::MAX_RESPONSE_BYTES,
+            forwarding: forward::Limits::default(),
             hooks: None,
         }
     }
@@ -371,7 +375,7 @@ impl Service {
     /// Starts a serving period as a learner of `leader`. `epoch` is the current epoch.
     pub fn begin_following(&mut self, env: &mut Env, leader: ServerId, epoch: Epoch) {
         self.begin_period(env, epoch);
-        let outbox = Outbox::new(self.stream, epoch);
+        let outbox = Outbox::new(self.stream, epoch).with_limits(env.config.forwarding);
         self.role = ServingRole::Learner { leader, outbox };
         self.review_addresses(env);
     }

@@ -15,7 +15,7 @@ use zab::Timer::{Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, P
 use zab::{DiskHealth, Storage};
 
 /// An input to the replica actor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Input {
     /// The server starts with the recovered storage. This is always the first input, and occurs
     /// once.

@@ -73,7 +73,8 @@ impl Resend {
             (self.first, self.duplicates) = (pending.first, 0);
             return pending.first < self.lost_before;
         }
-        self.duplicates += 1;
+        // Counting stops after the threshold, which keeps the states of a model finite.
+        self.duplicates = (self.duplicates + 1).min(DUPLICATE_ACK_THRESHOLD + 1);
         let is_lost =
             self.duplicates == DUPLICATE_ACK_THRESHOLD && pending.first >= self.lost_before;
         if is_lost {

@@ -30,6 +30,31 @@ const BURST_WRITES: usize = 64;
 /// Maximum total size of one retransmission. A single write may exceed it.
 const BURST_BYTES: usize = 256 << 10;
 
+/// The limits on the writes that an origin sends. A server uses the defaults, and a model uses
+/// smaller values so that a search reaches them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Limits {
+    /// The maximum number of writes without an acknowledgement, at most [`WINDOW_WRITES`].
+    pub window_writes: u64,
+    /// The maximum total size of those writes. A single write may exceed it.
+    pub window_bytes: usize,
+    /// The maximum number of writes in one retransmission.
+    pub burst_writes: usize,
+    /// The maximum total size of one retransmission. A single write may exceed it.
+    pub burst_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            window_writes: WINDOW_WRITES,
+            window_bytes: WINDOW_BYTES,
+            burst_writes: BURST_WRITES,
+            burst_bytes: BURST_BYTES,
+        }
+    }
+}
+
 /// Identifies one stream of an origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StreamId {
@@ -64,6 +89,7 @@ pub struct Outbox {
     /// The number of writes in `unaccepted` that have been sent.
     sent: usize,
     sent_bytes: usize,
+    limits: Limits,
 }
 
 impl Outbox {
@@ -76,7 +102,13 @@ impl Outbox {
             unaccepted: Vector::new(),
             sent: 0,
             sent_bytes: 0,
+            limits: Limits::default(),
         }
+    }
+
+    /// Replaces the default limits.
+    pub fn with_limits(self, limits: Limits) -> Self {
+        Self { limits, ..self }
     }
 
     /// Returns whether the leader has acknowledged every write.
@@ -118,11 +150,12 @@ impl Outbox {
 
     /// Returns a message that repeats the oldest unacknowledged writes, if there are any.
     pub fn retransmission(&self) -> Option<Forward> {
-        let writes = self.unaccepted.iter().take(self.sent.min(BURST_WRITES));
+        let count = self.sent.min(self.limits.burst_writes);
+        let writes = self.unaccepted.iter().take(count);
         let mut bytes = 0;
         let fitting = writes.enumerate().take_while(|(index, write)| {
             bytes += write.write.weight();
-            *index == 0 || bytes <= BURST_BYTES
+            *index == 0 || bytes <= self.limits.burst_bytes
         });
         let writes: Vec<_> = fitting.map(|(_, write)| write.clone()).collect();
         (!writes.is_empty()).then(|| self.message(0, writes))
@@ -133,10 +166,10 @@ impl Outbox {
         let begin = self.sent;
         let mut writes = Vec::new();
         while let Some(write) = self.unaccepted.get(self.sent)
-            && (self.sent as u64) < WINDOW_WRITES
+            && (self.sent as u64) < self.limits.window_writes
         {
             let weight = write.write.weight();
-            if self.sent > 0 && self.sent_bytes + weight > WINDOW_BYTES {
+            if self.sent > 0 && self.sent_bytes + weight > self.limits.window_bytes {
                 break;
             }
             writes.push(write.clone());
