@@ -12,13 +12,17 @@ use super::explain::{describe_change, describe_result, name};
 use super::invariants;
 use super::record::{RequestLog, slot};
 use super::reference::Ret;
-use super::script::{Op, Scenario, WatchKind};
-use super::state::{Client, Waiting, Watch};
-use jute::{EventType, Reply, Response, WatchEvent};
-use service::ClientOutput;
+use super::script::{Op, Scenario, Script, WatchKind};
+use super::state::{Client, Connection, Waiting, Watch};
+use super::{ADDRESS, CONNECTIONS};
+use jute::{ConnectRequest, EventType, Reply, Request, Response, SetWatches, WatchEvent};
+use service::sessions::secret;
 use service::watches::NO_ZXID;
-use types::Zxid;
-use znode::{ErrorCode, Identities};
+use service::{ClientInput, ClientOutput};
+use smallvec::SmallVec;
+use stateright::actor::Id;
+use types::{ServerId, Zxid};
+use znode::{ErrorCode, Identities, SessionId};
 
 /// The xid of setWatches.
 pub const SET_WATCHES: i32 = -8;
@@ -26,6 +30,71 @@ pub const SET_WATCHES: i32 = -8;
 /// Returns the xid of the script operation with the given index.
 pub fn xid(number: u8) -> i32 {
     i32::from(number) + 1
+}
+
+/// Returns whether the request log records the operation with the given index. It records writes,
+/// and a sync that a getData follows.
+pub fn is_logged(ops: &[Op], number: u8) -> bool {
+    let number = usize::from(number);
+    match ops[number] {
+        Op::Sync(_) => matches!(ops.get(number + 1), Some(Op::Get(..))),
+        Op::Reconfigure(_) | Op::MoveLeader(_) => false,
+        op => !op.is_read(),
+    }
+}
+
+impl Client {
+    /// Opens a connection to `server` for the client with the index `number`. Returns the id of the
+    /// connection, its handshake, and the setWatches request if the client has watches.
+    pub fn connect(
+        &mut self,
+        number: usize,
+        script: &Script,
+        server: ServerId,
+    ) -> (Id, ClientInput, Option<Request>) {
+        self.connects += 1;
+        let id = Id::from(CONNECTIONS * (number + 1) + usize::from(self.connects));
+        let sets_watches = !self.watches.is_empty();
+        self.connection = Some(Connection {
+            id,
+            server,
+            opened: false,
+            unread: SmallVec::new(),
+            waiting: SmallVec::from_iter(sets_watches.then_some(Waiting::SetWatches)),
+            severed: false,
+        });
+        let (session, seen) = (self.session, self.seen);
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: seen,
+            timeout_ms: 1,
+            session,
+            password: if session == SessionId::default() {
+                vec![0; 16].into()
+            } else {
+                secret::password(&[0; secret::SECRET_BYTES], session)
+            },
+            read_only: None,
+        };
+        let of_kind = |kind| {
+            let watches = self.watches.iter().filter(|watch| watch.kind == kind);
+            watches.map(|watch| watch.path.to_owned()).collect()
+        };
+        let set_watches = Request::SetWatches(SetWatches {
+            relative_zxid: seen,
+            data: of_kind(WatchKind::Data),
+            exists: of_kind(WatchKind::Exist),
+            children: of_kind(WatchKind::Child),
+            persistent: of_kind(WatchKind::Persistent),
+            recursive: of_kind(WatchKind::Recursive),
+        });
+        let handshake = ClientInput::Connect {
+            request,
+            from: ADDRESS,
+            auth_ids: script.identities().iter().cloned().collect(),
+        };
+        (id, handshake, sets_watches.then_some(set_watches))
+    }
 }
 
 /// A client that receives a message, with the state that is needed to check the message.

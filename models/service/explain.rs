@@ -91,6 +91,7 @@ pub fn name(client: usize) -> String {
     format!("client {}", client + 1)
 }
 
+/// Describes an operation of a script.
 pub fn describe_op(op: &Op) -> String {
     let expecting = |version: &i32| match version {
         -1 => String::new(),
@@ -135,9 +136,13 @@ pub fn describe_op(op: &Op) -> String {
         Op::TryDelete(path, version) => format!("try to delete {path}{}", expecting(version)),
         Op::DeleteAll(path, limit) => format!("delete {path} recursively, at most {limit} znodes"),
         Op::Close => "close".to_owned(),
+        Op::Reconfigure(change) => format!("reconfig {}", change.name),
+        Op::MoveLeader(Some(to)) => format!("move the leader to server {to}"),
+        Op::MoveLeader(None) => "move the leader".to_owned(),
     }
 }
 
+/// Describes a message from a server to a client.
 pub fn describe_output(output: &ClientOutput) -> String {
     match output {
         ClientOutput::Connected(response) if response.timeout_ms == 0 => {
@@ -206,6 +211,7 @@ pub fn describe_result(result: &Result<Response, ErrorCode>) -> String {
     }
 }
 
+/// Describes a message between two servers.
 pub fn describe_message(message: &PeerMsg) -> String {
     match message {
         PeerMsg::Forward(forward) => {
@@ -251,7 +257,7 @@ fn server_line(id: ServerId, server: &Server) -> String {
     format!("s{id} {role} in epoch {epoch}; applied {committed}: {paths}")
 }
 
-fn client_line(number: usize, client: &Client) -> String {
+pub fn client_line(number: usize, client: &Client) -> String {
     let mut line = format!("c{} ", number + 1);
     match &client.connection {
         None if client.ended => line.push_str("session ended"),

@@ -23,6 +23,7 @@ mod oracle;
 mod record;
 mod reference;
 pub mod script;
+pub mod scripted;
 pub(crate) mod state;
 mod successors;
 #[cfg(test)]

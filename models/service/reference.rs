@@ -166,6 +166,8 @@ impl ReferenceTree {
                 Ok(Ret::Done)
             }
             Op::Sync(_)
+            | Op::Reconfigure(_)
+            | Op::MoveLeader(_)
             | Op::Get(..)
             | Op::Exists(..)
             | Op::Children(..)

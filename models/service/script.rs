@@ -5,8 +5,9 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use jute::{CreateMode, KeeperWrite, Request};
+use jute::{CreateMode, KeeperWrite, Reconfiguration, Request};
 use std::sync::LazyLock;
+use types::ServerId;
 use znode::{Acl, AclList, AuthId, Identities, Perms, acl};
 
 /// The ACL of a znode.
@@ -92,6 +93,25 @@ pub enum Op {
     DeleteAll(&'static str, u32),
     /// Closes the session.
     Close,
+    /// Changes the membership. Only the replica model sends it.
+    Reconfigure(&'static MembershipChange),
+    /// Transfers leadership to the given server, or to any. Only the replica model sends it.
+    MoveLeader(Option<ServerId>),
+}
+
+/// A reconfig request. The fields other than `name` are those of [`Reconfiguration`].
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct MembershipChange {
+    /// A short description for traces.
+    pub name: &'static str,
+    /// The lines to add.
+    pub joining: &'static str,
+    /// The ids to remove.
+    pub leaving: &'static str,
+    /// The complete new list, or an empty string for an incremental change.
+    pub members: &'static str,
+    /// The expected version of the current list, or -1 for any version.
+    pub version: i64,
 }
 
 impl Op {
@@ -172,6 +192,13 @@ impl Op {
                 limit,
             }),
             Self::Close => Request::CloseSession,
+            Self::Reconfigure(change) => Request::Reconfig(Reconfiguration {
+                joining: change.joining.into(),
+                leaving: change.leaving.into(),
+                members: change.members.into(),
+                version: change.version,
+            }),
+            Self::MoveLeader(to) => Request::MoveLeader { to },
         }
     }
 }
@@ -193,7 +220,7 @@ pub struct Script {
 
 impl Script {
     /// Sets the operations that the client sends.
-    const fn sends(self, ops: &'static [Op]) -> Self {
+    pub const fn sends(self, ops: &'static [Op]) -> Self {
         Self { ops, ..self }
     }
 
@@ -255,7 +282,7 @@ impl PartialEq for Scenario {
 impl Eq for Scenario {}
 
 /// Returns a client that starts on `server`, has up to `window` requests in flight, and reconnects.
-const fn client(server: u8, window: u8) -> Script {
+pub const fn client(server: u8, window: u8) -> Script {
     Script {
         server,
         ops: &[],
@@ -266,7 +293,7 @@ const fn client(server: u8, window: u8) -> Script {
 }
 
 /// Returns a client that does not reconnect.
-const fn without_reconnect(server: u8, window: u8) -> Script {
+pub const fn without_reconnect(server: u8, window: u8) -> Script {
     Script {
         returns: false,
         ..client(server, window)
@@ -274,7 +301,7 @@ const fn without_reconnect(server: u8, window: u8) -> Script {
 }
 
 /// Returns a privileged client that does not reconnect.
-const fn privileged(server: u8, window: u8) -> Script {
+pub const fn privileged(server: u8, window: u8) -> Script {
     Script {
         is_privileged: true,
         ..without_reconnect(server, window)

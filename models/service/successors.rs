@@ -3,23 +3,20 @@
 //! Spec: `spec/5-service.md`.
 
 use super::actions::host;
-use super::client::{Receiver, SET_WATCHES, Violations, xid};
+use super::client::{Receiver, SET_WATCHES, Violations, is_logged, xid};
 use super::committed::deletes_unused;
 use super::oracle::{Log, Transaction};
 use super::record::{RequestLog, data, deletion, expiry, slot};
-use super::script::{Op, WatchKind};
-use super::state::{Client, Connection, Envelope, Late, Waiting, World};
+use super::state::{Client, Envelope, Late, Waiting, World};
 use super::transition::Input;
-use super::{ADDRESS, Action, CONNECTIONS, Model, SWEEP_MS};
-use jute::{ConnectRequest, Request, SetWatches};
+use super::{Action, Model, SWEEP_MS};
+use jute::Request;
 use search::intern::Interned;
 use service::leader::NO_CXID;
-use service::sessions::secret;
 use service::{ClientInput, PeerMsg};
-use smallvec::SmallVec;
 use stateright::actor::Id;
 use types::{Epoch, ServerId};
-use znode::{SessionId, TxnBody};
+use znode::TxnBody;
 
 impl Model {
     /// Returns the state after an enabled action.
@@ -218,52 +215,12 @@ impl Model {
 
     pub(super) fn connect(&self, world: &mut World, client: usize, server: ServerId) {
         let mut state = world.clients[client].get().clone();
-        state.connects += 1;
-        let id = Id::from(CONNECTIONS * (client + 1) + usize::from(state.connects));
-        let sets_watches = !state.watches.is_empty();
-        state.connection = Some(Connection {
-            id,
-            server,
-            opened: false,
-            unread: SmallVec::new(),
-            waiting: SmallVec::from_iter(sets_watches.then_some(Waiting::SetWatches)),
-            severed: false,
-        });
-        let (session, seen) = (state.session, state.seen);
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: seen,
-            timeout_ms: 1,
-            session,
-            password: if session == SessionId::default() {
-                vec![0; 16].into()
-            } else {
-                secret::password(&[0; secret::SECRET_BYTES], session)
-            },
-            read_only: None,
-        };
-        let of_kind = |kind| {
-            let watches = state.watches.iter().filter(|watch| watch.kind == kind);
-            watches.map(|watch| watch.path.to_owned()).collect()
-        };
-        let set_watches = Request::SetWatches(SetWatches {
-            relative_zxid: seen,
-            data: of_kind(WatchKind::Data),
-            exists: of_kind(WatchKind::Exist),
-            children: of_kind(WatchKind::Child),
-            persistent: of_kind(WatchKind::Persistent),
-            recursive: of_kind(WatchKind::Recursive),
-        });
+        let script = &self.scenario().clients[client];
+        let (id, handshake, set_watches) = state.connect(client, script, server);
         world.clients[client] = self.clients.intern(state);
-        let identities = self.scenario().clients[client].identities();
-        let input = ClientInput::Connect {
-            request,
-            from: ADDRESS,
-            auth_ids: identities.iter().cloned().collect(),
-        };
-        self.input(world, server, &Input::Client(id, input));
-        if sets_watches {
-            self.ask(world, server, id, SET_WATCHES, set_watches);
+        self.input(world, server, &Input::Client(id, handshake));
+        if let Some(request) = set_watches {
+            self.ask(world, server, id, SET_WATCHES, request);
         }
     }
 
@@ -277,12 +234,7 @@ impl Model {
         let number = world.clients[client].sent;
         let ops = self.ops(client);
         let op = ops[usize::from(number)];
-        let synced = matches!(ops.get(usize::from(number) + 1), Some(Op::Get(..)));
-        let counts = match op {
-            Op::Sync(_) => synced,
-            _ => !op.is_read(),
-        };
-        if counts {
+        if is_logged(ops, number) {
             self.change_record(world, |record| record.sent(slot(client, number)));
         }
         self.change(world, client, |client| client.sent += 1);
