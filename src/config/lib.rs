@@ -19,7 +19,6 @@ pub mod requests;
 mod restrictions;
 mod rewrite;
 mod security;
-mod snapshots;
 mod throttling;
 mod values;
 mod without_effect;
@@ -35,7 +34,7 @@ pub use rewrite::{ConfigFile, replace_file};
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
-pub use snapshots::{Compression, Purge};
+pub use storage::{Compression, Purge};
 
 use members::Members;
 use std::collections::BTreeSet;
@@ -131,6 +130,18 @@ impl Config {
     /// Returns whether this server runs standalone, without peers.
     pub fn is_standalone(&self) -> bool {
         self.members.is_none()
+    }
+}
+
+impl From<&Config> for storage::Layout {
+    fn from(config: &Config) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            log_dir: config.data_log_dir.clone(),
+            retain: config.snap_retain_count as usize,
+            purge: config.purge,
+            compression: config.snapshot_compression,
+        }
     }
 }
 

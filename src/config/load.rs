@@ -6,7 +6,6 @@ use crate::error::{ConfigError, ConfigErrors, Origin};
 use crate::keys::{self, DYNAMIC_FILE};
 use crate::parser::Parser;
 use crate::properties::{self, Property};
-use crate::snapshots::{Compression, Purge};
 use crate::without_effect;
 use members::Draft;
 use std::collections::BTreeMap;
@@ -14,6 +13,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use storage::{Compression, Purge};
 use types::ServerId;
 
 /// The maximum size of a configuration file. The path might refer to an endless device.

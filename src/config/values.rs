@@ -8,9 +8,9 @@ use crate::error::ConfigError;
 use crate::four_letter::all_commands;
 use crate::keys::Kind;
 use crate::parser::{Parser, items};
-use crate::snapshots::Compression;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use storage::Compression;
 use tracing_subscriber::EnvFilter;
 
 /// The metrics provider that enables the Prometheus endpoint.

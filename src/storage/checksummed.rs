@@ -7,8 +7,9 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::error::StorageError;
+use crate::files;
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 /// Returns the content of a file that stores `line` and its checksum.
 pub(crate) fn with_checksum(line: &str) -> String {
@@ -40,7 +41,7 @@ pub(crate) fn parse_line_file(bytes: &[u8]) -> LineFile {
 
 /// Reads a file. Returns `None` if it does not exist.
 pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
-    match fs::read(path) {
+    match files::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StorageError::io("read", path)(error)),

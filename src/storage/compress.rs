@@ -9,7 +9,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use config::Compression;
+use crate::settings::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};

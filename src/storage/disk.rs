@@ -2,7 +2,7 @@
 //!
 //! Each method returns only after its change is durable, unless its documentation states otherwise.
 //! Every change is a single [`Call`], so tests can make any call fail or complete partially, and
-//! can compute the states that a power loss may leave (`tests/fault_model.rs`).
+//! can compute the states that a power loss may leave (`tests/file_system.rs`).
 //!
 //! The methods fail if a data directory or an open file was moved or replaced. See
 //! [`crate::identity`].
@@ -12,10 +12,12 @@
 use crate::error::StorageError;
 #[cfg(any(test, feature = "simulation"))]
 use crate::fault_model::Faults;
+use crate::files::{self, OpenFile, in_memory};
 use crate::identity::ensure_same_file;
+use crate::limits::Limits;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,8 +28,6 @@ use std::time::Instant;
 /// the device has received, so without this limit a flush of the log could wait for a whole
 /// snapshot.
 const MAX_UNFLUSHED_BYTES: usize = 1 << 20;
-/// The step by which a large file is shrunk before it is removed.
-const SHRINK_STEP_BYTES: u64 = 4 << 20;
 
 /// Performs all changes to the data directories.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +37,7 @@ pub(crate) struct Disk {
     pinned_dirs: Arc<[(PathBuf, File)]>,
     /// Whether this handle pauses after each flush, to leave the device to the log writer.
     is_shared: bool,
+    pub(crate) limits: Limits,
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) faults: Option<Arc<Faults>>,
 }
@@ -45,8 +46,10 @@ pub(crate) struct Disk {
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(not(any(test, feature = "simulation")), allow(dead_code))] // Only tests read the fields.
 pub(crate) enum Call<'a> {
-    /// Creates an empty file.
+    /// Creates an empty file, or empties an existing one.
     Create(&'a Path),
+    /// Creates an empty file that must not exist yet.
+    CreateNew(&'a Path),
     /// Writes bytes at an offset.
     Write(&'a Path, u64, &'a [u8]),
     Sync(&'a Path),
@@ -60,7 +63,7 @@ pub(crate) enum Call<'a> {
 #[derive(Clone, Copy)]
 enum FlushTarget<'a> {
     /// The content of an open file.
-    Bytes(&'a File, &'a Path),
+    Bytes(&'a OpenFile, &'a Path),
     /// The entries of a directory.
     Names(&'a Path),
 }
@@ -68,7 +71,12 @@ enum FlushTarget<'a> {
 impl Disk {
     /// Performs a call. For a write, `run` receives the number of bytes to write.
     #[cfg_attr(not(any(test, feature = "simulation")), allow(clippy::unused_self))]
-    fn call<T>(&self, call: Call<'_>, run: impl FnOnce(usize) -> io::Result<T>) -> io::Result<T> {
+    fn call<T: Default>(
+        &self,
+        call: Call<'_>,
+        run: impl FnOnce(usize) -> io::Result<T>,
+    ) -> io::Result<T> {
+        in_memory!(|memory| memory.call(call).map(|()| T::default()));
         #[cfg(any(test, feature = "simulation"))]
         if let Some(faults) = &self.faults {
             return faults.call(call, run);
@@ -83,6 +91,7 @@ impl Disk {
     /// server touches its files, so real flushes and identity checks are unnecessary.
     #[cfg_attr(not(any(test, feature = "simulation")), allow(clippy::unused_self))]
     fn is_simulated(&self) -> bool {
+        in_memory!(|_| true);
         #[cfg(any(test, feature = "simulation"))]
         return self.faults.is_some();
         #[cfg(not(any(test, feature = "simulation")))]
@@ -90,8 +99,10 @@ impl Disk {
     }
 
     /// Flushes the content and the length of a file (`fdatasync`).
-    fn flush(&self, file: &File, path: &Path) -> io::Result<()> {
-        self.call(Call::Sync(path), |_| self.if_real(|| file.sync_data()))
+    fn flush(&self, file: &OpenFile, path: &Path) -> io::Result<()> {
+        self.call(Call::Sync(path), |_| {
+            self.if_real(|| file.file()?.sync_data())
+        })
     }
 
     /// Performs a step that a simulated disk omits.
@@ -108,6 +119,7 @@ impl Disk {
 
     /// Pins the directories. Later operations fail if one of them is moved or replaced.
     pub(crate) fn pin_dirs(&mut self, dirs: &[PathBuf]) -> Result<(), StorageError> {
+        in_memory!(|_| Ok(()));
         let open = |dir: &PathBuf| match File::open(dir) {
             Ok(opened) => Ok((dir.clone(), opened)),
             Err(error) => Err(StorageError::io("open", dir)(error)),
@@ -120,18 +132,20 @@ impl Disk {
     pub(crate) fn check_pinned(&self, file: &Path) -> Result<(), StorageError> {
         let mut pinned_dirs = self.pinned_dirs.iter();
         let pinned = pinned_dirs.find(|(dir, _)| file.parent() == Some(dir));
-        pinned.map_or(Ok(()), |(dir, opened)| self.check_file(opened, dir))
+        pinned.map_or(Ok(()), |(dir, opened)| {
+            self.if_real(|| ensure_same_file(dir, opened))
+        })
     }
 
     /// Creates a directory and any missing parents.
     pub(crate) fn create_dir(&self, dir: &Path) -> Result<(), StorageError> {
-        if dir.is_dir() || dir.as_os_str().is_empty() {
+        if files::is_dir(dir) || dir.as_os_str().is_empty() {
             return Ok(());
         }
         if let Some(above) = dir.parent() {
             self.create_dir(above)?;
         }
-        match fs::create_dir(dir) {
+        match make_dir(dir) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 Err(StorageError::io("create", dir)(error))
             }
@@ -162,8 +176,8 @@ impl Disk {
         named.inspect_err(|_| self.discard_temporary(&temporary))
     }
 
-    /// Writes several small files like [`Self::write_file`], but flushes them concurrently. The
-    /// files are renamed in order, so after a crash the first ones may be new and the others old.
+    /// Writes several small files like [`Self::write_file`], but flushes them concurrently. After
+    /// a power loss, any of the files may be new and the others old.
     pub(crate) fn write_files(&self, files: &[(PathBuf, Vec<u8>)]) -> Result<(), StorageError> {
         self.write_files_after(None, files)
     }
@@ -173,7 +187,7 @@ impl Disk {
     /// renamed. This adds no latency.
     pub(crate) fn write_files_after(
         &self,
-        new: Option<(&File, &Path)>,
+        new: Option<(&OpenFile, &Path)>,
         files: &[(PathBuf, Vec<u8>)],
     ) -> Result<(), StorageError> {
         for (path, _) in files {
@@ -217,11 +231,11 @@ impl Disk {
         &self,
         path: &Path,
         content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> Result<File, StorageError> {
+    ) -> Result<OpenFile, StorageError> {
         let fill = || {
             let appender = Appender {
                 disk: self,
-                file: self.call(Call::Create(path), |_| File::create(path))?,
+                file: self.call(Call::Create(path), |_| Ok(File::create(path)?.into()))?,
                 path,
                 length: 0,
                 unflushed: 0,
@@ -293,20 +307,18 @@ impl Disk {
     pub(crate) fn remove_large(&self, path: &Path) -> Result<(), StorageError> {
         self.check_pinned(path)?;
         // A file with other hard links, for example in a backup, must not be truncated.
-        let length = match path.symlink_metadata() {
-            Ok(file) if file.nlink() == 1 => file.len(),
-            _ => 0,
-        };
-        if length <= SHRINK_STEP_BYTES {
+        let length = files::length_if_unshared(path).unwrap_or(0);
+        let step = self.limits.shrink_step_bytes;
+        if length <= step {
             return self.remove(path);
         }
         let rest = temporary(path);
         self.rename(path, &rest)?;
         let truncate = || -> io::Result<()> {
-            let file = File::options().write(true).open(&rest)?;
-            for steps in (1..length.div_ceil(SHRINK_STEP_BYTES)).rev() {
-                let left = steps * SHRINK_STEP_BYTES;
-                self.call(Call::SetLength(&rest, left), |_| file.set_len(left))?;
+            let file = OpenFile::open(&rest)?;
+            for steps in (1..length.div_ceil(step)).rev() {
+                let left = steps * step;
+                self.call(Call::SetLength(&rest, left), |_| file.file()?.set_len(left))?;
             }
             Ok(())
         };
@@ -318,8 +330,10 @@ impl Disk {
     /// Truncates a file to `length` bytes.
     pub(crate) fn truncate(&self, path: &Path, length: u64) -> Result<(), StorageError> {
         let truncate = || {
-            let file = File::options().write(true).open(path)?;
-            self.call(Call::SetLength(path, length), |_| file.set_len(length))?;
+            let file = OpenFile::open(path)?;
+            self.call(Call::SetLength(path, length), |_| {
+                file.file()?.set_len(length)
+            })?;
             self.flush(&file, path)
         };
         truncate().map_err(StorageError::io("truncate", path))
@@ -327,17 +341,17 @@ impl Disk {
 
     /// Creates a file that must not exist yet. [`Self::write_files_after`] makes its directory
     /// entry durable.
-    pub(crate) fn create(&self, path: &Path) -> Result<File, StorageError> {
+    pub(crate) fn create(&self, path: &Path) -> Result<OpenFile, StorageError> {
         self.check_pinned(path)?;
         let new = || File::options().write(true).create_new(true).open(path);
-        self.call(Call::Create(path), |_| new())
+        self.call(Call::CreateNew(path), |_| Ok(new()?.into()))
             .map_err(StorageError::io("create", path))
     }
 
     /// Writes to an open file without flushing it.
     pub(crate) fn write_at(
         &self,
-        file: &File,
+        file: &OpenFile,
         path: &Path,
         offset: u64,
         bytes: &[u8],
@@ -346,31 +360,37 @@ impl Disk {
             .map_err(StorageError::io("write", path))
     }
 
-    fn write(&self, file: &File, path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, file: &OpenFile, path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.call(Call::Write(path, offset, bytes), |length| {
-            file.write_all_at(&bytes[..length], offset)
+            file.file()?.write_all_at(&bytes[..length], offset)
         })
     }
 
     /// Flushes an open file, and checks that recovery would still find it at `path`.
-    pub(crate) fn sync(&self, file: &File, path: &Path) -> Result<(), StorageError> {
+    pub(crate) fn sync(&self, file: &OpenFile, path: &Path) -> Result<(), StorageError> {
         self.flush(file, path)
             .map_err(StorageError::io("flush", path))?;
         self.check_file(file, path)
     }
 
     /// Fails if `path` no longer refers to the open file.
-    fn check_file(&self, file: &File, path: &Path) -> Result<(), StorageError> {
-        self.if_real(|| ensure_same_file(path, file))
+    fn check_file(&self, file: &OpenFile, path: &Path) -> Result<(), StorageError> {
+        self.if_real(|| file.ensure_at(path))
     }
 
-    fn sync_parent(&self, path: &Path) -> Result<(), StorageError> {
+    /// Makes the directory entry of `path` durable.
+    pub(crate) fn sync_parent(&self, path: &Path) -> Result<(), StorageError> {
         match path.parent() {
             None => Ok(()),
             Some(parent) if parent.as_os_str().is_empty() => self.sync_dir(Path::new(".")),
             Some(parent) => self.sync_dir(parent),
         }
     }
+}
+
+fn make_dir(dir: &Path) -> io::Result<()> {
+    in_memory!(|memory| memory.perform(crate::file_system::FileOp::CreateDir(dir.into())));
+    fs::create_dir(dir)
 }
 
 /// Returns the name that a file has while it is being written.
@@ -383,7 +403,7 @@ pub(crate) fn temporary(path: &Path) -> PathBuf {
 /// Writes a new file through a [`Disk`] and flushes it at regular intervals.
 struct Appender<'a> {
     disk: &'a Disk,
-    file: File,
+    file: OpenFile,
     path: &'a Path,
     length: u64,
     /// The number of bytes written since the last flush.

@@ -17,25 +17,26 @@
 use crate::checksummed::{LineFile, parse_line_file, with_checksum};
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::files::{self, OpenFile};
 use crate::high_water;
 use crate::layout::Layout;
-use std::fs::{self, File};
 use std::path::PathBuf;
 use types::Zxid;
 
 /// The open flush marker of a running server.
+#[derive(Clone)]
 pub(crate) struct FlushMarker {
-    file: File,
+    file: OpenFile,
     path: PathBuf,
     /// The zxid in the file.
-    zxid: Zxid,
+    pub(crate) zxid: Zxid,
 }
 
 impl FlushMarker {
     /// Opens the marker that recovery wrote with [`file()`].
     pub(crate) fn open(layout: &Layout, zxid: Zxid) -> Result<Self, StorageError> {
         let path = layout.flushed();
-        let file = File::options().write(true).open(&path);
+        let file = OpenFile::open(&path);
         let file = file.map_err(StorageError::io("open", &path))?;
         Ok(Self { file, path, zxid })
     }
@@ -75,7 +76,7 @@ fn content(zxid: Zxid) -> Vec<u8> {
 /// If the marker is unreadable, for example because it is being written, the high-water mark is
 /// used.
 pub(crate) fn read(layout: &Layout) -> Option<Zxid> {
-    let recorded = match parse_line_file(&fs::read(layout.flushed()).ok()?) {
+    let recorded = match parse_line_file(&files::read(&layout.flushed()).ok()?) {
         LineFile::Checksummed(line) => u64::from_str_radix(&line, 16).ok(),
         LineFile::Plain(_) | LineFile::Corrupt => None,
     };

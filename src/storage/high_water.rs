@@ -2,17 +2,18 @@
 //!
 //! A missing file in the middle of the log leaves a gap in the zxids, but a missing tail looks like
 //! a shorter history. The file `keepright.highwater` therefore stores one checksummed line: the
-//! accepted epoch, the current epoch, a zxid up to which everything was durable (hexadecimal), and
-//! the name of the file that contained it.
+//! accepted epoch, the current epoch, a zxid up to which everything was durable (hexadecimal), the
+//! name of the file that contained it, and the disk state unless the disk is intact. The epochs and
+//! the disk state are copies, which replace a lost epoch file or lineage file.
 //!
 //! The mark never exceeds the durable state. It is written when a log file gets its first durable
 //! transactions, before they are acknowledged. It is lowered before a truncation. It is also
-//! updated at startup, at shutdown, when the server is idle, and before the server accepts an
-//! epoch.
+//! updated at startup, at shutdown, when the server is idle, before a snapshot is written, and
+//! whenever an epoch or the disk state changes.
 //!
-//! If the accepted epoch on disk is higher than the mark's, a program that does not maintain the
-//! mark (such as ZooKeeper) has used the directory. That program may have truncated the history, so
-//! recovery ignores the mark.
+//! If the accepted epoch on disk has no checksum and is higher than the mark's, a program that does
+//! not maintain the mark (such as ZooKeeper) has used the directory. That program may have
+//! truncated the history, so recovery does not compare the history with the mark.
 //!
 //! Spec: `spec/6-server.md`, S10.
 
@@ -20,16 +21,18 @@ use crate::checksummed::{read_checksummed, with_checksum};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::layout::{Layout, file_name};
+use crate::lineage;
 use std::path::{Path, PathBuf};
 use types::{Epoch, Zxid};
-use zab::{Payload, Storage};
+use zab::{DiskState, Payload, Storage};
 
 /// The epochs and the zxid up to which the state is known to have been durable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct HighWaterMark {
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
     pub(crate) zxid: Zxid,
+    pub(crate) disk_state: DiskState,
 }
 
 impl HighWaterMark {
@@ -39,19 +42,18 @@ impl HighWaterMark {
             accepted: storage.accepted_epoch,
             current: storage.current_epoch,
             zxid: storage.history.last_zxid(),
+            disk_state: storage.disk_state,
         }
     }
 
-    /// Fails if the recovered history, which ends at `end`, is shorter than this mark. The mark is
-    /// ignored if the recovered `accepted` epoch is higher than the mark's.
+    /// Fails if the recovered history, which ends at `end`, is shorter than this mark.
     pub(crate) fn check(
         self,
         layout: &Layout,
         file: String,
-        accepted: Epoch,
         end: Zxid,
     ) -> Result<(), StorageError> {
-        if accepted > self.accepted || end >= self.zxid {
+        if end >= self.zxid {
             return Ok(());
         }
         Err(StorageError::MissingTail {
@@ -84,7 +86,10 @@ pub(crate) fn file(
         None => file_with_zxid(layout, mark.zxid)?,
     };
     let (accepted, current) = (mark.accepted, mark.current);
-    let line = format!("{accepted} {current} {:x} {name}", mark.zxid.0);
+    let mut line = format!("{accepted} {current} {:x} {name}", mark.zxid.0);
+    if mark.disk_state != DiskState::Intact {
+        line = format!("{line} {}", lineage::format_disk_state(mark.disk_state));
+    }
     Ok((layout.high_water_mark(), with_checksum(&line).into_bytes()))
 }
 
@@ -98,15 +103,19 @@ fn file_with_zxid(layout: &Layout, zxid: Zxid) -> Result<String, StorageError> {
 }
 
 fn parse(line: &str) -> Option<(HighWaterMark, String)> {
-    let mut fields = line.splitn(4, ' ');
+    let mut fields = line.splitn(5, ' ');
+    let (accepted, current) = (fields.next()?, fields.next()?);
+    let (zxid, name) = (fields.next()?, fields.next()?);
+    let disk_state = fields.next().map(lineage::parse_disk_state);
     let mark = HighWaterMark {
-        accepted: Epoch(fields.next()?.parse().ok()?),
-        current: Epoch(fields.next()?.parse().ok()?),
-        zxid: Zxid(u64::from_str_radix(fields.next()?, 16).ok()?),
+        accepted: Epoch(accepted.parse().ok()?),
+        current: Epoch(current.parse().ok()?),
+        zxid: Zxid(u64::from_str_radix(zxid, 16).ok()?),
+        disk_state: disk_state.unwrap_or(Some(DiskState::Intact))?,
     };
     // The current epoch never exceeds the accepted one. Recovery would copy such invalid epochs to
     // their files.
-    (mark.current <= mark.accepted).then_some((mark, fields.next()?.to_owned()))
+    (mark.current <= mark.accepted).then(|| (mark, name.to_owned()))
 }
 
 #[cfg(test)]

@@ -80,8 +80,8 @@ impl Layout {
             data_dir: above_version(data_dir),
             log_dir: above_version(log_dir),
             retain: 3,
-            purge: config::Purge::Never,
-            compression: config::Compression::None,
+            purge: crate::Purge::Never,
+            compression: crate::Compression::None,
         }
     }
 

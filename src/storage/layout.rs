@@ -1,7 +1,8 @@
 //! The names of the files in a data directory, and the directory locks.
 
 use crate::error::StorageError;
-use config::{Compression, Purge};
+use crate::files::{self, in_memory};
+use crate::settings::{Compression, Purge};
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -21,18 +22,6 @@ pub struct Layout {
     pub purge: Purge,
     /// The compression of new snapshots. Existing snapshots are read in any format.
     pub compression: Compression,
-}
-
-impl From<&config::Config> for Layout {
-    fn from(config: &config::Config) -> Self {
-        Self {
-            data_dir: config.data_dir.clone(),
-            log_dir: config.data_log_dir.clone(),
-            retain: config.snap_retain_count as usize,
-            purge: config.purge,
-            compression: config.snapshot_compression,
-        }
-    }
 }
 
 impl Layout {
@@ -105,6 +94,7 @@ impl Layout {
 
     /// Takes the lock of each directory. The locks are released when the files are dropped.
     pub(crate) fn lock(&self) -> Result<Vec<File>, StorageError> {
+        in_memory!(|_| Ok(Vec::new()));
         let mut locks = vec![lock(&self.data_dir)?];
         if self.log_dir != self.data_dir {
             locks.push(lock(&self.log_dir)?);
@@ -150,17 +140,8 @@ pub(crate) fn file_name(path: &Path) -> String {
 
 /// Lists the files in `dir` whose name is `prefix` followed by a zxid, oldest first.
 pub(crate) fn list(dir: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
-    let mut files = Vec::new();
-    for entry in dir.read_dir().map_err(StorageError::io("list", dir))? {
-        let entry = entry.map_err(StorageError::io("list", dir))?;
-        let name = entry.file_name();
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            continue; // An operator may keep copies in a subdirectory.
-        }
-        if let Some(zxid) = name.to_str().and_then(|name| zxid_of(name, prefix)) {
-            files.push((zxid, entry.path()));
-        }
-    }
+    let with_zxid = |path: PathBuf| Some((zxid_of(path.file_name()?.to_str()?, prefix)?, path));
+    let mut files = Vec::from_iter(files::list(dir)?.into_iter().filter_map(with_zxid));
     files.sort();
     Ok(files)
 }

@@ -34,13 +34,21 @@ mod error;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/fault_model.rs"]
 mod fault_model;
+#[cfg(any(test, feature = "simulation"))]
+#[path = "tests/file_system.rs"]
+mod file_system;
+mod files;
 mod flushed;
 pub mod format;
 mod high_water;
 mod identity;
 pub mod inspect;
 mod layout;
+mod limits;
 mod lineage;
+#[cfg(any(test, feature = "simulation"))]
+#[path = "tests/memory.rs"]
+mod memory;
 pub mod new_ensemble;
 mod pairing;
 mod parallel;
@@ -49,6 +57,7 @@ mod purge_lock;
 mod recovery;
 mod save;
 mod segment;
+mod settings;
 mod snapshots;
 mod store;
 #[cfg(any(test, feature = "simulation"))]
@@ -60,12 +69,12 @@ mod writer;
 mod zookeeper;
 mod zookeeper_verdict;
 
-pub use config::{Compression, Purge};
 pub use data_dir::DataDir;
 pub use error::StorageError;
 pub use format::{Codec, Mismatch};
 pub use layout::Layout;
 pub use recovery::LoadStats;
 pub use save::{Save, Saves};
+pub use settings::{Compression, Purge};
 pub use writer::{LogEvent, LogWriter};
 pub use zookeeper::ZooKeeperCodec;

@@ -48,12 +48,22 @@ pub(crate) fn file(
     (layout.lineage(), line.into_bytes())
 }
 
-pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
-    let state = match disk_state {
+/// Returns the word for a disk state in a file.
+pub(crate) fn format_disk_state(disk_state: DiskState) -> &'static str {
+    match disk_state {
         DiskState::Intact => "kept",
         DiskState::New => "new",
         DiskState::Wiped => "forgot",
-    };
+    }
+}
+
+pub(crate) fn parse_disk_state(word: &str) -> Option<DiskState> {
+    let mut all = [DiskState::Intact, DiskState::New, DiskState::Wiped].into_iter();
+    all.find(|disk_state| format_disk_state(*disk_state) == word)
+}
+
+pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
+    let state = format_disk_state(disk_state);
     let records = lineage.records().iter().map(|record| {
         let (epoch, id, after) = (record.epoch, record.id, record.after.0);
         let voters: Vec<_> = record.voters.iter().map(|sid| sid.to_string()).collect();
@@ -68,12 +78,7 @@ pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
 
 pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
     let mut fields = line.split(' ').peekable();
-    let disk_state = match fields.next()? {
-        "kept" => DiskState::Intact,
-        "new" => DiskState::New,
-        "forgot" => DiskState::Wiped,
-        _ => return None,
-    };
+    let disk_state = parse_disk_state(fields.next()?)?;
     let ensemble = match fields.next_if(|field| field.starts_with(ENSEMBLE)) {
         Some(field) => ensemble(&field[ENSEMBLE.len()..])?,
         None => EnsembleId::NONE,

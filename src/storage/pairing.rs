@@ -20,6 +20,7 @@
 use crate::checksummed::{read_checksummed, with_checksum};
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
+use crate::files::{self, in_memory};
 use crate::layout::{Layout, list};
 use std::path::{Path, PathBuf};
 
@@ -94,12 +95,19 @@ pub(crate) fn join(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
         MarkerUpdate::UpdatePath(name) => name,
         MarkerUpdate::Join(name) => {
             let name = name.map_or_else(|| random_name(layout), Ok)?;
-            let of_logs = (layout.logs().join(LOGS), name.clone());
-            write(disk, &[snapshot_marker_file(layout, &name, true), of_logs])?;
+            // An earlier process may have created a directory and exited before it flushed the
+            // parent. A power loss would then remove the directory with all later writes.
+            for dir in layout.dirs() {
+                disk.sync_parent(&dir)?;
+            }
+            // The first marker must be durable before the second. Logs with a marker next to
+            // snapshots without one look like the logs of another server.
+            write(disk, snapshot_marker_file(layout, &name, true))?;
+            write(disk, (layout.logs().join(LOGS), name.clone()))?;
             name
         }
     };
-    write(disk, &[snapshot_marker_file(layout, &name, false)])
+    write(disk, snapshot_marker_file(layout, &name, false))
 }
 
 /// Fails if there are snapshots in the log directory or logs in the snapshot directory.
@@ -134,7 +142,7 @@ fn missing(data: &Path, logs: &Path, before: &str) -> (String, String) {
         "the logs that belong to the snapshots in {data_name} are not in {logs_name}; they were in \
          {before}"
     );
-    if data.join(LOGS).exists() {
+    if files::exists(&data.join(LOGS)) {
         return (problem, move_logs(data, logs));
     }
     let hint = format!(
@@ -181,15 +189,10 @@ fn snapshot_marker_file(layout: &Layout, name: &str, joining: bool) -> (PathBuf,
     (layout.snapshots().join(SNAPSHOTS), line)
 }
 
-fn write(disk: &Disk, marks: &[(PathBuf, String)]) -> Result<(), StorageError> {
-    let mut files = Vec::new();
-    for (path, line) in marks {
-        // Do not reuse a leftover temporary file: if its flush failed, a later flush would not
-        // help.
-        disk.remove(&temporary(path))?;
-        files.push((path.clone(), with_checksum(line).into_bytes()));
-    }
-    disk.write_files(&files)
+fn write(disk: &Disk, (path, line): (PathBuf, String)) -> Result<(), StorageError> {
+    // Do not reuse a leftover temporary file: if its flush failed, a later flush would not help.
+    disk.remove(&temporary(&path))?;
+    disk.write_files(&[(path, with_checksum(&line).into_bytes())])
 }
 
 /// Formats a path for a marker: absolute and on a single line.
@@ -199,6 +202,7 @@ fn shown(path: &Path) -> String {
 }
 
 fn random_name(layout: &Layout) -> Result<String, StorageError> {
+    in_memory!(|_| Ok("0".to_owned()));
     let (mut bytes, dir) = ([0; 16], layout.snapshots());
     let failed = StorageError::io("generate an id for", &dir);
     getrandom::fill(&mut bytes).map_err(|error| failed(error.into()))?;

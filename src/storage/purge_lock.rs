@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use crate::files::in_memory;
 use crate::layout::Layout;
 use std::fs::{File, TryLockError};
 
@@ -21,6 +22,7 @@ impl PurgeLock {
 
     /// Takes the lock for a purge. Returns `None` while a reader holds it.
     pub(crate) fn for_purge(layout: &Layout) -> Option<Self> {
+        in_memory!(|_| Some(Self(None)));
         let dir = File::open(layout.snapshots()).ok();
         match dir.as_ref().map(File::try_lock) {
             Some(Err(TryLockError::WouldBlock)) => None,

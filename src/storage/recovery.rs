@@ -10,13 +10,13 @@ use crate::checksummed::{
 };
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
+use crate::files;
 use crate::flushed;
 use crate::format::{self, Codec, RECORD_HEADER_BYTES, Scan, Tail, has_hole};
 use crate::high_water::{self, HighWaterMark};
 use crate::layout::{Layout, file_name, zxid_of};
 use crate::lineage;
 use crate::snapshots::{self, Newest};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use types::persistent::Vector;
@@ -59,7 +59,9 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     for repair in found.repairs.drain(..) {
         match repair {
             Repair::Remove(path) => disk.remove(&path)?,
-            Repair::Rewrite(path, content) => files.push((path, content)),
+            // The flush marker and the high-water mark refer to this log, so it must be durable
+            // before they are.
+            Repair::Rewrite(path, content) => disk.write_files(&[(path, content)])?,
             Repair::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
             Repair::WriteLineage(disk_state) => {
                 files.push(lineage::file(layout, disk_state, &Lineage::default()));
@@ -67,13 +69,12 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
             Repair::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
         }
     }
-    // The flush marker refers to the last log, so it must be renamed after that log.
     files.push(flushed::file(layout, found.storage.history.last_zxid()));
-    disk.write_files(&files)?;
     let mark = HighWaterMark::of(&found.storage);
     if mark != found.mark {
-        disk.write_files(&[high_water::file(layout, disk, mark, None)?])?;
+        files.push(high_water::file(layout, disk, mark, None)?);
     }
+    disk.write_files(&files)?;
     Ok(found)
 }
 
@@ -91,7 +92,8 @@ pub(crate) struct Recovered<P: Payload> {
 
 /// A change that recovery makes to the directory.
 pub(crate) enum Repair {
-    /// Removes the last log if it has no transactions, because a new log may need its name.
+    /// Removes the last log if it has no transactions, because a new log may need its name. Also
+    /// removes a high-water mark that another program has made invalid.
     Remove(PathBuf),
     /// Rewrites the last log without its torn tail. This happens even if nothing is torn: after a
     /// failed flush the data may exist only in the page cache, and a second flush would not write
@@ -99,7 +101,7 @@ pub(crate) enum Repair {
     Rewrite(PathBuf, Vec<u8>),
     /// Writes an epoch file that is missing, outdated or has no checksum.
     WriteEpoch(PathBuf, Epoch),
-    /// Writes an empty lineage, which records that the directory was empty.
+    /// Writes an empty lineage, which records that the directory is new or wiped.
     WriteLineage(DiskState),
     /// Writes a snapshot of the empty state, because ZooKeeper rejects a log without a snapshot.
     FirstSnapshot,
@@ -128,7 +130,9 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         repairs.push(Repair::FirstSnapshot);
     }
     let known = lineage::read(layout)?;
-    let (disk_state, lineage) = known.clone().unwrap_or_default();
+    // If the lineage file is lost, a new or wiped disk must not become an intact one.
+    let without_file = (mark.disk_state, Lineage::default());
+    let (mut disk_state, lineage) = known.clone().unwrap_or(without_file);
     let history = read_logs(layout, codec, newest, &lineage, &mut repairs, &mut warnings)?;
     let loading = LoadStats {
         snapshot: with_snapshot - begin,
@@ -155,18 +159,30 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     let last = history.last_zxid();
     let end = checked.ok().flatten();
     let end = end.map(|state| Snapshot { zxid: last, state });
-    let (accepted_epoch, current_epoch) = read_epochs(layout, last.epoch(), mark, &mut repairs)?;
-    mark.check(layout, file_with_zxid, accepted_epoch, last)?;
-    let is_new = last == Zxid::ZERO && current_epoch == Epoch(0) && known.is_none();
-    if is_new {
-        repairs.push(Repair::WriteLineage(DiskState::New));
+    let (accepted_epoch, current_epoch) =
+        read_epochs(layout, last.epoch(), mark, disk_state, &mut repairs)?;
+    // Only another program writes an epoch without a checksum. It may have truncated the history.
+    let of_accepted = stored_epoch(&layout.accepted_epoch())?;
+    if mark.zxid > last && matches!(of_accepted, Some((epoch, false)) if epoch > mark.accepted) {
+        // The mark must be gone before the epoch file gets its checksum.
+        repairs.push(Repair::Remove(layout.high_water_mark()));
+    } else {
+        mark.check(layout, file_with_zxid, last)?;
+    }
+    if known.is_none() {
+        if disk_state == DiskState::Intact && last == Zxid::ZERO && current_epoch == Epoch(0) {
+            disk_state = DiskState::New;
+        }
+        if disk_state != DiskState::Intact {
+            repairs.push(Repair::WriteLineage(disk_state));
+        }
     }
     let storage = Storage {
         accepted_epoch,
         current_epoch,
         history,
         lineage,
-        disk_state: if is_new { DiskState::New } else { disk_state },
+        disk_state,
         incarnation: 0,
     };
     if let Some(record) = storage.incomplete_epoch() {
@@ -217,10 +233,10 @@ pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
         return Ok(());
     };
     let target = marker.snapshot;
-    if layout.incoming().exists() {
+    if files::exists(&layout.incoming()) {
         disk.rename(&layout.incoming(), &target)?;
     }
-    if !target.exists() {
+    if !files::exists(&target) {
         return Err(StorageError::NoSnapshot {
             file: target,
             problem: "the file does not exist".to_owned(),
@@ -247,12 +263,11 @@ pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
 /// because without a replacement marker the old history is still valid.
 pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageError> {
     let mut files = Vec::new();
-    if layout.incoming().exists() {
+    if files::exists(&layout.incoming()) {
         files.push(layout.incoming());
     }
     for dir in layout.dirs() {
-        for entry in dir.read_dir().map_err(StorageError::io("list", &dir))? {
-            let path = entry.map_err(StorageError::io("list", &dir))?.path();
+        for path in files::list(&dir)? {
             let stem = path.file_stem().and_then(|stem| stem.to_str());
             let ours = stem.is_some_and(|stem| {
                 let starts = ["snapshot.", "log.", "keepright."];
@@ -440,7 +455,7 @@ pub(crate) fn read_log<P: Payload, C: Codec<P>>(
     codec: &C,
     flushed: Option<Zxid>,
 ) -> Result<LogFile<P::Txn>, StorageError> {
-    let bytes = fs::read(path).map_err(StorageError::io("read", path))?;
+    let bytes = files::read(path).map_err(StorageError::io("read", path))?;
     let mut scan = format::scan(&bytes);
     let mut entries = Vec::with_capacity(scan.records.len());
     for body in &scan.records {
@@ -455,7 +470,7 @@ pub(crate) fn read_log<P: Payload, C: Codec<P>>(
     };
     // While a running server overwrites preallocated zeros, a reader can see later bytes before
     // earlier ones.
-    let has_grown = || fs::read(path).is_ok_and(|now| format::scan(&now).end > scan.end);
+    let has_grown = || files::read(path).is_ok_and(|now| format::scan(&now).end > scan.end);
     scan.tail = match scan.tail {
         Tail::Corrupt(_) if flushed.is_some_and(has_all_up_to) && has_hole(&bytes, scan.end) => {
             Tail::Torn("a sector is missing")
@@ -491,10 +506,17 @@ fn read_epochs(
     layout: &Layout,
     last: Epoch,
     mark: HighWaterMark,
+    disk_state: DiskState,
     repairs: &mut Vec<Repair>,
 ) -> Result<(Epoch, Epoch), StorageError> {
     let of_current = stored_epoch(&layout.current_epoch())?;
-    let stored = of_current.map_or(last.max(mark.current), |(epoch, _)| epoch);
+    // A new disk counts toward a quorum once it has a current epoch. Its transactions may come from
+    // an unfinished synchronization, so they must not give it one.
+    let inferred = match disk_state {
+        DiskState::Intact => last.max(mark.current),
+        DiskState::New | DiskState::Wiped => mark.current,
+    };
+    let stored = of_current.map_or(inferred, |(epoch, _)| epoch);
     let of_accepted = stored_epoch(&layout.accepted_epoch())?;
     let promised = of_accepted.map_or(stored, |(epoch, _)| epoch);
     // If both files were old copies, a previous recovery may have crashed between rewriting them.

@@ -26,13 +26,13 @@ impl<P: Payload> From<Storage<P>> for Save<P> {
 }
 
 /// Converts a server's sequence of states into [`Save`]s.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Saves {
     last: Option<Summary>,
 }
 
 /// The fields that distinguish two saves of one server. The last zxid identifies the history.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Summary {
     accepted_epoch: Epoch,
     current_epoch: Epoch,

@@ -8,27 +8,26 @@
 
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::files::OpenFile;
 use crate::format::HEADER;
-use std::fs::File;
 use std::path::PathBuf;
 
 /// The maximum size of one preallocation. With one small transaction per flush, about one flush in
 /// a thousand includes a preallocation.
 const MAX_PREALLOCATION_BYTES: u64 = 256 << 10;
-/// A log that is shorter than this is not preallocated.
-const MIN_PREALLOCATED_LOG_BYTES: u64 = 4 << 10;
 /// No preallocation follows a write of at least this size. The next writes are likely to be as
 /// large, so every byte would be written twice.
 const LARGE_WRITE_BYTES: usize = 16 << 10;
 
 /// An open log file.
+#[derive(Clone)]
 pub(crate) struct Segment {
-    pub(crate) file: File,
+    pub(crate) file: OpenFile,
     pub(crate) path: PathBuf,
     /// The offset just after the last record.
     pub(crate) length: u64,
     /// The offset just after the preallocated zeros.
-    allocated: u64,
+    pub(crate) allocated: u64,
     /// Whether the file has unflushed writes.
     pub(crate) dirty: bool,
     /// Whether the file was never flushed. A crash may then lose it, but it contains no
@@ -56,7 +55,7 @@ impl Segment {
         disk.write_at(&self.file, &self.path, self.length, bytes)?;
         self.length += bytes.len() as u64;
         self.dirty = true;
-        if self.length >= self.allocated.max(MIN_PREALLOCATED_LOG_BYTES)
+        if self.length >= self.allocated.max(disk.limits.min_preallocated_log_bytes)
             && bytes.len() < LARGE_WRITE_BYTES
         {
             let ahead = self.length.min(MAX_PREALLOCATION_BYTES);

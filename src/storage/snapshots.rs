@@ -9,13 +9,13 @@
 use crate::compress;
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::files;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge::purge;
+use crate::settings::Purge;
 use crate::worker::Worker;
-use config::Purge;
 use metrics::Distribution;
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,7 +54,9 @@ pub(crate) fn read<P: Payload, C: Codec<P>>(
     zxid: Zxid,
     path: &Path,
 ) -> io::Result<P::Snapshot> {
-    compress::read(File::open(path)?, |input| codec.read_snapshot(zxid, input))
+    compress::read(files::reader(path)?, |input| {
+        codec.read_snapshot(zxid, input)
+    })
 }
 
 /// The newest snapshots of a directory, down to the first one that can be read.

@@ -37,7 +37,6 @@ use crate::error::StorageError;
 use crate::flushed::FlushMarker;
 use crate::format::{Codec, append_record};
 use crate::high_water::{self, HighWaterMark};
-use crate::identity::ensure_same_file;
 use crate::layout::{Layout, file_name};
 use crate::lineage;
 use crate::recovery::{end_of, epoch_file, finish_replacement};
@@ -49,12 +48,8 @@ use std::path::PathBuf;
 use types::{Epoch, Zxid};
 use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
 
-/// The store starts a new log file when the current one reaches this size.
-const MAX_SEGMENT_BYTES: u64 = 64 << 20;
-/// Records are buffered up to this size before they are written to the file.
-const WRITE_BUFFER_BYTES: usize = 1 << 20;
-
 /// Writes saves to a recovered data directory.
+#[derive(Clone)]
 pub(crate) struct Store<P: Payload, C> {
     pub(crate) layout: Layout,
     pub(crate) codec: C,
@@ -104,6 +99,22 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         &self.saved
     }
 
+    /// Returns the values that determine the store's future behavior, so that the model checker can
+    /// recognize equal states.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn variables(&self) -> impl std::hash::Hash + Eq {
+        let log = self.log.as_ref();
+        let log = log.map(|log| (&log.path, log.length, log.allocated, log.dirty, log.is_new));
+        let positions = (self.mark, self.flushed.zxid, self.end);
+        (
+            &self.saved,
+            positions,
+            log,
+            &self.buffer,
+            &self.snapshot_due,
+        )
+    }
+
     /// Makes the saves durable with one final flush, and returns their number.
     ///
     /// `wait_for_snapshots` is called before transactions are removed. It must wait until no
@@ -140,13 +151,18 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     }
 
     fn set_lineage(&mut self, disk_state: DiskState, lineage: Lineage) -> Result<(), StorageError> {
-        if (disk_state, &lineage) != (self.saved.disk_state, &self.saved.lineage) {
-            self.flush()?;
-            lineage::write(&self.layout, &self.disk, disk_state, &lineage)?;
-            self.saved.disk_state = disk_state;
-            self.saved.lineage = lineage;
+        if (disk_state, &lineage) == (self.saved.disk_state, &self.saved.lineage) {
+            return Ok(());
         }
-        Ok(())
+        self.flush()?;
+        let file = lineage::file(&self.layout, disk_state, &lineage);
+        self.saved.lineage = lineage;
+        if disk_state == self.saved.disk_state {
+            return self.disk.write_files(&[file]);
+        }
+        // The mark has a copy of the disk state, in case the lineage file is lost.
+        self.saved.disk_state = disk_state;
+        self.write_mark(self.mark.accepted, self.end, Some(file))
     }
 
     /// Appends a transaction to the log without flushing it.
@@ -157,10 +173,10 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if self.log.is_none() {
             self.log = Some(Segment::begin(&self.disk, self.layout.log(entry.zxid))?);
         }
-        match self.buffer.len() {
-            0..WRITE_BUFFER_BYTES => Ok(()),
-            _ => self.write_buffer(),
+        if self.buffer.len() >= self.disk.limits.write_buffer_bytes {
+            self.write_buffer()?;
         }
+        Ok(())
     }
 
     /// Applies a full save. It is durable after the next [`Self::flush`].
@@ -192,7 +208,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if next.current_epoch != self.saved.current_epoch {
             self.flush()?;
             let epoch = epoch_file(self.layout.current_epoch(), next.current_epoch);
-            self.disk.write_files(&[epoch])?;
+            // The mark has a copy of the epoch, in case the epoch file is lost.
+            self.saved.current_epoch = next.current_epoch;
+            self.write_mark(self.mark.accepted, self.end, Some(epoch))?;
         }
         let before = std::mem::replace(&mut self.saved, next).history;
         let snapshot = self.saved.history.snapshot();
@@ -219,7 +237,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if let Some(log) = &mut self.log {
             (log.is_new, log.dirty) = (false, false);
         }
-        self.log.take_if(|log| log.length >= MAX_SEGMENT_BYTES);
+        let max_bytes = self.disk.limits.max_segment_bytes;
+        self.log.take_if(|log| log.length >= max_bytes);
         self.flushed.set(&self.disk, self.end)
     }
 
@@ -240,7 +259,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.write_mark(self.mark.accepted, self.end, None)
     }
 
-    /// Writes the high-water mark and then `other`, with one shared flush. A newly created log
+    /// Writes the high-water mark and `other`, with one shared flush. A newly created log
     /// file becomes durable before both.
     fn write_mark(
         &mut self,
@@ -252,6 +271,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             accepted,
             current: self.saved.current_epoch,
             zxid,
+            disk_state: self.saved.disk_state,
         };
         let mut files = Vec::new();
         if mark != self.mark {
@@ -282,10 +302,14 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     /// file, so that the old file can be purged later. Call it after a flush.
     pub(crate) fn snapshot_due(&mut self) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
         let due = self.snapshot_due.take();
-        if due.is_some()
-            && let Some(ended) = self.log.take()
-        {
-            ensure_same_file(&ended.path, &ended.file)?;
+        if due.is_none() {
+            return Ok(None);
+        }
+        // The mark may still be at the start of the log file. Once the snapshot covers that zxid,
+        // the loss of the file would go unnoticed, although the file extends beyond the snapshot.
+        self.raise_mark()?;
+        if let Some(ended) = self.log.take() {
+            ended.file.ensure_at(&ended.path)?;
         }
         Ok(due)
     }
@@ -347,7 +371,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::tests::{Op, Script, layout, open, scratch, write};
 
     #[test]
@@ -360,8 +383,8 @@ mod tests {
             let save = script.step(Op::Append(2));
             assert_eq!(write(&mut opened.store, &[save], 1), 1);
             if let Some(log) = &mut opened.store.log {
-                assert_eq!(log.length, log.file.metadata().unwrap().len());
-                log.length = MAX_SEGMENT_BYTES;
+                assert_eq!(log.length, log.path.metadata().unwrap().len());
+                log.length = opened.store.disk.limits.max_segment_bytes;
             }
         }
         let logs = layout.list_logs().unwrap().into_iter();

@@ -1,25 +1,30 @@
-//! Storage for a simulated machine: the production store without threads, on real files with fault
-//! injection. A server is built without this module.
+//! Storage for a simulated machine: the production store without threads, either on real files with
+//! fault injection or on a file system in memory. A server is built without this module.
 //!
-//! Spec: `spec/6-server.md`, `spec/11-simulation.md`.
+//! Spec: `spec/6-server.md`, `spec/11-simulation.md`, `spec/disk.md`.
 
 pub use crate::fault_model::{Fault, Faults, Plan};
+pub use crate::file_system::{FileOp, FileSystem, Name};
+pub use crate::limits::Limits;
+pub use crate::memory::Memory;
 
 use crate::data_dir::DataDir;
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::format::{Codec, HEADER, append_record};
 use crate::layout::Layout;
 use crate::save::Save;
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
+use crate::writer::write_group;
 use crate::zookeeper::ZooKeeperCodec;
 use service::ZooKeeper;
 use std::fs::File;
+use std::hash::{Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 use types::Zxid;
-use zab::Snapshot;
-use znode::Tree;
+use zab::{DiskState, Entry, Lineage, Payload, Snapshot};
 
 /// Opens a data directory like [`DataDir::open`], on a disk with these faults.
 ///
@@ -44,24 +49,53 @@ pub fn oldest(layout: &Layout) -> Result<(Option<Zxid>, Option<Zxid>), StorageEr
     Ok((first(layout.list_snapshots()?), first(layout.list_logs()?)))
 }
 
-/// Does the work of the log writer and snapshot threads when the simulator calls it.
-pub struct Log {
-    store: Store<ZooKeeper, ZooKeeperCodec>,
+/// Opens a data directory like [`DataDir::open`], with other size limits.
+///
+/// # Errors
+/// Fails in the same cases as [`DataDir::open`].
+pub fn open_with_limits<P: Payload, C: Codec<P>>(
+    layout: Layout,
+    codec: C,
+    limits: Limits,
+) -> Result<DataDir<P, C>, StorageError> {
+    let mut disk = Disk::default();
+    disk.limits = limits;
+    DataDir::open_on(layout, codec, disk)
+}
+
+/// Returns the path and the content of the only file that `keepright reset-data` leaves.
+pub fn wiped_lineage(layout: &Layout) -> (PathBuf, Vec<u8>) {
+    crate::lineage::file(layout, DiskState::Wiped, &Lineage::default())
+}
+
+/// Returns the content of a log file with these transactions.
+pub fn log_file<P: Payload>(codec: &impl Codec<P>, entries: &[Entry<P::Txn>]) -> Vec<u8> {
+    let mut log = HEADER.to_vec();
+    for entry in entries {
+        append_record(&mut log, |bytes| codec.encode_entry(entry, bytes));
+    }
+    log
+}
+
+/// Does the work of the log writer and snapshot threads when a simulator or a model calls it.
+#[derive(Clone)]
+pub struct Log<P: Payload = ZooKeeper, C = ZooKeeperCodec> {
+    store: Store<P, C>,
     /// Whether the disk has failed. The real log writer exits in that case.
     failed: bool,
     /// The snapshot that is waiting to be written.
-    due: Option<Snapshot<Tree>>,
-    _locks: Vec<File>,
+    due: Option<Snapshot<P::Snapshot>>,
+    _locks: Arc<[File]>,
 }
 
-impl Log {
+impl<P: Payload, C: Codec<P>> Log<P, C> {
     /// Creates the log writer for an open directory.
-    pub fn new(dir: DataDir<ZooKeeper, ZooKeeperCodec>) -> Self {
+    pub fn new(dir: DataDir<P, C>) -> Self {
         Self {
             store: dir.store,
             failed: false,
             due: None,
-            _locks: dir.locks,
+            _locks: dir.locks.into(),
         }
     }
 
@@ -70,33 +104,50 @@ impl Log {
     ///
     /// # Errors
     /// Returns the first disk failure.
-    pub fn save(
-        &mut self,
-        saves: impl Iterator<Item = Save<ZooKeeper>>,
-    ) -> Result<usize, StorageError> {
-        if self.failed {
-            return Ok(0);
-        }
-        let saved = self.save_all(saves);
-        self.failed = saved.is_err();
-        saved
+    pub fn save(&mut self, saves: impl Iterator<Item = Save<P>>) -> Result<usize, StorageError> {
+        let mut saved = 0;
+        self.save_and_report(saves, |count| saved = count)?;
+        Ok(saved)
     }
 
-    fn save_all(
+    /// Like [`Self::save`], but calls `report` at the moment when the log writer reports the saves.
+    ///
+    /// # Errors
+    /// Returns the first disk failure.
+    pub fn save_and_report(
         &mut self,
-        saves: impl Iterator<Item = Save<ZooKeeper>>,
-    ) -> Result<usize, StorageError> {
+        saves: impl Iterator<Item = Save<P>>,
+        report: impl FnOnce(usize),
+    ) -> Result<(), StorageError> {
+        if self.failed {
+            return Ok(());
+        }
         let Self { store, due, .. } = self;
-        let (layout, codec, disk) = (store.layout.clone(), store.codec, store.disk.clone());
-        let count = store.save_all(saves, || {
+        let (layout, codec, disk) = (
+            store.layout.clone(),
+            store.codec.clone(),
+            store.disk.clone(),
+        );
+        let wait_for_snapshots = || {
             if let Some(snapshot) = due.take() {
                 write_and_purge(&layout, &codec, &disk, &snapshot);
             }
-        })?;
-        if let Some(snapshot) = store.snapshot_due()? {
-            self.due = Some(snapshot);
-        }
-        Ok(count)
+        };
+        let written = write_group(store, saves, wait_for_snapshots, report);
+        self.failed = written.is_err();
+        self.due = written?.or(self.due.take());
+        Ok(())
+    }
+
+    /// Does the work of a log writer that has been idle for a second. As there, a failure is not
+    /// fatal.
+    pub fn idle(&mut self) {
+        let _ = self.store.raise_mark();
+    }
+
+    /// Does the work that a busy log writer does once per second. As there, a failure is not fatal.
+    pub fn sync_flush_marker(&self) {
+        let _ = self.store.sync_flush_marker();
     }
 
     /// Shuts the log down cleanly. A failure is ignored, because the log is still complete.
@@ -121,5 +172,21 @@ impl Log {
             } = &self.store;
             write_and_purge(layout, codec, disk, &snapshot);
         }
+    }
+
+    fn variables(&self) -> impl Hash + Eq {
+        (self.store.variables(), self.failed, &self.due)
+    }
+}
+
+impl<P: Payload, C: Codec<P>> PartialEq for Log<P, C> {
+    fn eq(&self, other: &Self) -> bool {
+        self.variables() == other.variables()
+    }
+}
+
+impl<P: Payload, C: Codec<P>> Hash for Log<P, C> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.variables().hash(state);
     }
 }

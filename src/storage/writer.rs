@@ -17,7 +17,7 @@ use std::fs::File;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
-use zab::Payload;
+use zab::{Payload, Snapshot};
 
 /// The writer adds no further saves to a group commit of this size. Without a limit, sustained load
 /// could delay the flush forever.
@@ -126,10 +126,11 @@ fn write_log<P: Payload, C: Codec<P>>(
         {
             batch.extend(more);
         }
-        match store.save_all(batch.into_iter(), || snapshots.wait()) {
-            Ok(count) => report(LogEvent::Saved(count)),
+        let saved = |count| report(LogEvent::Saved(count));
+        let due = match write_group(store, batch.into_iter(), || snapshots.wait(), saved) {
+            Ok(due) => due,
             Err(error) => return report(LogEvent::Failed(error)),
-        }
+        };
         if recorded.elapsed() >= IDLE_INTERVAL {
             log_marker_failure(store.sync_flush_marker());
             recorded = Instant::now();
@@ -137,13 +138,24 @@ fn write_log<P: Payload, C: Codec<P>>(
         if let Some(outdated) = store.outdated.take() {
             snapshots.drop_in_background(outdated);
         }
-        match store.snapshot_due() {
-            Ok(None) => {}
-            Ok(Some(snapshot)) => snapshots.write(snapshot),
-            Err(error) => return report(LogEvent::Failed(error)),
+        if let Some(snapshot) = due {
+            snapshots.write(snapshot);
         }
     }
     log_marker_failure(store.finish());
+}
+
+/// Makes the saves durable with one flush, and then passes their number to `report`. Returns the
+/// snapshot that must be written next, if there is one.
+pub(crate) fn write_group<P: Payload, C: Codec<P>>(
+    store: &mut Store<P, C>,
+    saves: impl Iterator<Item = Save<P>>,
+    wait_for_snapshots: impl FnMut(),
+    report: impl FnOnce(usize),
+) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
+    let count = store.save_all(saves, wait_for_snapshots)?;
+    report(count);
+    store.snapshot_due()
 }
 
 #[cfg(test)]

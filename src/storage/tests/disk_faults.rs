@@ -274,7 +274,7 @@ fn full_disk_error_names_the_file_and_the_fix() {
     let dir = scratch();
     let saves = script(&[Op::Append(1), Op::Append(1)]);
     let mut opened = open(&layout(&dir)).unwrap();
-    opened.store.disk.faults = Some(Arc::new(Faults::new(dir.path(), Plan::Full(145 + 34))));
+    opened.store.disk.faults = Some(Arc::new(Faults::new(dir.path(), Plan::Full(149 + 34))));
     let (report, events) = std::sync::mpsc::channel();
     let writer = LogWriter::spawn(opened, move |event| report.send(event).unwrap()).unwrap();
     writer.save(saves[0].clone());

@@ -6,6 +6,7 @@ mod digests;
 mod disk_faults;
 mod handmade_directories;
 mod holes;
+mod lost_files;
 mod moved_files;
 mod new_ensembles;
 mod paired_directories;
@@ -639,6 +640,8 @@ fn missing_epoch_is_inferred_and_invalid_epoch_is_rejected() {
     let dir = scratch();
     let layout = layout(&dir);
     one_log(&layout, 2);
+    let marked = open(&layout).unwrap().set_disk_state(DiskState::Intact);
+    marked.unwrap();
     fs::remove_file(layout.accepted_epoch()).unwrap();
     fs::remove_file(layout.current_epoch()).unwrap();
     assert_eq!(open(&layout).unwrap().storage().current_epoch, Epoch(1));

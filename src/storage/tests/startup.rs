@@ -56,7 +56,9 @@ fn disk_with_a_transaction_or_a_current_epoch_is_not_new() {
         };
         let saves: Vec<_> = ops.iter().map(|op| script.step(*op)).collect();
         write(&mut open(&layout).unwrap().store, &saves, 1);
+        // ZooKeeper writes neither of these files.
         fs::remove_file(layout.lineage()).unwrap();
+        fs::remove_file(layout.high_water_mark()).unwrap();
         assert_eq!(
             open(&layout).unwrap().storage().disk_state,
             disk_state,

@@ -1,0 +1,100 @@
+//! Read access to the data directories, and the type of an open file.
+//!
+//! Recovery and the log writer reach the operating system only through this module and
+//! [`crate::disk`]. The model checker can therefore run them on a file system in memory.
+//!
+//! Spec: `spec/6-server.md`, `spec/disk.md`.
+
+use crate::error::StorageError;
+use crate::identity::ensure_same_file;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Returns the result of the closure from the enclosing function, if this thread uses a file system
+/// in memory. A server is built without this branch.
+macro_rules! in_memory {
+    ($run:expr) => {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(result) = crate::memory::with($run) {
+            return result;
+        }
+    };
+}
+pub(crate) use in_memory;
+
+/// A file that is open for writing. A file in memory has no descriptor.
+#[derive(Clone, Default)]
+pub(crate) struct OpenFile(Option<Arc<File>>);
+
+impl From<File> for OpenFile {
+    fn from(file: File) -> Self {
+        Self(Some(Arc::new(file)))
+    }
+}
+
+impl OpenFile {
+    /// Opens an existing file.
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        in_memory!(|memory| memory.read(path).map(|_| Self::default()));
+        File::options().write(true).open(path).map(Self::from)
+    }
+
+    /// Returns the descriptor.
+    pub(crate) fn file(&self) -> io::Result<&File> {
+        self.0.as_deref().ok_or(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Fails if `path` no longer refers to this file.
+    pub(crate) fn ensure_at(&self, path: &Path) -> Result<(), StorageError> {
+        let file = self.0.as_deref();
+        file.map_or(Ok(()), |file| ensure_same_file(path, file))
+    }
+}
+
+/// Reads a whole file.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
+    in_memory!(|memory| memory.read(path));
+    fs::read(path)
+}
+
+/// Opens a file that may be too large to read at once.
+pub(crate) fn reader(path: &Path) -> io::Result<Box<dyn Read>> {
+    in_memory!(|memory| Ok(Box::new(io::Cursor::new(memory.read(path)?)) as Box<dyn Read>));
+    Ok(Box::new(File::open(path)?))
+}
+
+/// Returns whether a file exists.
+pub(crate) fn exists(path: &Path) -> bool {
+    in_memory!(|memory| memory.read(path).is_ok());
+    path.exists()
+}
+
+/// Returns whether a directory exists.
+pub(crate) fn is_dir(path: &Path) -> bool {
+    in_memory!(|memory| memory.files.is_dir(path));
+    path.is_dir()
+}
+
+/// Returns the length of a file in bytes, or `None` if it is missing or has further hard links.
+pub(crate) fn length_if_unshared(path: &Path) -> Option<u64> {
+    in_memory!(|memory| Some(memory.read(path).ok()?.len() as u64));
+    let file = path.symlink_metadata().ok()?;
+    (file.nlink() == 1).then_some(file.len())
+}
+
+/// Lists the files in `dir` in any order. Omits subdirectories, in which an operator may keep
+/// copies.
+pub(crate) fn list(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
+    in_memory!(|memory| Ok(memory.files.list(dir).map(Path::to_owned).collect()));
+    let mut files = Vec::new();
+    for entry in dir.read_dir().map_err(StorageError::io("list", dir))? {
+        let entry = entry.map_err(StorageError::io("list", dir))?;
+        if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            files.push(entry.path());
+        }
+    }
+    Ok(files)
+}

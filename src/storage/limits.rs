@@ -1,0 +1,28 @@
+//! The file and buffer sizes at which the log writer changes its behavior.
+//!
+//! A server uses the defaults. The model checker sets each limit to a few records, so that it
+//! reaches the code beyond the limit.
+
+/// Size limits of the log writer, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The store starts a new log file when the current one reaches this size.
+    pub max_segment_bytes: u64,
+    /// Records are buffered up to this size before they are written to the file.
+    pub write_buffer_bytes: usize,
+    /// A log that is shorter than this is not preallocated.
+    pub min_preallocated_log_bytes: u64,
+    /// The step by which a large file is shrunk before it is removed.
+    pub shrink_step_bytes: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            max_segment_bytes: 64 << 20,
+            write_buffer_bytes: 1 << 20,
+            min_preallocated_log_bytes: 4 << 10,
+            shrink_step_bytes: 4 << 20,
+        }
+    }
+}
