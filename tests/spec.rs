@@ -162,7 +162,8 @@ fn declared_mutants() -> BTreeSet<String> {
         .filter(|name| name.chars().all(char::is_alphanumeric))
         .map(str::to_owned);
     let names = protocol.chain(service).filter(|name| name != "Unmodified");
-    names.map(|name| snake_case(&name)).collect()
+    let of_disk = disk_cases().into_iter().map(|case| case.mutant);
+    names.map(|name| snake_case(&name)).chain(of_disk).collect()
 }
 
 /// Returns each `Mutant::Name` that `source` mentions, in snake case.
@@ -211,7 +212,26 @@ fn mutant_cases() -> Vec<Case> {
         mutant: snake_case(between(row, ", ", ")")),
         invariant: between(row, ".violates(\"", "\"").to_owned(),
     }));
+    all.extend(disk_cases());
     all
+}
+
+fn disk_cases() -> Vec<Case> {
+    let source = read("models/disk/mutants.rs");
+    let parse = |row: &str| Case {
+        name: between(row, "name: \"", "\"").to_owned(),
+        mutant: between(row, "name: \"", "\"").to_owned(),
+        invariant: between(row, "invariant: \"", "\"").to_owned(),
+    };
+    source.split("\n    Mutant {").skip(1).map(parse).collect()
+}
+
+/// Returns the (invariant, witness) pairs of the disk model.
+fn disk_invariants() -> Vec<(String, String)> {
+    let source = read("models/disk/invariants.rs");
+    let ids = quoted(between(&source, "pub const ALL", "\n];"), '"');
+    let pair = |ids: &[&str]| (ids[0].to_owned(), ids[1].to_owned());
+    ids.chunks(2).map(pair).collect()
 }
 
 fn bug_cases() -> Vec<Case> {
@@ -235,6 +255,7 @@ fn spec_lists_every_invariant_with_its_witness() {
         .into_iter()
         .map(|invariant| (invariant.id.to_owned(), invariant.witness_id.to_owned()))
         .collect();
+    in_code.extend(disk_invariants());
     in_code.extend(service_invariants());
     let in_spec = tables(INVARIANTS, "invariant")
         .iter()
@@ -312,6 +333,8 @@ fn spec_lists_the_models_that_check_each_invariant() {
             );
         }
     }
+    let disk = disk_invariants().into_iter();
+    in_code.extend(disk.map(|(id, _)| (id, "disk".to_owned())));
     let service = service_invariants().into_iter();
     in_code.extend(service.map(|(id, _)| (id, "service".to_owned())));
     assert_same(&in_code, &invariant_pairs("models"));

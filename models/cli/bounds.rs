@@ -23,6 +23,8 @@ pub struct AllBounds {
     pub unbounded: Option<unbounded::bounds::Options>,
     #[command(flatten)]
     pub others: Option<protocols::bounds::Options>,
+    #[command(flatten)]
+    pub disk: Option<disk::bounds::Options>,
 }
 
 /// A model and its bounds. The bounds are `None` if no bound was given.
@@ -34,12 +36,14 @@ pub enum Target {
     Service(Option<service::bounds::Bounds>),
     /// One of the protocols other than Zab.
     Protocol(&'static Kind, Option<protocols::bounds::Bounds>),
+    Disk(Option<disk::bounds::Bounds>),
 }
 
 /// Returns the names of all models.
 pub fn model_names() -> impl Iterator<Item = &'static str> {
     let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
     let others = protocols::ALL.iter().map(|kind| kind.info.name);
+    let others = [disk::NAME].into_iter().chain(others);
     of_zab.chain([unbounded::NAME, service::NAME]).chain(others)
 }
 
@@ -51,6 +55,7 @@ impl AllBounds {
             return Ok(Target::Zab(spec, self.shared));
         }
         match (model, protocols::find(model)) {
+            (disk::NAME, _) => self.of_disk().map(Target::Disk),
             (unbounded::NAME, _) => self.of_unbounded().map(Target::Unbounded),
             (service::NAME, _) => self.of_service().map(Target::Service),
             (_, Some(kind)) => Ok(Target::Protocol(kind, self.of_protocol(kind)?)),
@@ -73,6 +78,8 @@ impl AllBounds {
         } else if self.others.is_some() && model.and_then(protocols::find).is_none() {
             "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other \
              protocols"
+        } else if self.disk.is_some() && model != Some(disk::NAME) {
+            "--start, --devices, --group, --damage and --small-limits apply only to the disk model"
         } else if self.shared.is_some() && model.is_none() {
             "bounds need a model, as in check run zab --writes 1; to see all models: check list models"
         } else {
@@ -132,6 +139,32 @@ impl AllBounds {
         }
         shared.validate()?;
         Ok(Some(bounds.validate()?))
+    }
+
+    fn of_disk(&self) -> Result<Option<disk::bounds::Bounds>> {
+        if self.shared.is_none() && self.disk.is_none() {
+            return Ok(None);
+        }
+        let shared = self.shared.unwrap_or(DEFAULT);
+        let accepted = Bounds {
+            writes: shared.writes,
+            crashes: shared.crashes,
+            disk_errors: shared.disk_errors,
+            ..DEFAULT
+        };
+        if shared != accepted {
+            return Err(Error::usage(
+                "the disk model accepts only --writes, --crashes and --disk-errors of the Zab \
+                 bounds; for its own bounds, see check run --help",
+            ));
+        }
+        Ok(Some(disk::bounds::Bounds {
+            options: self.disk.unwrap_or(disk::bounds::Options::DEFAULT),
+            writes: shared.writes,
+            // Only a restart shows what the disk contains, so there is always at least one.
+            crashes: shared.crashes.max(1),
+            disk_errors: shared.disk_errors,
+        }))
     }
 
     fn of_protocol(&self, kind: &Kind) -> Result<Option<protocols::bounds::Bounds>> {

@@ -66,7 +66,7 @@ impl Options {
             shared: self.bounds,
             service: self.service.clone(),
             unbounded: self.unbounded,
-            others: None,
+            ..AllBounds::default()
         };
         let needs_unbounded =
             self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();

@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::limits::SearchLimits;
 use crate::report::cases::{self, Search};
 use crate::report::json;
-use crate::select::hint;
+use crate::select::{all_mutants, hint};
 use clap::Args;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
@@ -61,7 +61,7 @@ impl Mutants {
         let all: Vec<_> = if self.unbounded {
             unbounded::all().collect()
         } else {
-            mutants::everywhere().collect()
+            all_mutants().collect()
         };
         let Some(name) = &self.name else {
             return Ok(all);

@@ -54,6 +54,12 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
             kind.reopen(bounds, mutant, trace.invariant.as_deref())?
         }
+        Target::Disk(Some(bounds)) => {
+            let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
+            let all = disk::invariants::ALL.map(|ids| ids.id);
+            let invariant = invariants(trace, &all, Vec::new())?.pop();
+            crate::select::open_disk(mutant, Some(bounds), invariant)?
+        }
         _ => return Err(Error::usage("the trace has no bounds")),
     })
 }

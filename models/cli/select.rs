@@ -35,6 +35,7 @@ impl Plan {
                 let bounds = bounds.map(|bounds| spec.validate(bounds)).transpose()?;
                 Self::within(bounds, spec.bounds, |bounds| spec.unmodified(bounds))
             }
+            Target::Disk(bounds) => Self::within(bounds, disk::BOUNDS, disk::unmodified),
             Target::Unbounded(bounds) => {
                 Self::within(bounds, unbounded::BOUNDS, unbounded::unmodified)
             }
@@ -106,6 +107,7 @@ impl Plan {
 /// Builds the model for `check explore`.
 pub fn open(model: &str, mutant: Option<&str>, given: &AllBounds) -> Result<Box<dyn Exploration>> {
     Ok(match given.target(model)? {
+        Target::Disk(bounds) => open_disk(mutant, bounds, None)?,
         Target::Zab(spec, bounds) => open_zab(spec, mutant, bounds)?.into(),
         Target::Unbounded(bounds) => open_unbounded(mutant, bounds)?.into(),
         Target::Service(bounds) => open_service(mutant, bounds)?.into(),
@@ -136,6 +138,29 @@ pub fn open_zab(spec: &Spec, mutant: Option<&str>, bounds: Option<Bounds>) -> Re
         case.mutant,
         &ids,
         false,
+    ))
+}
+
+/// Builds the disk model. It checks only `invariant` if that is given, or else the invariant that
+/// the mutant violates.
+pub fn open_disk(
+    mutant: Option<&str>,
+    bounds: Option<disk::bounds::Bounds>,
+    invariant: Option<&str>,
+) -> Result<Box<dyn Exploration>> {
+    let Some(name) = mutant else {
+        return Ok(disk::open(
+            bounds.unwrap_or(disk::BOUNDS[0]),
+            None,
+            invariant,
+        ));
+    };
+    let case = *find("mutant of disk", name, disk::mutants::ALL, |case| case.name)?;
+    let invariant = invariant.or(Some(case.invariant));
+    Ok(disk::open(
+        bounds.unwrap_or(case.bounds),
+        Some(case),
+        invariant,
     ))
 }
 
@@ -171,6 +196,11 @@ pub fn open_service(
     Ok(service::Model::new(bounds, case.mutant, &ids, false))
 }
 
+/// Returns the cases of the mutants of all models.
+pub fn all_mutants() -> impl Iterator<Item = mutants::Named> {
+    mutants::everywhere().chain(disk::mutants::cases())
+}
+
 /// Returns the first case of the mutant or reproduced bug of the Zab actor called `name`.
 pub fn zab_mutant(name: &str) -> Result<&'static Case> {
     find("mutant", name, cases::all(), |case| case.name)
@@ -196,7 +226,7 @@ pub fn hint(name: &str) -> Option<String> {
         ("model", "run")
     } else if models::bugs::find(name).is_some() {
         ("historical bug", "bugs")
-    } else if mutants::find(name).is_some() {
+    } else if mutants::find(name).is_some() || all_mutants().any(|(known, _)| known == name) {
         ("mutant", "mutants")
     } else {
         return None;

@@ -32,6 +32,8 @@ const QUICK_EXTRAS: &[&str] = &[
     "health (3,1,0,0) link failures 1",
     "unbounded 3 servers; in flight: 2",
     "service ttl (3,1,0,0,0) sweeps 2",
+    "disk purging (2,1,1) damage all",
+    "disk zookeeper (2,1,2)",
     "paxos proposers 2, acceptors 3, crashes 1",
     "multi_paxos servers 3, writes 2, timeouts 2",
 ];
@@ -122,7 +124,8 @@ fn is_quick(model: &dyn Exploration) -> bool {
     };
     let heading = info.heading();
     QUICK_EXTRAS.contains(&&*heading)
-        || recorded_states(&heading).is_some_and(|states| states <= limit)
+        || info.name != disk::NAME
+            && recorded_states(&heading).is_some_and(|states| states <= limit)
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl Filter {
 
     /// Returns the cases of the selected mutants. The violated invariant also counts as a match.
     pub fn mutants(&self) -> impl Iterator<Item = mutants::Named> {
-        let all = mutants::everywhere();
+        let all = crate::select::all_mutants();
         all.filter(|(name, case)| self.matches(&["mutants", name, case.invariant()]))
     }
 
@@ -108,6 +108,8 @@ pub fn models() -> Vec<ModelEntry> {
         scenarios: scenarios().collect(),
         ..ModelEntry::new(service::NAME, service::ABOUT, service::BOUNDS, ids)
     });
+    let ids = disk::invariants::ALL.map(|ids| ids.id).to_vec();
+    models.push(ModelEntry::new(disk::NAME, disk::ABOUT, disk::BOUNDS, ids));
     for kind in protocols::ALL.iter() {
         let ids = kind.invariants.iter().map(|i| i.id).collect();
         models.push(ModelEntry {

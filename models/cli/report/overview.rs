@@ -28,6 +28,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("progress", "stalled learners and gap repair"),
     ("unbounded", "executions of any length (abstracted)"),
     ("service", "sessions, znodes and watches"),
+    ("disk", "power losses, damage and recovery"),
 ];
 
 fn subject(model: &str) -> Option<&'static str> {
@@ -81,7 +82,7 @@ pub fn scope(runs: &[Run]) -> String {
     let assumptions = format!(
         "messages can be lost, duplicated, delayed and reordered, but not forged. Servers fail by \
          crashing, and data that a disk has reported as durable survives a crash. The models do not \
-         include the network transport, the file formats or real clocks. A hash collision hides a \
+         include the network transport or real clocks. A hash collision hides a \
          state with probability {:.0e}. See spec/0-assumptions.md.",
         summary::collision_probability(runs)
     );

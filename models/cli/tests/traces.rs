@@ -8,7 +8,7 @@ use crate::report::bugs::BugResult;
 use crate::report::cases::Search;
 use crate::report::list::Filter;
 use crate::report::{self, cases, json, list};
-use crate::select::Plan;
+use crate::select::{Plan, all_mutants};
 use display::style::{Palette, columns};
 use explore::checked::Checked;
 use explore::erased::AnyModel;
@@ -38,7 +38,8 @@ fn of_zab() -> impl Iterator<Item = Named> {
 fn of_others() -> impl Iterator<Item = Named> {
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claimed| (claimed.property.id, claimed.case));
-    mutants::of_other_models().chain(claims)
+    let others = mutants::of_other_models().chain(disk::mutants::cases());
+    others.chain(claims)
 }
 
 type Counterexamples = Vec<(&'static str, TraceReport)>;
@@ -364,7 +365,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
         &claims,
         short(),
     )));
-    let selected: Vec<_> = mutants::everywhere().collect();
+    let selected: Vec<_> = all_mutants().collect();
     let table = cases::table("mutant", &selected);
     assert_narrow(&table.header());
     for named in selected {
@@ -507,14 +508,13 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "progress",
         "unbounded",
         "service",
+        "disk",
     ]
     .into_iter();
     assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());
     assert_eq!(
         names("mutants"),
-        mutants::everywhere()
-            .map(|(name, _)| name)
-            .collect::<Vec<_>>()
+        all_mutants().map(|(name, _)| name).collect::<Vec<_>>()
     );
     assert_eq!(
         names("bugs"),

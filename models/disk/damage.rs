@@ -1,0 +1,185 @@
+//! Damage to the files of a server that is down. Unlike a power loss, it affects durable data.
+
+use crate::bounds::Damages;
+use crate::model::{Model, file_name};
+use crate::payload::{LOG_HEADER_BYTES, RECORD_BYTES};
+use crate::state::State;
+use std::path::Path;
+use storage::testing::{FileOp, FileSystem, Name};
+use types::Epoch;
+
+const SECTOR_BYTES: usize = 512;
+/// The offsets of a byte in each field of a record: its checksum, length, body and end marker.
+const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
+
+/// One damage event.
+#[derive(Clone, Debug, PartialEq, Hash)]
+pub struct Damage {
+    /// The file, or the directory for [`Kind::LoseAll`].
+    pub path: Name,
+    pub kind: Kind,
+    pub duty: Duty,
+}
+
+/// The effect of damage on a file.
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub enum Kind {
+    Lose,
+    /// Loses all files of a directory.
+    LoseAll,
+    /// Truncates the file to this length.
+    Truncate(usize),
+    /// Changes one bit at this offset.
+    Flip(usize),
+    /// Fills the sector with this number with zeros.
+    Zero(usize),
+    /// Replaces an epoch file with one that contains this earlier epoch.
+    Restore(Epoch),
+}
+
+/// The reaction that the specification requires of recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub enum Duty {
+    /// Other files contain the same information, so the server must start and must lose nothing.
+    Repair,
+    /// The server must lose nothing, or it must not start.
+    Detect,
+    /// The damage can look like an interrupted write, so only the transactions up to the high-water
+    /// mark are protected (S10, S11).
+    DetectBelowMark,
+    /// Nothing remains of `dataDir`. If the server starts, it must not count toward a quorum.
+    StartAsNew,
+}
+
+impl Model {
+    /// Returns the damage that can occur in `state`.
+    pub(crate) fn damages(&self, state: &State) -> Vec<Damage> {
+        let (files, mut all) = (&state.files, Vec::new());
+        let mut add = |path: &Path, kind, duty| {
+            let path = path.into();
+            all.push(Damage { path, kind, duty });
+        };
+        for (dir, duty) in self.dirs.iter().zip([Duty::StartAsNew, Duty::Detect]) {
+            add(dir, Kind::LoseAll, duty);
+        }
+        let paths = self.dirs.iter().flat_map(|dir| files.list(dir));
+        for path in paths.filter(|path| !file_name(path).ends_with(".tmp")) {
+            let (name, content) = (file_name(path), files.read(path).unwrap_or_default());
+            let is_snapshot = name.starts_with("snapshot.");
+            let is_epoch = name.ends_with("Epoch");
+            let repair_if = |is_redundant| {
+                if is_redundant {
+                    Duty::Repair
+                } else {
+                    Duty::Detect
+                }
+            };
+            let has_fallback = is_snapshot && self.has_two_snapshots(files);
+            let is_redundant = has_fallback || is_epoch || name == "keepright.highwater";
+            add(path, Kind::Lose, repair_if(is_redundant));
+            if self.bounds.options.damage < Damages::All || content.is_empty() {
+                continue;
+            }
+            if name.starts_with("log.") {
+                for (kind, duty) in self.log_damages(state, path, &content) {
+                    add(path, kind, duty);
+                }
+                continue;
+            }
+            // The checksum of a small file rejects these changes whatever the other files contain,
+            // so they are not combined with interrupted writes.
+            let is_staged = ["keepright.incoming", "keepright.replace"].contains(&name);
+            if is_snapshot || is_staged || state.expected.allowed.len() == 1 {
+                add(
+                    path,
+                    Kind::Truncate(content.len() / 2),
+                    repair_if(has_fallback),
+                );
+                add(path, Kind::Flip(0), repair_if(has_fallback));
+            }
+            if is_epoch && let Some(earlier) = content[0].checked_sub(b'1') {
+                add(path, Kind::Restore(Epoch(earlier.into())), Duty::Repair);
+            }
+        }
+        all
+    }
+
+    /// Returns whether there are two snapshots of the same history.
+    fn has_two_snapshots(&self, files: &FileSystem) -> bool {
+        self.snapshots(files).len() > 1 && !files.exists(&self.dirs[0].join("keepright.replace"))
+    }
+
+    /// Returns the ways to damage the content of a log.
+    fn log_damages(&self, state: &State, path: &Path, content: &[u8]) -> Vec<(Kind, Duty)> {
+        let files = &state.files;
+        let mut later = files.list(self.log_dir()).filter(|other| *other > path);
+        let is_last = !later.any(|other| {
+            let name = file_name(other);
+            let is_log = name.starts_with("log.") && !name.ends_with(".tmp");
+            is_log && records(&files.read(other).unwrap_or_default()) > 0
+        });
+        // The high-water mark always covers the first record of a log.
+        let cut_at = |offset| {
+            if is_last && offset >= LOG_HEADER_BYTES + RECORD_BYTES {
+                Duty::DetectBelowMark
+            } else {
+                Duty::Detect
+            }
+        };
+        let mut all = vec![
+            (Kind::Truncate(0), Duty::Detect),
+            (Kind::Flip(0), Duty::Detect),
+        ];
+        let end = LOG_HEADER_BYTES + records(content) * RECORD_BYTES;
+        for start in (LOG_HEADER_BYTES..end).step_by(RECORD_BYTES) {
+            let lengths = [start, start + RECORD_BYTES / 2];
+            all.extend(lengths.map(|length| (Kind::Truncate(length), cut_at(length))));
+            all.extend(RECORD_FIELDS.map(|field| (Kind::Flip(start + field), Duty::Detect)));
+        }
+        for (number, start) in (0..end).step_by(SECTOR_BYTES).enumerate() {
+            // Zeros at the end look like a truncation. The flush marker distinguishes other zeros
+            // from an interrupted write, but it can be out of date after a power loss.
+            let is_hole = content
+                .iter()
+                .skip(start + SECTOR_BYTES)
+                .any(|byte| *byte != 0);
+            let is_exact = is_hole && !state.expected.lost_power;
+            let duty = if is_exact {
+                Duty::Detect
+            } else {
+                cut_at(start)
+            };
+            all.push((Kind::Zero(number), duty));
+        }
+        all
+    }
+
+    /// Damages the files.
+    pub(crate) fn damage(&self, files: &mut FileSystem, Damage { path, kind, .. }: &Damage) {
+        let mut content = files.read(path).unwrap_or_default();
+        match *kind {
+            Kind::Lose => return files.set(path, None),
+            Kind::LoseAll => {
+                // A power loss must not bring back a file whose removal was not flushed.
+                files.apply(&FileOp::SyncDir(path.clone()));
+                let lost = Vec::from_iter(files.list(path).map(Path::to_owned));
+                return lost.iter().for_each(|path| files.set(path, None));
+            }
+            Kind::Restore(epoch) => return self.set_epoch(files, file_name(path), epoch),
+            Kind::Truncate(length) => content.truncate(length),
+            Kind::Flip(offset) => content[offset] ^= 1,
+            Kind::Zero(number) => {
+                let sector = content.chunks_mut(SECTOR_BYTES).nth(number);
+                sector.unwrap_or_default().fill(0);
+            }
+        }
+        files.set(path, Some(content));
+    }
+}
+
+/// Returns the number of records at the start of a log that have their end marker.
+fn records(log: &[u8]) -> usize {
+    let records = log.get(LOG_HEADER_BYTES..).unwrap_or_default();
+    let records = records.chunks_exact(RECORD_BYTES);
+    records.take_while(|record| record.ends_with(b"B")).count()
+}

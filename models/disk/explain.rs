@@ -1,0 +1,226 @@
+//! Describes the states and steps of the disk model as text and as a diagram.
+
+use crate::changes::Change;
+use crate::damage::{Damage, Kind};
+use crate::invariants;
+use crate::model::{Model, file_name};
+use crate::state::{Action, Phase, State, Task, View};
+use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use explore::checked::{Checked, ModelInfo, StateLine};
+use explore::trace;
+use serde_json::Value;
+use std::fmt;
+use std::path::Path;
+use storage::testing::FileOp;
+
+impl fmt::Display for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let zxids = Vec::from_iter(self.history.iter().map(|entry| entry.zxid.to_string()));
+        let records = self.lineage.records().iter();
+        let lineage = Vec::from_iter(records.map(|record| record.epoch.to_string())).join(" ");
+        let disk_state = format!("{:?}", self.disk_state).to_lowercase();
+        let (accepted, current, zxids) = (self.accepted, self.current, zxids.join(" "));
+        write!(
+            f,
+            "epochs {accepted}/{current}, [{zxids}], lineage [{lineage}], {disk_state}"
+        )
+    }
+}
+
+impl State {
+    /// Describes the activity of the server in a few words.
+    pub fn describe_server(&self) -> String {
+        match &self.phase {
+            Phase::Down if !self.expected.was_rejected => "down".to_owned(),
+            Phase::Down | Phase::Rejected => "down, recovery has failed".to_owned(),
+            Phase::Up(server) if server.queue.is_empty() => "running".to_owned(),
+            Phase::Up(server) => format!("running, queued saves: {}", server.queue.len()),
+            Phase::Busy(execution, done) => {
+                let (task, count) = (describe_task(execution.task), execution.operations.len());
+                format!("{task}, {done} of {count} file operations")
+            }
+        }
+    }
+}
+
+impl Model {
+    /// Describes an action in one line.
+    pub fn describe_action(&self, action: &Action) -> String {
+        match action {
+            Action::Queue(change) => format!("the server {}", describe_change(*change)),
+            Action::Amend(change) => {
+                format!("in the same save, the server {}", describe_change(*change))
+            }
+            Action::Run(task) => format!("the server {}", describe_task(*task)),
+            Action::Perform(operation) if self.omits(operation) => {
+                format!("the mutant omits: {}", describe_operation(operation))
+            }
+            Action::Perform(operation) => describe_operation(operation),
+            Action::Fail(operation) => format!("I/O error: {}", describe_operation(operation)),
+            Action::Kill => "the server is killed".to_owned(),
+            Action::PowerLoss(number, _) => format!("the power fails (outcome {number})"),
+            Action::Damage(damage) => format!("damage: {}", describe_damage(damage)),
+            Action::RunZooKeeper => "ZooKeeper accepts an epoch and truncates the log".to_owned(),
+        }
+    }
+
+    /// Describes the server, the reported state and the files. A star marks a file that is not
+    /// durable.
+    fn describe(&self, state: &State) -> [String; 5] {
+        let (files, mut groups) = (&state.files, [const { String::new() }; 3]);
+        for path in self.dirs.iter().flat_map(|dir| files.list(dir)) {
+            let (name, star) = (
+                file_name(path),
+                if files.is_durable(path) { "" } else { "*" },
+            );
+            if name.starts_with("log.") {
+                let length = files.read(path).map_or(0, |content| content.len());
+                groups[0] += &format!(" {name}{star} ({length} bytes)");
+            } else if name.starts_with("snapshot.") {
+                groups[1] += &format!(" {name}{star}");
+            } else {
+                let name = name.trim_start_matches("keepright.");
+                groups[2] += &format!(" {}{star}", name.replace("Epoch", ""));
+            }
+        }
+        let [logs, snapshots, others] = groups;
+        [
+            format!("s1 {}", state.describe_server()),
+            format!("reported: {}", state.expected.allowed[0]),
+            format!("logs:{logs}"),
+            format!("snapshots:{snapshots}"),
+            format!("others:{others}"),
+        ]
+    }
+}
+
+fn describe_change(change: Change) -> String {
+    match change {
+        Change::Append => "appends a transaction".to_owned(),
+        Change::Accept => "accepts the next epoch".to_owned(),
+        Change::Adopt => "adopts the accepted epoch".to_owned(),
+        Change::Truncate(count) => format!("shortens its history by {count}"),
+        Change::Replace => "receives a snapshot".to_owned(),
+        Change::ReplaceWithOlder => "receives a snapshot with a lower zxid".to_owned(),
+        Change::Compact(0) => "takes a snapshot of its whole history".to_owned(),
+        Change::Compact(count) => format!("takes a snapshot of all transactions except {count}"),
+        Change::Mark(state) => format!("marks its disk as {state:?}").to_lowercase(),
+    }
+}
+
+fn describe_task(task: Task) -> &'static str {
+    match task {
+        Task::Start => "recovers its directories",
+        Task::Write => "writes the queued saves",
+        Task::Snapshot => "writes the snapshot and purges",
+        Task::Idle => "raises the high-water mark",
+        Task::SyncMarker => "flushes the flush marker",
+        Task::Stop => "shuts down",
+    }
+}
+
+fn describe_operation(operation: &FileOp) -> String {
+    let shown = |dir: &Path| dir.display().to_string();
+    match operation {
+        FileOp::CreateDir(dir) => format!("create the directory {}", shown(dir)),
+        FileOp::Create(path) => format!("create {}", file_name(path)),
+        FileOp::Write(path, offset, bytes) => {
+            let (length, name) = (bytes.len(), file_name(path));
+            format!("write {length} bytes to {name} at offset {offset}")
+        }
+        FileOp::Sync(path) => format!("flush {}", file_name(path)),
+        FileOp::SetLength(path, length) => {
+            format!("truncate {} to {length} bytes", file_name(path))
+        }
+        FileOp::Rename(from, to) => format!("rename {} to {}", file_name(from), file_name(to)),
+        FileOp::Remove(path) => format!("remove {}", file_name(path)),
+        FileOp::SyncDir(dir) => format!("flush the directory {}", shown(dir)),
+        FileOp::Failed(operation) => format!("I/O error: {}", describe_operation(operation)),
+    }
+}
+
+fn describe_damage(Damage { path, kind, .. }: &Damage) -> String {
+    let name = file_name(path);
+    match kind {
+        Kind::Lose => format!("{name} is lost"),
+        Kind::LoseAll => format!("all files in {} are lost", path.display()),
+        Kind::Truncate(length) => format!("{name} is truncated to {length} bytes"),
+        Kind::Flip(offset) => format!("a bit of {name} changes at offset {offset}"),
+        Kind::Zero(number) => format!("sector {number} of {name} is zeroed"),
+        Kind::Restore(epoch) => format!("{name} is replaced by an old copy with epoch {epoch}"),
+    }
+}
+
+impl Checked for Model {
+    fn info(&self) -> ModelInfo {
+        let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
+        let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
+        let info = info.with_invariants(invariants);
+        match self.mutant {
+            Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
+            None => info,
+        }
+    }
+
+    fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
+        let lines = self.describe(state).into_iter();
+        let lines = lines.zip(self.describe(before.unwrap_or(state)));
+        let line = |(text, before)| StateLine {
+            changed: text != before,
+            text,
+        };
+        lines.map(line).collect()
+    }
+
+    fn sent(&self, _: &State, _: &State) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn action_to_json(&self, action: &Action) -> Value {
+        self.describe_action(action).into()
+    }
+
+    fn violated(&self, state: &State) -> Vec<&'static str> {
+        let indices = self.invariants.iter();
+        let violated = indices.filter(|index| state.findings.violation(**index).is_some());
+        violated.map(|index| invariants::ALL[*index].id).collect()
+    }
+
+    fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {
+        let index = invariants::ALL.iter().position(|ids| ids.id == id)?;
+        state.findings.violation(index).cloned()
+    }
+
+    fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
+        let (mut rows, mut taken) = (Vec::new(), None);
+        for (number, (state, next)) in (0..).zip(path) {
+            let lane = match state.phase {
+                Phase::Down | Phase::Rejected => LaneState::new(LaneRole::Down, "down"),
+                Phase::Up(_) | Phase::Busy(..) => LaneState::new(LaneRole::Idle, "running"),
+            };
+            let mark = |action: &Action| match action {
+                Action::Fail(_) | Action::Kill | Action::PowerLoss(..) | Action::Damage(_) => {
+                    (0, Mark::Fault)
+                }
+                _ => (0, Mark::Step),
+            };
+            rows.push(Row {
+                number,
+                text: taken.map_or("initial state".to_owned(), |step| {
+                    self.describe_action(step)
+                }),
+                states: vec![lane],
+                marks: Vec::from_iter(taken.map(mark)),
+                ..Row::default()
+            });
+            taken = next.as_ref();
+        }
+        Diagram {
+            title: self.info().heading(),
+            lanes: vec!["server 1".to_owned()],
+            rows,
+            violation: trace::violation(self, path),
+            ..Diagram::default()
+        }
+    }
+}

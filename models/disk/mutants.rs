@@ -1,0 +1,146 @@
+//! The mutants of the storage code, and the invariant that each must violate.
+//!
+//! A mutant omits or adds file operations, so the production code needs no hooks.
+//!
+//! Spec: `spec/invariants.toml`.
+
+use crate::bounds::{Bounds, Damages, Start};
+use crate::model::{Model, file_name, open};
+use crate::state::Task;
+use explore::exploration::{Exploration, MutantCase};
+use storage::testing::{FileOp, FileSystem};
+
+/// A deliberate bug, the invariant that it violates, and the smallest bounds that show this.
+#[derive(Clone, Copy)]
+pub struct Mutant {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// The id of the invariant.
+    pub invariant: &'static str,
+    /// The bounds of the search.
+    pub bounds: Bounds,
+    bug: Bug,
+}
+
+/// A change to the file operations. Each string is a prefix of file names.
+#[derive(Clone, Copy)]
+enum Bug {
+    /// The content of these files is not flushed.
+    OmitSync(&'static str),
+    /// Directories are not flushed.
+    OmitSyncDir,
+    /// These files are never replaced by a new version.
+    OmitRename(&'static [&'static str]),
+    /// A purge also removes the oldest remaining one of these files.
+    PurgeOldest(&'static str),
+}
+
+/// All mutants.
+pub const ALL: &[Mutant] = &[
+    Mutant {
+        name: "log_not_flushed",
+        invariant: "reported_saves_survive",
+        bounds: Bounds::new(Start::Zookeeper, 1, 0, 1),
+        bug: Bug::OmitSync("log."),
+    },
+    Mutant {
+        name: "epoch_file_not_flushed",
+        invariant: "restart_succeeds",
+        bounds: Bounds::new(Start::Empty, 1, 0, 1),
+        bug: Bug::OmitSync("acceptedEpoch"),
+    },
+    Mutant {
+        name: "rename_not_flushed",
+        invariant: "reported_epochs_survive",
+        bounds: Bounds::new(Start::Zookeeper, 1, 1, 1),
+        bug: Bug::OmitSyncDir,
+    },
+    Mutant {
+        name: "disk_state_not_stored",
+        invariant: "empty_disk_does_not_vote",
+        bounds: Bounds::new(Start::Empty, 1, 1, 1),
+        bug: Bug::OmitRename(&["keepright.lineage", "keepright.highwater"]),
+    },
+    Mutant {
+        name: "last_log_not_rewritten",
+        invariant: "recovery_is_idempotent",
+        bounds: Bounds::new(Start::Member, 1, 1, 2),
+        bug: Bug::OmitRename(&["log."]),
+    },
+    Mutant {
+        name: "purge_keeps_one_snapshot",
+        invariant: "snapshots_are_retained",
+        bounds: Bounds::new(Start::Member, 1, 1, 1),
+        bug: Bug::PurgeOldest("snapshot."),
+    },
+    Mutant {
+        name: "no_high_water_mark",
+        invariant: "damage_is_detected",
+        bounds: Bounds::new(Start::Member, 1, 0, 1).damage(Damages::Loss),
+        bug: Bug::OmitRename(&["keepright.highwater"]),
+    },
+    Mutant {
+        name: "purge_removes_needed_log",
+        invariant: "redundant_file_repaired",
+        bounds: Bounds::new(Start::Member, 1, 1, 1).damage(Damages::Loss),
+        bug: Bug::PurgeOldest("log."),
+    },
+];
+
+/// Returns the name and the case of each mutant.
+pub fn cases() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+    ALL.iter().map(|mutant| (mutant.name, mutant.boxed()))
+}
+
+impl Mutant {
+    /// Returns whether the mutant omits an operation of the production code.
+    pub(crate) fn omits(&self, operation: &FileOp) -> bool {
+        match (self.bug, operation) {
+            (Bug::OmitSync(prefix), FileOp::Sync(path)) => file_name(path).starts_with(prefix),
+            (Bug::OmitRename(prefixes), FileOp::Rename(_, path)) => {
+                let name = file_name(path);
+                prefixes.iter().any(|prefix| name.starts_with(prefix))
+            }
+            (Bug::OmitSyncDir, FileOp::SyncDir(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns the operation that the mutant adds at the end of a task, which left `files`.
+    pub(crate) fn extra_operation(
+        &self,
+        model: &Model,
+        task: Task,
+        files: &FileSystem,
+    ) -> Option<FileOp> {
+        let (Bug::PurgeOldest(prefix), Task::Snapshot) = (self.bug, task) else {
+            return None;
+        };
+        let mut paths = model.dirs.iter().flat_map(|dir| files.list(dir));
+        let oldest = paths.find(|path| file_name(path).starts_with(prefix))?;
+        Some(FileOp::Remove(oldest.into()))
+    }
+
+    fn boxed(self) -> Box<dyn MutantCase> {
+        Box::new(self)
+    }
+}
+
+impl MutantCase for Mutant {
+    fn configuration(&self) -> String {
+        format!("{} {}", crate::NAME, self.bounds)
+    }
+
+    fn invariant(&self) -> &'static str {
+        self.invariant
+    }
+
+    fn exploration(&self) -> Box<dyn Exploration> {
+        open(self.bounds, Some(*self), Some(self.invariant))
+    }
+
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
+        let within = |bounds| Self { bounds, ..*self }.boxed();
+        self.bounds.smaller().map(within).collect()
+    }
+}
