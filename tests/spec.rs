@@ -206,6 +206,12 @@ fn cases(file: &str, constructor: &str) -> Vec<Case> {
 
 fn mutant_cases() -> Vec<Case> {
     let mut all = cases("models/mutants/mod.rs", "case");
+    let source = read("models/mutants/unbounded.rs");
+    all.extend(source.split("\n    case(").skip(1).map(|row| Case {
+        name: between(row, "\"", "\"").to_owned(),
+        mutant: snake_case(between(row, "Mutant::", ")")),
+        invariant: between(row, ".violates(\"", "\"").to_owned(),
+    }));
     let source = read("models/service/mutants.rs");
     all.extend(source.split("\n    Named(").skip(1).map(|row| Case {
         name: between(row, "\"", "\"").to_owned(),
@@ -335,6 +341,7 @@ fn spec_lists_the_models_that_check_each_invariant() {
     }
     let disk = disk_invariants().into_iter();
     in_code.extend(disk.map(|(id, _)| (id, "disk".to_owned())));
+    in_code.extend(invariants::REDUCTION_INVARIANTS.map(|id| (id.into(), "unbounded".into())));
     let service = service_invariants().into_iter();
     in_code.extend(service.map(|(id, _)| (id, "service".to_owned())));
     assert_same(&in_code, &invariant_pairs("models"));

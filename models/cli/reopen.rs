@@ -11,6 +11,7 @@ use models::service;
 use models::unbounded::{self, Unbounded};
 use models::zab::catalogue;
 use verification::Mutant;
+use verification::invariants::REDUCTION_INVARIANTS;
 
 /// Parses the bounds of a trace, which are stored as command-line flags.
 #[derive(Parser)]
@@ -35,7 +36,8 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             cases::environment(spec.setting, bounds, zab_mutant(trace)?, &ids, false).into()
         }
         Target::Unbounded(Some(bounds)) => {
-            let ids = invariants(trace, &of_zab, unbounded::invariants(bounds))?;
+            let known = [&of_zab[..], &REDUCTION_INVARIANTS].concat();
+            let ids = invariants(trace, &known, unbounded::invariants(bounds))?;
             let mutant = zab_mutant(trace)?;
             let mut model = Unbounded::new(bounds, mutant, &ids);
             // The report prints this name in the command that opens the explorer.

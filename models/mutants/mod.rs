@@ -29,10 +29,12 @@ pub fn everywhere() -> impl Iterator<Item = Named> {
     ALL.iter().map(Case::named).chain(of_other_models())
 }
 
-/// Returns the cases of the mutants of the service and of the other protocols.
+/// Returns the cases that belong to no bounded model of Zab.
 pub fn of_other_models() -> impl Iterator<Item = Named> {
     let others = protocols::ALL.iter().flat_map(|kind| kind.mutants());
-    service::mutants::all().chain(others)
+    unbounded::of_reductions()
+        .chain(service::mutants::all())
+        .chain(others)
 }
 
 /// Returns the first case of the mutant or reproduced bug called `name`.

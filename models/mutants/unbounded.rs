@@ -1,6 +1,6 @@
 //! The cases of the mutants in the unbounded model.
 //!
-//! Each case has the same ensemble and the same invariant as its bounded counterpart.
+//! Most cases have the same ensemble and the same invariant as their bounded counterparts.
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
@@ -23,10 +23,35 @@ pub struct Case {
     invariant: &'static str,
 }
 
-/// Returns a case for each mutant that violates a safety invariant of the zab or election model.
+/// The cases that violate an assumption of the state reductions. They have no bounded counterpart.
+const OF_REDUCTIONS: &[Case] = &[
+    case("late_gap_accepted", Mutant::LateGapAccepted)
+        .violates("canonical_steps_match", Bounds::new(3, 2)),
+    case("epoch_saturates", Mutant::EpochSaturates)
+        .violates("canonical_steps_match", Bounds::new(3, 0)),
+    case("stale_ack_counts", Mutant::StaleAckCounts)
+        .violates("obsolete_ignored", Bounds::new(3, 0)),
+];
+
+const fn case(name: &'static str, mutant: Mutant) -> Case {
+    Case {
+        name,
+        mutant,
+        bounds: Bounds::ELECTION,
+        invariant: "",
+    }
+}
+
+/// Returns the cases that exist only in the unbounded model, each with its name.
+pub fn of_reductions() -> impl Iterator<Item = super::Named> {
+    OF_REDUCTIONS.iter().copied().map(Case::named)
+}
+
+/// Returns a case for each mutant that violates a safety invariant of the zab or election model,
+/// followed by those of [`of_reductions`].
 pub fn cases() -> impl Iterator<Item = Case> {
     let safe = cases::all().filter(|case| !convergence::IDS.contains(&case.invariant));
-    safe.filter_map(|case| {
+    let counterparts = safe.filter_map(|case| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.mutant) {
             // Each server can start epochs alone, and this search has never been seen to finish.
@@ -50,15 +75,28 @@ pub fn cases() -> impl Iterator<Item = Case> {
             bounds,
             invariant: case.invariant,
         })
-    })
+    });
+    counterparts.chain(OF_REDUCTIONS.iter().copied())
 }
 
 /// Returns the same cases as [`cases()`], each with its name.
 pub fn all() -> impl Iterator<Item = super::Named> {
-    cases().map(|case| (case.name, Box::new(case) as Box<dyn MutantCase>))
+    cases().map(Case::named)
 }
 
 impl Case {
+    const fn violates(self, invariant: &'static str, bounds: Bounds) -> Self {
+        Self {
+            invariant,
+            bounds,
+            ..self
+        }
+    }
+
+    fn named(self) -> super::Named {
+        (self.name, Box::new(self))
+    }
+
     /// Builds the model of the mutant, which checks the invariants in `ids`.
     pub fn model(&self, ids: &[&str]) -> Unbounded {
         let mut model = Unbounded::new(self.bounds, self.mutant, ids);

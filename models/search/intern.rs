@@ -28,38 +28,45 @@ struct Slot<T> {
 
 impl<T> Interned<T> {
     /// Returns the hash of the value, which is the same in every run with the same hash seed.
+    #[inline]
     pub fn fingerprint(self) -> u64 {
         self.0.hash
     }
 
     /// Returns the hashes of the value under each permutation of the server ids.
+    #[inline]
     pub fn images(self) -> &'static [u64] {
         &self.0.images
     }
 
     /// Returns a small number that identifies the value within its interner.
+    #[inline]
     pub fn number(self) -> u32 {
         self.0.number
     }
 
     /// Returns a sort key. With a fixed hash seed, the order is the same in every run, unless two
     /// values have the same hash.
+    #[inline]
     pub fn order(self) -> (u64, u32) {
         (self.fingerprint(), self.number())
     }
 
     /// Returns the address of the value, for use as a table key.
+    #[inline]
     pub fn address(self) -> usize {
         std::ptr::from_ref(self.0).addr()
     }
 
     /// Returns the value, which is never freed.
+    #[inline]
     pub fn get(self) -> &'static T {
         &self.0.value
     }
 }
 
 impl<T> Clone for Interned<T> {
+    #[inline]
     fn clone(&self) -> Self {
         *self
     }
@@ -69,12 +76,14 @@ impl<T> Copy for Interned<T> {}
 
 impl<T> std::ops::Deref for Interned<T> {
     type Target = T;
+    #[inline]
     fn deref(&self) -> &T {
         &self.0.value
     }
 }
 
 impl<T> PartialEq for Interned<T> {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self.0, other.0)
     }
@@ -104,6 +113,7 @@ pub fn set_hash_seed(number: u64) {
 }
 
 /// Returns the hash that the whole checker uses. It is the same in every run with the same seed.
+#[inline]
 pub fn fingerprint<T: Hash + ?Sized>(value: &T) -> u64 {
     FixedState::with_seed(KEY.load(Ordering::Relaxed)).hash_one(value)
 }

@@ -20,12 +20,14 @@ pub trait Word: Copy {
 }
 
 impl<T> Word for &'static T {
+    #[inline]
     fn word(self) -> u64 {
         std::ptr::from_ref(self).addr() as u64
     }
 }
 
 impl<T> Word for Interned<T> {
+    #[inline]
     fn word(self) -> u64 {
         self.address() as u64
     }
@@ -62,6 +64,7 @@ fn empty<V>(count: usize) -> Vec<Line<V, SLOTS>> {
 }
 
 /// Returns the index of the line for `key`, in a table with `lines` lines.
+#[inline]
 fn line_index(key: u64, lines: usize) -> usize {
     // In multiplicative hashing (Knuth), the high bits are the best mixed.
     let hash = key.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -100,6 +103,7 @@ impl<V: Word> Cache<V> {
         }
     }
 
+    #[inline]
     fn line(&self, key: u64) -> Option<&Line<V, SLOTS>> {
         self.lines.get(line_index(key, self.lines.len()))
     }

@@ -1,9 +1,10 @@
 //! Bounds of the unbounded model. They limit the contents of one state, not the length of a run.
 
 use crate::zab::bounds::{self as budgets, BoundsError, Weights};
-use crate::zab::state::Budget;
+use crate::zab::state::{Budget, Process};
 use clap::Args;
 use std::fmt;
+use types::Zxid;
 
 /// The command-line options that apply only to the unbounded model.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -130,6 +131,16 @@ impl Bounds {
     /// sorted if no server returns to an earlier epoch, which is true when all servers are voters.
     pub fn sorts_by_epoch(&self) -> bool {
         self.all_vote() && !self.overlap && !self.shared.unreduced
+    }
+
+    /// Returns whether a leader has fewer transactions in flight than the limit.
+    pub(crate) fn can_write(&self, leader: &Process) -> bool {
+        leader.state.as_ref().is_some_and(|state| {
+            let history = &state.storage().history;
+            let snapshot = history.snapshot();
+            let old = snapshot.state.iter().filter(|old| old.zxid > Zxid::ZERO);
+            old.count() + history.after(snapshot.zxid).count() < self.max_in_flight.into()
+        })
     }
 
     fn all_vote(&self) -> bool {

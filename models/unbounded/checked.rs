@@ -2,6 +2,7 @@
 //! bounded model, so most methods delegate.
 
 use super::action::Action;
+use super::cache::SearchCache;
 use super::model::Unbounded;
 use crate::zab::model;
 use crate::zab::state::World;
@@ -77,6 +78,15 @@ impl Checked for Unbounded {
         step: Option<(&World, &Action)>,
         world: &World,
     ) -> Option<String> {
+        if let Some((before, action)) = step {
+            let memory = SearchCache::default();
+            let quotient = self.quotient(&memory);
+            let mut draft = quotient.draft(before);
+            self.transition(&quotient, &mut draft, *action);
+            if let Some(broken) = draft.broken.filter(|broken| broken.invariant == property) {
+                return Some(broken.description.clone());
+            }
+        }
         let step = step.and_then(|(before, action)| match action {
             Action::Step(step) => Some((before, step)),
             _ => None,

@@ -8,16 +8,30 @@
 //! If all servers vote, the model by default explores only *sorted runs*, in which all steps of an
 //! epoch come before the steps of later epochs (`Bounds::sorts_by_epoch`).
 //!
+//! The reductions make assumptions about the handlers. The model checks them while it searches
+//! (`assumptions.rs`).
+//!
 //! Spec: `spec/12-unbounded-model.md`. This module may depend on `zab`, `explore`, `search` and
 //! `display`.
 
+#![expect(
+    clippy::needless_range_loop,
+    reason = "an index identifies a server in several arrays"
+)]
+
 pub(crate) mod action;
+mod assumptions;
 pub mod bounds;
+pub(crate) mod cache;
 mod checked;
+pub(crate) mod draft;
 mod election;
+mod enabled;
 pub(crate) mod model;
 mod normalize;
+mod probes;
 pub(crate) mod quotient;
+mod representative;
 mod responses;
 mod stable_prefix;
 mod steps;
@@ -31,6 +45,7 @@ use crate::zab::catalogue::THREE_EPOCH_INVARIANTS;
 use crate::zab::features::{OBSERVER, PENDING, SNAPSHOT};
 use bounds::Bounds;
 use verification::Mutant;
+use verification::invariants::REDUCTION_INVARIANTS;
 
 /// The description of the model in `check list`.
 pub const ABOUT: &str = "Zab with any number of crashes, timeouts, elections and writes, and a limit on transactions in flight";
@@ -68,5 +83,8 @@ pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     ids.retain(|id| {
         bounds.epochs.is_none_or(|epochs| epochs > 2) || !THREE_EPOCH_INVARIANTS.contains(id)
     });
+    // The model of the election drops no messages.
+    let applies = |id: &&str| !(bounds.election && *id == assumptions::OBSOLETE_IGNORED);
+    ids.extend(REDUCTION_INVARIANTS.into_iter().filter(applies));
     ids
 }

@@ -1,25 +1,27 @@
 //! The transition relation of the unbounded model.
 //!
 //! A transition applies an action (`steps.rs`), normalizes the result (`normalize.rs`), and
-//! converts it to canonical form (`quotient.rs`).
+//! converts it to canonical form (`quotient.rs`). It works on a draft of the state (`draft.rs`), and
+//! takes each change from a cache (`cache.rs`).
 
-use super::action::{Action, is_between_epochs};
+use super::action::Action;
+use super::assumptions::Assumptions;
 use super::bounds::Bounds;
+use super::cache::{Quotient, SearchCache};
+use super::draft::{Draft, MessageSet};
 use super::election;
-use super::quotient::{Quotient, QuotientCache, Retain};
+use super::enabled::Deliveries;
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
-use crate::zab::state::{Budget, Process, World};
-use crate::zab::successors;
+use crate::zab::state::World;
 use explore::properties::IndexedProperties;
 use search::engine::{self, Expand, Successor};
+use search::intern::Interner;
 use stateright::{Model, Property};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use types::{ServerId, Zxid};
 use verification::Mutant;
-use zab::{Role, Stage};
 
 /// The unbounded model of an ensemble.
 pub struct Unbounded {
@@ -27,16 +29,10 @@ pub struct Unbounded {
     pub environment: Environment,
     pub(crate) bounds: Bounds,
     properties: Vec<Property<Self>>,
+    assumptions: Assumptions,
+    message_sets: Interner<MessageSet>,
     /// The number of steps that were skipped because they exceed the limit on epochs.
     pub(super) pruned_steps: AtomicU64,
-}
-
-/// The caches for one search.
-#[derive(Default)]
-pub struct SearchCache {
-    pub(super) steps: successors::SuccessorCache,
-    parts: QuotientCache,
-    verdicts: EvaluationCache,
 }
 
 /// The limit on epochs per state if the bounds set none. Epoch sets are 64-bit masks. The
@@ -74,6 +70,8 @@ impl Unbounded {
     fn of(environment: Environment, bounds: Bounds) -> Self {
         let (properties, _) = properties(&environment.invariants, true);
         Self {
+            assumptions: Assumptions::new(&environment),
+            message_sets: Interner::default(),
             environment,
             bounds,
             properties,
@@ -81,80 +79,87 @@ impl Unbounded {
         }
     }
 
-    /// Returns the transformations of this model's states.
-    pub(crate) fn quotient<'a>(&'a self, memory: &'a SearchCache) -> Quotient<'a> {
-        let (environment, cache) = (&self.environment, &memory.parts);
-        Quotient { environment, cache }
+    /// Returns the object that computes this model's transitions with the caches in `cache`.
+    pub(crate) fn quotient<'a>(&'a self, cache: &'a SearchCache) -> Quotient<'a> {
+        Quotient {
+            environment: &self.environment,
+            bounds: &self.bounds,
+            assumptions: &self.assumptions,
+            message_sets: &self.message_sets,
+            cache,
+            is_sorted: self.bounds.sorts_by_epoch(),
+        }
     }
 
-    /// Converts a state to canonical form. Returns `None` if the state exceeds the limit on epochs.
-    pub(crate) fn canonical(&self, memory: &SearchCache, world: &World) -> Option<World> {
-        let (mut next, numbering) = self.quotient(memory).canonical(world, self.retain());
-        if numbering.trims() {
+    /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
+    /// bounds. A broken assumption always results in a state, whose record reports it.
+    fn successor(&self, quotient: &Quotient, before: &Draft, action: Action) -> Option<World> {
+        let mut draft = *before;
+        if self.transition(quotient, &mut draft, action).is_none() {
+            draft.broken?;
+            draft.restore(before);
+        }
+        if let Some(broken) = draft.broken {
+            draft.record = self
+                .environment
+                .intern_record(broken.recorded_in(&draft.record));
+        }
+        if draft.is_same(before) {
+            return None;
+        }
+        let mut next = quotient.world(&draft);
+        next.seal();
+        Some(next)
+    }
+
+    /// Applies an action, and converts the result to normalized canonical form. Returns `None` if
+    /// the action has no effect or exceeds the bounds.
+    pub(super) fn transition(
+        &self,
+        quotient: &Quotient,
+        draft: &mut Draft,
+        action: Action,
+    ) -> Option<()> {
+        quotient.take(draft, action)?;
+        if self.bounds.election {
+            return Some(());
+        }
+        quotient.normalize(draft);
+        self.canonical(quotient, draft)
+    }
+
+    /// Converts a normalized state to canonical form. Returns `None` if the state exceeds the limit
+    /// on epochs.
+    pub(super) fn canonical(&self, quotient: &Quotient, draft: &mut Draft) -> Option<()> {
+        let mut numbering = quotient.canonical(draft, quotient.retain());
+        while numbering.trims() {
             // Trimming the shared prefix can make different messages equal, so normalize again.
-            return self.canonical(memory, &self.normalize(memory, next));
+            quotient.normalize(draft);
+            numbering = quotient.canonical(draft, quotient.retain());
         }
         if numbering.live_epochs() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
             self.pruned_steps.fetch_add(1, Relaxed);
             return None;
         }
-        next.budget = Budget::of(&self.environment.bounds);
-        if self.repeats_a_zxid(&next) {
-            // Give the next write a different payload, so that the invariants see the conflict.
-            next.budget.writes -= 1;
-        }
-        if is_between_epochs(world) {
-            next.budget.timeouts = 0;
-        }
-        next.seal();
-        Some(next)
+        // Give the next write a different payload if it reuses a zxid, so that the invariants see
+        // the conflict.
+        draft.budget.writes = self.environment.bounds.writes - u8::from(repeats_a_zxid(draft));
+        Some(())
     }
+}
 
-    /// Returns the information that renumbering must retain. With wipes, no prefix is trimmed,
-    /// because a wiped disk loses even the shared transactions.
-    pub(crate) fn retain(&self) -> Retain {
-        let mut retain = Retain::MINIMAL;
-        retain.leaders = !self.bounds.sorts_by_epoch();
-        if self.bounds.shared.wipes > 0 {
-            retain.after = Zxid::ZERO;
-        }
-        retain
-    }
-
-    /// Returns whether a leader is about to reuse a zxid. Only a mutant does this.
-    fn repeats_a_zxid(&self, world: &World) -> bool {
-        let mut next_zxids = world.ids().filter_map(|id| world.state(id)?.next_zxid());
-        next_zxids.any(|zxid| world.record.proposed.iter().any(|known| known.zxid == zxid))
-    }
-
-    /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
-    /// bounds.
-    fn successor(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
-        let mut next = self.steps(memory).take(world, action)?;
-        if !self.bounds.election {
-            next = self.canonical(memory, &self.normalize(memory, next))?;
-        } else if next
-            .nodes
-            .iter()
-            .all(|node| election::is_tracked_round(&self.environment, &node.process))
-        {
-            next.budget = Budget::of(&self.environment.bounds);
-            next.seal();
-        } else {
-            return None;
-        }
-        (next != *world).then_some(next)
-    }
-
-    /// Returns whether the leader has fewer transactions in flight than the limit.
-    pub(crate) fn can_write(&self, world: &World, server: ServerId) -> bool {
-        world.state(server).is_some_and(|state| {
-            let history = &state.storage().history;
-            let snapshot = history.snapshot();
-            let old = snapshot.state.iter().filter(|old| old.zxid > Zxid::ZERO);
-            old.count() + history.after(snapshot.zxid).count() < self.bounds.max_in_flight.into()
+/// Returns whether a leader is about to reuse a zxid. Only a mutant does this.
+fn repeats_a_zxid(draft: &Draft) -> bool {
+    let proposed = draft.record.proposed.as_slice();
+    !proposed.is_empty()
+        && draft.members().iter().any(|member| {
+            let next = member
+                .process
+                .state
+                .as_ref()
+                .and_then(zab::State::next_zxid);
+            next.is_some_and(|zxid| proposed.iter().any(|known| known.zxid == zxid))
         })
-    }
 }
 
 /// Returns the bounded model that this model wraps.
@@ -176,11 +181,15 @@ impl Model for Unbounded {
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        self.all_actions(&SearchCache::default(), world, actions);
+        let memory = SearchCache::default();
+        let quotient = self.quotient(&memory);
+        quotient.actions(world, &quotient.draft(world), Deliveries::All, actions);
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
-        self.successor(&SearchCache::default(), world, action)
+        let memory = SearchCache::default();
+        let quotient = self.quotient(&memory);
+        self.successor(&quotient, &quotient.draft(world), action)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -210,9 +219,7 @@ impl Expand for Unbounded {
     }
 
     fn grow_caches(memory: &mut SearchCache) {
-        Environment::grow_caches(&mut memory.steps);
-        memory.parts.grow();
-        memory.verdicts.grow();
+        memory.grow();
     }
 
     fn successors(
@@ -221,11 +228,18 @@ impl Expand for Unbounded {
         worlds: &[World],
         found: &mut Vec<Successor<World>>,
     ) {
-        let mut actions = Vec::new();
+        let (quotient, mut actions) = (self.quotient(memory), Vec::with_capacity(64));
+        // The liveness check has no invariants, and continues from the states that it visits.
+        let may_rename = !self.environment.invariants.is_empty();
         for (parent, world) in worlds.iter().enumerate() {
-            self.all_actions(memory, world, &mut actions);
-            for action in actions.drain(..) {
-                if let Some(state) = self.successor(memory, world, action) {
+            let mut draft = quotient.draft(world);
+            let is_renamed = may_rename && quotient.sort_servers(&mut draft);
+            let renamed = is_renamed.then(|| quotient.world(&draft));
+            let world = renamed.as_ref().unwrap_or(world);
+            actions.clear();
+            quotient.actions(world, &draft, Deliveries::Effective, &mut actions);
+            for action in actions.as_slice() {
+                if let Some(state) = self.successor(&quotient, &draft, *action) {
                     let hash = engine::fingerprint(&state.fingerprint);
                     found.push(Successor {
                         hash,
@@ -272,9 +286,4 @@ impl Expand for Unbounded {
                 & open
         })
     }
-}
-
-/// Returns whether a server is a prospective leader that has not chosen its epoch yet.
-pub fn discovers(process: &Process) -> bool {
-    matches!(process.role(), Some(Role::Leading(leader)) if matches!(leader.stage, Stage::Discovery { .. }))
 }

@@ -5,38 +5,33 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::action::is_between_epochs;
-use super::model::{SearchCache, Unbounded};
-use super::quotient::{Quotient, key};
+use super::cache::{Change, LedEpoch, Plain, Pruned, Quotient, leak};
+use super::draft::{Draft, MAX_SERVERS, Member, id_at, index_of, key};
 use crate::zab::model;
-use crate::zab::state::{CachedProcess, Envelope, Node, Process, RemoteEffect, World};
-use search::intern::{Interned, fingerprint};
-use smallvec::SmallVec;
+use crate::zab::state::{Budget, CachedProcess, Envelope, Process};
+use search::intern::{Interned, fingerprint, mix};
+use std::sync::OnceLock;
 use types::{Epoch, ServerId};
 use zab::{Message, Role, Stage, State, StateSummary};
 
-/// An epoch that a server leads or has proposed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct LedEpoch {
-    epoch: Epoch,
-    /// The current epoch and last zxid of the leader when it proposed the epoch.
-    had: StateSummary,
-    /// Whether the epoch has started, which means that a quorum has promised it.
-    has_started: bool,
-}
-
-/// The epochs that can still make progress, indexed by leader.
-#[derive(Hash)]
+/// The epochs that can still make progress.
 pub struct ActiveEpochs {
-    all: SmallVec<[Option<LedEpoch>; 5]>,
+    /// The servers, indexed like [`Draft::members`].
+    pub servers: [&'static Plain; MAX_SERVERS],
+    /// The servers that lead or have proposed an active epoch. Bit `id - 1` represents server `id`.
+    leaders: u8,
     /// In a sorted run, the latest epoch. All earlier epochs have ended.
     latest: Epoch,
     is_between_epochs: bool,
+    /// The hash of everything that the methods return.
+    hash: u64,
 }
 
 impl ActiveEpochs {
     fn of(&self, id: ServerId) -> Option<LedEpoch> {
-        self.all[usize::from(id.0) - 1]
+        self.servers[index_of(id)]
+            .led
+            .filter(|_| self.has_leader(id))
     }
 
     fn of_epoch(&self, id: ServerId, epoch: Option<Epoch>) -> Option<LedEpoch> {
@@ -44,8 +39,9 @@ impl ActiveEpochs {
     }
 
     /// Returns whether a server leads or has proposed an active epoch.
+    #[inline]
     pub fn has_leader(&self, id: ServerId) -> bool {
-        self.of(id).is_some()
+        self.leaders >> index_of(id) & 1 == 1
     }
 
     /// Returns whether a server has proposed an active epoch that has not started yet.
@@ -54,144 +50,167 @@ impl ActiveEpochs {
     }
 }
 
-impl Unbounded {
-    /// Returns the active epochs. In a sorted run, only the latest epoch is active, and only until
-    /// servers step down to start the next one.
-    pub(super) fn active_epochs(&self, world: &World) -> ActiveEpochs {
-        let is_sorted = self.bounds.sorts_by_epoch();
-        let is_between_epochs = is_between_epochs(world);
-        let processes = || world.nodes.iter().map(|node| node.process);
-        let promises = processes().map(|process| process.mark.accepted_epoch);
-        let latest = promises.max().filter(|_| is_sorted).unwrap_or_default();
-        let is_active = |led: &LedEpoch| led.epoch >= latest && !(is_sorted && is_between_epochs);
-        let active = |process: Interned<CachedProcess>| led_epoch(&process).filter(is_active);
-        ActiveEpochs {
-            all: processes().map(active).collect(),
-            latest,
-            is_between_epochs,
-        }
-    }
-
+impl Quotient<'_> {
     /// Sends all possible messages, drops irrelevant ones, and makes servers step down from roles
     /// that cannot make progress.
-    pub(super) fn normalize(&self, memory: &SearchCache, world: World) -> World {
-        let quotient = self.quotient(memory);
-        let mut world = if is_between_epochs(&world) {
-            quotient.without_dead_fields(world) // Servers that have stepped down send nothing.
+    pub(super) fn normalize(&self, draft: &mut Draft) {
+        let active_epochs = if draft.is_between_epochs() {
+            self.clear_dead_fields(draft) // Servers that have stepped down send nothing.
         } else {
-            self.send_all(memory, world)
+            self.send_all(draft)
         };
-        let active_epochs = self.active_epochs(&world);
-        let by = fingerprint(&active_epochs);
+        // The last result for each server. A timeout usually changes only one of them.
+        let mut results: [Option<&Pruned>; MAX_SERVERS] = [None; MAX_SERVERS];
         loop {
-            for node in &mut world.nodes {
-                let pruned = || self.pruned(quotient, *node, &active_epochs);
-                *node = quotient.cache.current.get(key(*node, by), pruned);
+            let mut idle = None;
+            for index in 0..draft.size {
+                let member = &mut draft.members[index];
+                let known = results[index].filter(|pruned| pruned.member == *member);
+                let id = id_at(index);
+                let pruned = known.unwrap_or_else(|| self.pruned(id, *member, &active_epochs));
+                (results[index], *member) = (Some(pruned), pruned.member);
+                idle = idle.or(pruned.is_idle.then_some(id));
             }
-            let Some(server) = world.ids().find(|id| is_idle(&world, &active_epochs, *id)) else {
-                return world;
-            };
-            let timeout = self
-                .environment
-                .step_of(&world, model::Action::Timeout(server));
-            let next =
-                timeout.and_then(|step| self.environment.after_step(&memory.steps, &world, step));
-            world = next.expect("a server that is not an established leader can time out");
+            let Some(server) = idle else { return };
+            let timeout = self.step(draft, model::Action::Timeout(server));
+            timeout.expect("a server that is not an established leader can time out");
         }
     }
 
-    /// Takes all steps that only send messages, until a fixed point. This disables nothing, because
-    /// a message in flight does not have to arrive.
-    pub(super) fn send_all(&self, memory: &SearchCache, world: World) -> World {
-        let quotient = self.quotient(memory);
-        let mut world = quotient.without_dead_fields(world);
-        let active_epochs = self.active_epochs(&world);
-        let can_send = |node: &&Interned<Node>| {
-            active_epochs.has_leader(node.id)
-                || !matches!(node.process.role(), Some(Role::Leading(_)))
-        };
-        loop {
-            let mut next = world.clone();
-            let senders = world.nodes.iter().filter(can_send);
-            for step in senders.flat_map(|node| quotient.responses(*node)) {
-                let is_new = |remote: &RemoteEffect| !remote.is_repetition(&next.node(remote.to));
-                if step.remote_effects.iter().any(is_new) {
-                    let after = self.environment.after_step(&memory.steps, &next, step);
-                    next = after.unwrap_or(next);
-                }
+    /// Returns the active epochs. In a sorted run, only the latest epoch is active, and only until
+    /// servers step down to start the next one.
+    pub(super) fn active_epochs(&self, draft: &Draft) -> ActiveEpochs {
+        let mut servers = [self.plain(id_at(0), draft.members[0].process); MAX_SERVERS];
+        let mut latest = servers[0].accepted_epoch;
+        for index in 1..draft.size {
+            servers[index] = self.plain(id_at(index), draft.members[index].process);
+            latest.0 = latest.0.max(servers[index].accepted_epoch.0);
+        }
+        let latest = if self.is_sorted { latest } else { Epoch(0) };
+        let is_between_epochs = draft.is_between_epochs();
+        let (mut leaders, mut hash) = (0, mix(latest.0.into(), is_between_epochs.into()));
+        for index in 0..draft.size {
+            let is_latest = servers[index]
+                .led
+                .is_some_and(|led| led.epoch.0 >= latest.0);
+            if is_latest && !(self.is_sorted && is_between_epochs) {
+                leaders |= 1 << index;
+                hash = hash.wrapping_add(servers[index].led_hash);
             }
-            let next = quotient.without_dead_fields(next);
-            if next.nodes == world.nodes {
-                return next;
-            }
-            world = next;
+        }
+        ActiveEpochs {
+            servers,
+            leaders,
+            latest,
+            is_between_epochs,
+            hash,
         }
     }
 
-    /// Removes the messages and fields of a node that have had their effect or that could only
+    /// Clears the fields of every server that no later step depends on.
+    pub(super) fn clear_dead_fields(&self, draft: &mut Draft) -> ActiveEpochs {
+        let active_epochs = self.active_epochs(draft);
+        for index in 0..draft.size {
+            let plain = active_epochs.servers[index];
+            draft.members[index].process = plain.process;
+            draft.broken = draft.broken.or(plain.broken);
+        }
+        active_epochs
+    }
+
+    fn plain(&self, id: ServerId, old: Interned<CachedProcess>) -> &'static Plain {
+        self.cache.plain.get(key(old, id.0.into()), || {
+            let mut process = old.without_dead_fields();
+            // A leader responds to every server, whether or not that server is in its active set.
+            if let Some(Role::Leading(leader)) = process.role_mut() {
+                let all = (1..=self.environment.size()).map(ServerId);
+                leader.active = all.filter(|other| *other != id).collect();
+            }
+            let process = self.intern_changed(old, process);
+            if process != old {
+                return self.plain(id, process);
+            }
+            let led = led_epoch(&process);
+            leak(Plain {
+                process,
+                accepted_epoch: process.mark.accepted_epoch,
+                is_leading: process.state.as_ref().is_some_and(State::is_leading),
+                led,
+                led_hash: fingerprint(&(id, led)),
+                broken: self.assumptions.check_server(self.environment, id, process),
+                unprompted: OnceLock::new(),
+            })
+        })
+    }
+
+    /// Removes the messages and fields of a server that have had their effect or that could only
     /// block a step.
     fn pruned(
         &self,
-        quotient: Quotient,
-        node: Interned<Node>,
+        id: ServerId,
+        member: Member,
         active_epochs: &ActiveEpochs,
-    ) -> Interned<Node> {
-        let mut process = node.process.process.clone();
-        // A LOOKING server between epochs is about to promise a later epoch, and then ignores the
-        // earlier ones. Only a non-voter can return to an earlier epoch.
-        let moves_on = active_epochs.is_between_epochs
-            && matches!(process.role(), Some(Role::Looking(_)))
-            && self.environment.always_votes(node.id)
-            && !self.bounds.shared.unreduced;
-        let mut inbox = node.inbox.clone();
-        inbox.retain(|envelope| {
-            is_premature(&process, envelope)
-                || (!moves_on && self.is_relevant(node, active_epochs, *envelope))
-        });
-        match process.role_mut() {
-            Some(Role::Following(follower)) => {
-                let led = active_epochs.of_epoch(follower.leader, follower.epoch);
-                if led.is_some_and(|led| led.has_started) {
-                    follower.leader_summary = StateSummary::default();
-                    follower.promised = true;
+    ) -> &'static Pruned {
+        let key = member.key(active_epochs.hash.wrapping_add(id.0.into()));
+        self.cache.pruned.get(key, || {
+            let mut process = member.process;
+            // A LOOKING server between epochs is about to promise a later epoch, and then ignores
+            // the earlier ones. Only a non-voter can return to an earlier epoch.
+            let moves_on = active_epochs.is_between_epochs
+                && matches!(process.role(), Some(Role::Looking(_)))
+                && self.environment.always_votes(id)
+                && !self.bounds.shared.unreduced;
+            let inbox = self.changed_inbox(member.inbox, &mut |inbox| {
+                inbox.retain(|envelope| {
+                    is_premature(&process, envelope)
+                        || (!moves_on && self.is_relevant(id, member, active_epochs, *envelope))
+                });
+            });
+            let has_ended = match process.role() {
+                Some(Role::Following(follower)) => {
+                    let led = active_epochs.of_epoch(follower.leader, follower.epoch);
+                    led.is_some_and(|led| led.has_started)
                 }
+                Some(Role::Leading(_)) => !active_epochs.has_leader(id),
+                Some(Role::Looking(_)) | None => false,
+            };
+            if has_ended {
+                let by = Change::EndedPhase.with(0);
+                process = self.changed_process(process, by, &without_ended_phase);
             }
-            Some(Role::Leading(leader)) if !active_epochs.has_leader(node.id) => {
-                if let Stage::Broadcast(over) = &mut leader.stage {
-                    over.acked.clear();
-                }
+            // All promises for ended epochs are equivalent, so use the latest ended epoch.
+            let (mark, latest) = (process.mark, active_epochs.latest);
+            if mark.current_epoch < mark.accepted_epoch
+                && mark.accepted_epoch < latest
+                && process.unsaved.is_empty()
+            {
+                process = self.with_accepted_epoch(process, Epoch(latest.0 - 1));
             }
-            _ => {}
-        }
-        let mut node = quotient.intern(node.id, process, inbox);
-        // All promises for ended epochs are equivalent, so use the latest ended epoch.
-        let mark = node.process.mark;
-        if mark.current_epoch < mark.accepted_epoch
-            && mark.accepted_epoch < active_epochs.latest
-            && node.process.unsaved.is_empty()
-        {
-            quotient.set_accepted_epoch(&mut node, Epoch(active_epochs.latest.0 - 1));
-        }
-        node
+            let member = Member { process, inbox };
+            let is_idle = is_idle(id, member, active_epochs);
+            leak(Pruned { member, is_idle })
+        })
     }
 
-    /// Returns whether a message to `node` can still have a relevant effect.
+    /// Returns whether a message to server `id` can still have a relevant effect.
     fn is_relevant(
         &self,
-        node: Interned<Node>,
+        id: ServerId,
+        member: Member,
         active_epochs: &ActiveEpochs,
         envelope: Interned<Envelope>,
     ) -> bool {
         let epoch = envelope.message.epoch();
         let theirs = active_epochs.of_epoch(envelope.src, epoch);
-        let own = active_epochs.of_epoch(node.id, epoch);
-        if self.bounds.sorts_by_epoch() && theirs.or(own).is_none() {
+        let own = active_epochs.of_epoch(id, epoch);
+        if self.is_sorted && theirs.or(own).is_none() {
             return false;
         }
         let is_handled = || {
-            let step = self.environment.delivery(node.process, envelope);
+            let (action, budget) = (model::Action::Deliver(envelope), Budget::default());
+            let step = || self.checked_step(member.process, &budget, action).step;
             own.is_some_and(|own| own.has_started)
-                && step.is_none_or(|step| step.after == node.process)
+                && step().is_none_or(|step| step.after == member.process)
         };
         match &envelope.message {
             Message::NewEpoch(new) => match theirs {
@@ -201,8 +220,8 @@ impl Unbounded {
                 // No server leads this epoch, so a promise gets no response. A non-voter can still
                 // join the epoch to receive its old messages.
                 None => {
-                    !self.environment.always_votes(node.id)
-                        && has_leader_message(&node, envelope.src, epoch)
+                    !self.environment.always_votes(id)
+                        && has_leader_message(member, envelope.src, epoch)
                 }
             },
             // Before its epoch starts, a report without a promise can only make the leader step
@@ -215,6 +234,24 @@ impl Unbounded {
             _ => true,
         }
     }
+}
+
+/// Clears the data of a follower's discovery, or the acknowledgements of a leader's ended epoch.
+fn without_ended_phase(process: &Process) -> Process {
+    let mut process = process.clone();
+    match process.role_mut() {
+        Some(Role::Following(follower)) => {
+            follower.leader_summary = StateSummary::default();
+            follower.promised = true;
+        }
+        Some(Role::Leading(leader)) => {
+            if let Stage::Broadcast(over) = &mut leader.stage {
+                over.acked.clear();
+            }
+        }
+        Some(Role::Looking(_)) | None => {}
+    }
+    process
 }
 
 /// Returns whether a message acknowledges a transaction that its recipient has not proposed yet.
@@ -230,12 +267,12 @@ fn is_premature(process: &Process, envelope: &Envelope) -> bool {
 
 /// Returns whether the role of a server cannot make progress. An established leader is never idle,
 /// because invariants refer to it.
-fn is_idle(world: &World, active_epochs: &ActiveEpochs, server: ServerId) -> bool {
-    match world.role(server) {
+fn is_idle(server: ServerId, member: Member, active_epochs: &ActiveEpochs) -> bool {
+    match member.process.role() {
         Some(Role::Following(follower)) => {
             let (leader, epoch) = (follower.leader, follower.epoch);
             active_epochs.of_epoch(leader, epoch).is_none()
-                && !has_leader_message(&world.node(server), leader, epoch)
+                && !has_leader_message(member, leader, epoch)
         }
         Some(Role::Leading(leader)) => !active_epochs.has_leader(server) && !leader.established(),
         Some(Role::Looking(_)) | None => false,
@@ -244,8 +281,8 @@ fn is_idle(world: &World, active_epochs: &ActiveEpochs, server: ServerId) -> boo
 
 /// Returns whether a synchronization or broadcast message from `leader` in epoch `of` is in flight
 /// to the learner.
-fn has_leader_message(learner: &Node, leader: ServerId, of: Option<Epoch>) -> bool {
-    let mut inbox = learner.inbox.iter();
+fn has_leader_message(learner: Member, leader: ServerId, of: Option<Epoch>) -> bool {
+    let mut inbox = learner.inbox.all.iter();
     inbox.any(|envelope| match envelope.message {
         Message::Sync(_)
         | Message::NewLeader(_)

@@ -6,74 +6,22 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::stable_prefix::{StablePrefix, stable_prefix, storages};
-use crate::zab::model::Environment;
-use crate::zab::state::{Envelope, Inbox, LocalStep, Node, Process, World};
+use super::cache::{Change, EpochUse, Quotient, leak};
+use super::draft::{Draft, MAX_SERVERS, Member, MessageSet, key};
+use super::stable_prefix::{stable_prefix, storages};
+use crate::zab::model::Action;
+use crate::zab::state::{CachedProcess, Envelope, Inbox};
 use crate::zab::transaction;
-use search::intern::{Interned, fingerprint, mix};
-use search::lossy_cache::Cache;
-use smallvec::SmallVec;
+use search::intern::{Interned, mix};
 use std::cell::Cell;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
 use verification::invariants::Record;
 use verification::renumber::Renumbering;
-use zab::{Entry, Message, Role};
-
-/// Transforms the states of one model, and caches the results.
-#[derive(Clone, Copy)]
-pub struct Quotient<'a> {
-    pub environment: &'a Environment,
-    pub cache: &'a QuotientCache,
-}
-
-/// Caches of transformed nodes and records for one search.
-#[derive(Default)]
-pub struct QuotientCache {
-    /// Nodes with their unread fields cleared, keyed by node.
-    plain: Cache<Interned<Node>>,
-    /// Nodes without irrelevant messages, keyed by node and active epochs.
-    pub(super) current: Cache<Interned<Node>>,
-    /// Node summaries, keyed by node and trimmed prefix.
-    summary: Cache<&'static NodeSummary>,
-    /// Renumbered nodes.
-    nodes: Cache<Interned<Node>>,
-    /// Renumbered records.
-    records: Cache<Interned<Record<u8>>>,
-    /// FollowerInfo messages, keyed by sender, recipient and accepted epoch.
-    pub(super) follower_info: Cache<Interned<Envelope>>,
-    /// The steps of each node that only send messages.
-    pub(super) responses: Cache<&'static Vec<&'static LocalStep>>,
-}
-
-impl QuotientCache {
-    /// Enlarges the caches.
-    pub fn grow(&mut self) {
-        self.plain.grow();
-        self.current.grow();
-        self.summary.grow();
-        self.nodes.grow();
-        self.records.grow();
-        self.follower_info.grow();
-        self.responses.grow();
-    }
-}
-
-/// The facts about one node that determine the numbering of a state.
-struct NodeSummary {
-    /// The epochs that the server and its inbox refer to, as a bit mask.
-    epochs: u64,
-    /// The epochs that the server has promised, as a bit mask.
-    promised: u64,
-    /// The pairs (current epoch, accepted epoch) in its storage values in which the accepted epoch
-    /// is later.
-    later: SmallVec<[(Epoch, Epoch); 4]>,
-    /// The prefix of its history that no message in flight can remove.
-    stable_prefix: StablePrefix,
-}
+use zab::{Entry, Role};
 
 /// The epochs that a state refers to, and the last zxid of the prefix to trim.
-#[derive(Clone, Copy, Hash)]
+#[derive(Clone, Copy)]
 pub struct Numbering {
     epochs: u64,
     promised: u64,
@@ -130,16 +78,29 @@ impl Numbering {
 }
 
 impl Quotient<'_> {
-    /// Returns the canonical form of a state and the numbering that produced it.
-    pub fn canonical(self, world: &World, retain: Retain) -> (World, Numbering) {
-        let mut next = world.clone();
-        let numbering = self.numbering(world, retain);
-        let (to, by) = (numbering.numbers(), fingerprint(&numbering));
-        if !numbering.is_canonical() {
-            self.renumber_nodes(&mut next, &to, by);
+    /// Returns the information that a safety check must retain. With wipes, no prefix is trimmed,
+    /// because a wiped disk loses even the shared transactions.
+    pub(super) fn retain(&self) -> Retain {
+        let mut retain = Retain::MINIMAL;
+        retain.leaders = !self.is_sorted;
+        if self.bounds.shared.wipes > 0 {
+            retain.after = Zxid::ZERO;
         }
-        self.renumber_record(&mut next, by, || {
-            let mut record = to.record(&world.record, |epoch| numbering.epochs >> epoch.0 & 1 == 1);
+        retain
+    }
+
+    /// Converts a state to its canonical form. Returns the numbering that produced it.
+    pub fn canonical(&self, draft: &mut Draft, retain: Retain) -> Numbering {
+        let numbering = self.numbering(draft, retain);
+        let (to, by) = (
+            numbering.numbers(),
+            mix(mix(numbering.epochs, 1), numbering.cut.0),
+        );
+        if !numbering.is_canonical() {
+            self.renumber_members(draft, &to, by);
+        }
+        self.renumber_record(draft, by, &|record| {
+            let mut record = to.record(record, |epoch| numbering.epochs >> epoch.0 & 1 == 1);
             // Epochs before the latest one cannot start again, so their leaders do not matter.
             for (_, leaders) in record.leaders.iter_mut().rev().skip(1) {
                 if !retain.leaders && leaders.len() == 1 {
@@ -148,42 +109,46 @@ impl Quotient<'_> {
             }
             record
         });
-        (next, numbering)
+        numbering
     }
 
     /// Increments `epoch` and all later epochs, which leaves the number `epoch` unused.
-    pub fn with_gap_at(self, world: &World, epoch: Epoch) -> World {
+    pub(super) fn open_gap(&self, draft: &mut Draft, epoch: Epoch) {
         let to = mapping(move |known| Epoch(known.0 + u32::from(known >= epoch)));
-        let (mut next, by) = (world.clone(), fingerprint(&("apart", epoch)));
-        self.renumber_nodes(&mut next, &to, by);
-        self.renumber_record(&mut next, by, || to.record(&world.record, |_| true));
-        next
+        let by = Change::Gap.with(epoch.0);
+        self.renumber_members(draft, &to, by);
+        self.renumber_record(draft, by, &|record| to.record(record, |_| true));
     }
 
     /// Renumbers the servers and their inboxes. `by` identifies `to` in the cache.
-    fn renumber_nodes(
-        self,
-        world: &mut World,
+    fn renumber_members(
+        &self,
+        draft: &mut Draft,
         to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
         by: u64,
     ) {
         let envelope = |old: &Interned<Envelope>| {
-            let message = to.message(&old.message)?;
-            Some(Envelope { message, ..**old })
+            let intern = |message| self.envelope(old.src, old.dst, message);
+            let find = || leak(to.message(&old.message).map(intern));
+            *self.cache.envelopes.get(key(*old, by), find)
         };
-        for node in &mut world.nodes {
-            *node = self.cache.nodes.get(key(*node, by), || {
-                let inbox = node.inbox.iter().filter_map(envelope).collect();
-                let inbox = self.environment.intern_envelopes(inbox);
-                self.intern(node.id, to.process(&node.process), inbox)
-            });
+        for Member { process, inbox } in &mut draft.members[..draft.size] {
+            *process = self.changed_process(*process, by, &|process| to.process(process));
+            let find =
+                || self.message_set(inbox.all.iter().filter_map(envelope).collect::<Inbox>());
+            *inbox = self.cache.inboxes.get(key(*inbox, by), find);
         }
     }
 
     /// Renumbers the record of a state whose servers are already renumbered. A trimmed membership
     /// change remains in the snapshots, so the record lists it as proposed and delivered.
-    fn renumber_record(self, world: &mut World, by: u64, renumbered: impl FnOnce() -> Record<u8>) {
-        let process = world.nodes[0].process;
+    fn renumber_record(
+        &self,
+        draft: &mut Draft,
+        by: u64,
+        renumbered: &dyn Fn(&Record<u8>) -> Record<u8>,
+    ) {
+        let (process, old) = (draft.members[0].process, draft.record);
         let members = || {
             let entries = process.get().disk.history.snapshot().state.iter();
             entries
@@ -193,9 +158,8 @@ impl Quotient<'_> {
         let reconfiguration = self.environment.bounds.reconfigure;
         let first = reconfiguration.and_then(|_| members().next());
         let first = u64::from(first.map_or(0, |entry| entry.txn));
-        let key = mix(by, first << 32 | u64::from(world.record.number()));
-        world.record = self.cache.records.get(key, || {
-            let mut record = renumbered();
+        draft.record = self.cache.records.get(key(old, by ^ first << 56), || {
+            let mut record = renumbered(&old);
             record.proposed.splice(..0, members());
             record.delivered.splice(..0, members());
             self.environment.intern_record(record)
@@ -203,30 +167,40 @@ impl Quotient<'_> {
     }
 
     /// Returns the latest epoch that a canonical state refers to.
-    pub fn latest_epoch(self, world: &World, retain: Retain) -> u32 {
-        self.numbering(world, retain).epochs.ilog2()
+    pub fn latest_epoch(&self, draft: &Draft, retain: Retain) -> u32 {
+        self.numbering(draft, retain).epochs.ilog2()
     }
 
-    fn numbering(self, world: &World, retain: Retain) -> Numbering {
-        let cut = self.cut(world, retain);
-        let (mut epochs, mut promised) = (1, 1);
-        let mut later: SmallVec<[(Epoch, Epoch); 12]> = SmallVec::new();
-        for summary in world.nodes.iter().map(|node| self.summary(*node, cut)) {
-            epochs |= summary.epochs;
-            promised |= summary.promised;
-            later.extend_from_slice(&summary.later);
+    fn numbering(&self, draft: &Draft, retain: Retain) -> Numbering {
+        let cut = self.cut(draft, retain);
+        let (mut epochs, mut promised) = (1u64, 1);
+        let mut later: [&[(Epoch, Epoch)]; MAX_SERVERS] = [&[]; MAX_SERVERS];
+        for index in 0..draft.size {
+            let Member { process, inbox } = draft.members[index];
+            let (own, received) = (
+                self.process_epochs(process, cut),
+                self.inbox_epochs(inbox, cut),
+            );
+            epochs |= own.epochs | received.epochs;
+            promised |= own.promised | received.promised;
+            later[index] = &own.later;
         }
         // Preserve the fact that the accepted epoch of a server is above its current epoch. Such a
-        // server may be partway through synchronization with a later leader.
-        later.sort_unstable_by_key(|(_, accepted)| *accepted);
-        for (current, accepted) in later {
-            let between = ((2 << accepted.0) - 1) & !((2 << current.0) - 1);
-            if epochs & between == 0 {
-                epochs |= 1 << accepted.0;
+        // server may be partway through synchronization with a later leader. Earlier promises are
+        // considered first.
+        let mut unused = promised & !epochs;
+        while unused != 0 {
+            let epoch = unused.trailing_zeros();
+            unused &= unused - 1;
+            for (current, accepted) in later[..draft.size].iter().copied().flatten() {
+                let between = ((2 << accepted.0) - 1) & !((2 << current.0) - 1);
+                if accepted.0 == epoch && epochs & between == 0 {
+                    epochs |= 1 << epoch;
+                }
             }
         }
         // Always retain the epoch of the most recent leader.
-        if let Some((last, _)) = world.record.leaders.last() {
+        if let Some((last, _)) = draft.record.leaders.last() {
             epochs |= 1 << last.0;
         }
         if retain.promises {
@@ -240,11 +214,21 @@ impl Quotient<'_> {
     }
 
     /// Returns the last zxid of the prefix to trim from all histories.
-    fn cut(self, world: &World, retain: Retain) -> Zxid {
-        let prefix = |node: &Interned<Node>| &self.summary(*node, Zxid::ZERO).stable_prefix[..];
-        let mut shared = prefix(&world.nodes[0]);
-        for other in world.nodes[1..].iter().map(prefix) {
-            shared = &shared[..shared.iter().zip(other).take_while(|(a, b)| a == b).count()];
+    fn cut(&self, draft: &Draft, retain: Retain) -> Zxid {
+        let prefix = |member: &Member| {
+            let find = || leak(stable_prefix(&member.process, &member.inbox.all));
+            self.cache.prefixes.get(member.key(0), find).as_slice()
+        };
+        let mut shared = prefix(&draft.members[0]);
+        for member in &draft.members()[1..] {
+            if shared.is_empty() {
+                return Zxid::ZERO;
+            }
+            let same = shared
+                .iter()
+                .zip(prefix(member))
+                .take_while(|(a, b)| a == b);
+            shared = &shared[..same.count()];
         }
         // Trim the proposal of a membership change only together with its activation.
         let is_change = |entry: &Entry<u8>| transaction::is_change(entry.txn);
@@ -257,103 +241,100 @@ impl Quotient<'_> {
         last.map_or(Zxid::ZERO, |entry| entry.zxid)
     }
 
-    /// Summarizes a node, assuming that all transactions up to `cut` are trimmed.
-    fn summary(self, node: Interned<Node>, cut: Zxid) -> &'static NodeSummary {
-        self.cache.summary.get(key(node, cut.0), || {
-            let (seen, promised) = (Cell::new(0), Cell::new(0));
-            let add = |all: &Cell<u64>, epoch: Epoch| {
-                all.update(|all| all | 1 << epoch.0);
-                epoch
-            };
-            let note = Renumbering {
-                cut,
-                epoch: |epoch| add(&seen, epoch),
-                promised: |epoch| add(&promised, epoch),
-            };
-            note.process(&node.process);
-            for envelope in &node.inbox {
-                note.message(&envelope.message);
-            }
-            let pairs = storages(&node.process)
-                .map(|storage| (storage.current_epoch, storage.accepted_epoch));
-            Box::leak(Box::new(NodeSummary {
-                epochs: seen.get(),
-                promised: promised.get(),
-                later: pairs
-                    .filter(|(current, accepted)| accepted > current)
-                    .collect(),
-                stable_prefix: stable_prefix(&node),
-            }))
+    /// Returns the epochs of a server, assuming that all transactions up to `cut` are trimmed.
+    fn process_epochs(&self, process: Interned<CachedProcess>, cut: Zxid) -> &'static EpochUse {
+        self.cache.epochs.get(key(process, cut.0), || {
+            let pairs = storages(&process).map(|it| (it.current_epoch, it.accepted_epoch));
+            let later = pairs.filter(|(current, accepted)| accepted > current);
+            leak(EpochUse {
+                later: later.collect(),
+                ..epoch_use(cut, &|note| _ = note.process(&process))
+            })
         })
     }
 
-    /// Clears the fields and messages of every node that no later step depends on.
-    pub fn without_dead_fields(self, mut world: World) -> World {
-        for node in &mut world.nodes {
-            *node = self.cache.plain.get(key(*node, 0), || {
-                let mut process = node.process.without_dead_fields();
-                // A leader responds to every server, whether or not that server is in its active
-                // set.
-                if let Some(Role::Leading(leader)) = process.role_mut() {
-                    let all = (1..=self.environment.size()).map(ServerId);
-                    leader.active = all.filter(|id| *id != node.id).collect();
-                }
-                let mut inbox = node.inbox.clone();
-                inbox.retain(|envelope| !matches!(envelope.message, Message::FollowerInfo(_)));
-                self.intern(node.id, process, inbox)
-            });
-        }
-        world
+    fn message_epochs(&self, envelope: Interned<Envelope>, cut: Zxid) -> &'static EpochUse {
+        let find = || leak(epoch_use(cut, &|note| _ = note.message(&envelope.message)));
+        self.cache.epochs.get(key(envelope, cut.0), find)
     }
 
-    /// Sets the active learners of a leader to `learner` only, or to none.
-    pub fn set_active_learner(self, node: &mut Interned<Node>, learner: Option<ServerId>) {
-        let by = fingerprint(&("active learner", learner));
-        *node = self.cache.nodes.get(key(*node, by), || {
-            let mut process = node.process.process.clone();
+    fn inbox_epochs(&self, inbox: Interned<MessageSet>, cut: Zxid) -> &'static EpochUse {
+        self.cache.epochs.get(key(inbox, cut.0), || {
+            let mut all = EpochUse::default();
+            for one in inbox.all.iter().map(|one| self.message_epochs(*one, cut)) {
+                all.epochs |= one.epochs;
+                all.promised |= one.promised;
+            }
+            leak(all)
+        })
+    }
+
+    /// Returns the epochs other than promises that the handlers can read in a step, as a bit mask.
+    pub(super) fn epochs_of_step(&self, process: Interned<CachedProcess>, action: Action) -> u64 {
+        let own = self.process_epochs(process, Zxid::ZERO).epochs;
+        match action {
+            Action::Deliver(envelope) => own | self.message_epochs(envelope, Zxid::ZERO).epochs,
+            _ => own,
+        }
+    }
+
+    /// Returns a leader whose only active learner is `learner`, or that has none.
+    pub(super) fn with_active_learner(
+        &self,
+        process: Interned<CachedProcess>,
+        learner: Option<ServerId>,
+    ) -> Interned<CachedProcess> {
+        let by = Change::ActiveLearner.with(learner.map_or(0, |id| id.0.into()));
+        self.changed_process(process, by, &|process| {
+            let mut process = process.clone();
             if let Some(Role::Leading(leader)) = process.role_mut() {
                 leader.active = learner.into_iter().collect();
             }
-            self.intern(node.id, process, node.inbox.clone())
-        });
+            process
+        })
     }
 
-    /// Replaces the accepted epoch of a server with `epoch`.
-    pub fn set_accepted_epoch(self, node: &mut Interned<Node>, epoch: Epoch) {
-        let to = Renumbering {
-            cut: Zxid::ZERO,
-            epoch: |known| known,
-            promised: |_| epoch,
-        };
-        let mut process = to.process(&node.process).without_dead_fields();
-        if let Some(Role::Looking(election)) = process.role_mut() {
-            election.round = Round::default(); // The oracle does not use rounds.
-        }
-        *node = self.intern(node.id, process, node.inbox.clone());
-    }
-
-    /// Interns a node, after sorting its inbox and removing duplicates.
-    pub fn intern(self, id: ServerId, mut process: Process, mut inbox: Inbox) -> Interned<Node> {
-        inbox.sort_by_key(|envelope| envelope.order());
-        inbox.dedup();
-        // Merge equal consecutive saves. Otherwise, promises for epochs that never start would
-        // accumulate without limit on a slow disk.
-        for index in (1..process.unsaved.len()).rev() {
-            if process.unsaved[index] == process.unsaved[index - 1] {
-                process.unsaved.remove(index);
-                if let Some(state) = &mut process.state {
-                    state.pending.remove(index);
-                }
+    /// Returns a server whose accepted epoch is replaced with `epoch`.
+    pub fn with_accepted_epoch(
+        &self,
+        process: Interned<CachedProcess>,
+        epoch: Epoch,
+    ) -> Interned<CachedProcess> {
+        self.changed_process(process, Change::AcceptedEpoch.with(epoch.0), &|process| {
+            let to = Renumbering {
+                cut: Zxid::ZERO,
+                epoch: |known| known,
+                promised: |_| epoch,
+            };
+            let mut process = to.process(process).without_dead_fields();
+            if let Some(Role::Looking(election)) = process.role_mut() {
+                election.round = Round::default(); // The oracle does not use rounds.
             }
-        }
-        let process = self.environment.intern_process(process);
-        self.environment.intern_node(id, process, inbox)
+            process
+        })
     }
 }
 
-/// Returns the cache key for a change of a node. `by` identifies the change.
-pub fn key(node: Interned<Node>, by: u64) -> u64 {
-    mix(by, node.number().into())
+/// A renumbering that changes no epoch and records the epochs that it visits.
+type Recorder<'a> = Renumbering<&'a dyn Fn(Epoch) -> Epoch, &'a dyn Fn(Epoch) -> Epoch>;
+
+/// Returns the epochs after `cut` in the value that `renumber` passes to its argument.
+fn epoch_use(cut: Zxid, renumber: &dyn Fn(Recorder<'_>)) -> EpochUse {
+    let (epochs, promised) = (Cell::new(0), Cell::new(0));
+    let add = |all: &Cell<u64>, epoch: Epoch| {
+        all.update(|all| all | 1 << epoch.0);
+        epoch
+    };
+    renumber(Renumbering {
+        cut,
+        epoch: &|epoch| add(&epochs, epoch),
+        promised: &|epoch| add(&promised, epoch),
+    });
+    EpochUse {
+        epochs: epochs.get(),
+        promised: promised.get(),
+        later: Vec::new(),
+    }
 }
 
 /// Returns the renumbering that maps all epochs through `epoch` and trims nothing.

@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use crate::zab::state::{Node, Process, Writes};
+use crate::zab::state::{Inbox, Process, Writes};
 use smallvec::SmallVec;
 use types::Zxid;
 use zab::{Difference, Entry, Message, Role, Stage, State, Storage};
@@ -13,13 +13,12 @@ pub type StablePrefix = SmallVec<[Entry<u8>; 4]>;
 
 /// Returns the longest prefix that is shared by the server's histories (in memory, pending and on
 /// disk) and by every history that a message in flight could give it.
-pub fn stable_prefix(node: &Node) -> StablePrefix {
-    let process = &node.process;
+pub fn stable_prefix(process: &Process, inbox: &Inbox) -> StablePrefix {
     let mut prefix: StablePrefix = whole(&process.disk).cloned().collect();
     for storage in storages(process) {
         keep_shared(&mut prefix, whole(storage));
     }
-    for envelope in &node.inbox {
+    for envelope in inbox {
         match &envelope.message {
             Message::Sync(sync) => keep_surviving(&mut prefix, &sync.step),
             Message::AckEpoch(report) => report

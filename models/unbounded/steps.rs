@@ -2,55 +2,44 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::action::{Action, RoleLoss};
+use super::action::{Action, RoleLoss, discovers};
 use super::bounds::RECONFIG_WRITE;
-use super::model::{SearchCache, Unbounded, discovers};
+use super::cache::{CheckedStep, Quotient, leak};
+use super::draft::{Draft, Member, MessageSet, id_at, index_of, key};
 use crate::zab::model;
-use crate::zab::state::{Budget, Envelope, World};
-use search::intern::Interned;
+use crate::zab::node::{RemainingFaults, peer};
+use crate::zab::state::{Budget, CachedProcess, Envelope, LocalStep, RemoteEffect};
+use search::intern::{Interned, mix};
 use types::{Epoch, ServerId};
 use zab::Message;
 
-/// Executes the actions of one model with the caches of one search.
-#[derive(Clone, Copy)]
-pub struct Steps<'a> {
-    model: &'a Unbounded,
-    memory: &'a SearchCache,
-}
-
-impl Unbounded {
-    /// Returns the executor of this model's actions.
-    pub(crate) fn steps<'a>(&'a self, memory: &'a SearchCache) -> Steps<'a> {
-        Steps {
-            model: self,
-            memory,
-        }
-    }
-}
-
-impl Steps<'_> {
-    /// Returns the state after an action and before normalization, or `None` if the action has no
-    /// effect.
-    pub fn take(self, world: &World, action: Action) -> Option<World> {
-        let Self { model, memory } = self;
+impl Quotient<'_> {
+    /// Applies an action without normalizing the result. Returns `None` if the action has no
+    /// effect; the draft is then meaningless.
+    pub fn take(&self, draft: &mut Draft, action: Action) -> Option<()> {
         match action {
-            Action::Step(action) => self.step(world, action),
+            Action::Step(action) => self.step(draft, action),
             Action::Join { lost, by } => {
-                let looking = self.without_role(world, lost);
-                if model.bounds.sorts_by_epoch()
-                    && model.active_epochs(world).awaits_promises(by.src)
-                {
-                    self.promise_received(&looking, by.src, by.dst)
+                let is_awaited =
+                    self.is_sorted && self.active_epochs(draft).awaits_promises(by.src);
+                self.end_role(draft, lost);
+                if is_awaited {
+                    self.receive_promise(draft, by.src, by.dst)
                 } else {
-                    self.joined(&looking, by)
+                    self.join(draft, by)
                 }
             }
-            Action::Restart(crash) => Some(self.without_role(world, Some(crash))),
+            Action::Restart(crash) => {
+                self.end_role(draft, Some(crash));
+                Some(())
+            }
             Action::StepDown([one, other]) => {
-                let next = self.without_role(world, one.1);
-                let mut next = self.without_role(&next, other.1.filter(|_| other != one));
-                next.budget.timeouts = 0;
-                Some(next)
+                self.end_role(draft, one.1);
+                if other.0 != one.0 {
+                    self.end_role(draft, other.1);
+                }
+                draft.budget.timeouts = 0;
+                Some(())
             }
             Action::BeginEpoch {
                 server,
@@ -58,108 +47,211 @@ impl Steps<'_> {
                 apart,
                 first,
             } => {
-                let (quotient, mut world) = (model.quotient(memory), world.clone());
-                world.budget = Budget::of(&model.environment.bounds);
+                draft.budget = Budget::of(&self.environment.bounds);
                 if apart {
-                    world = quotient.with_gap_at(&world, Epoch(accepted.0 + 1));
+                    self.open_gap(draft, Epoch(accepted.0 + 1));
                 }
                 if let Some(first) = first {
-                    let proposed = self.proposed(&world, server, accepted)?;
-                    self.promise_received(&model.send_all(memory, proposed), server, first)
-                } else if model.is_quorum_alone(&world, server, None) {
+                    self.propose(draft, server, accepted)?;
+                    self.send_all(draft);
+                    self.receive_promise(draft, server, first)
+                } else if self.is_quorum_alone(draft.server(server), server, None) {
                     // The server promised `accepted` to another leader, whose epoch never started.
-                    quotient.set_accepted_epoch(world.node_mut(server), accepted);
-                    self.proposed(&world, server, accepted)
+                    let process = &mut draft.members[index_of(server)].process;
+                    *process = self.with_accepted_epoch(*process, accepted);
+                    self.propose(draft, server, accepted)
                 } else {
-                    self.failed_proposal(&world, server, accepted)
+                    self.fail_proposal(draft, server, accepted)
                 }
             }
             Action::Reconfigure(server) => {
-                let mut world = world.clone();
-                world.budget.writes = model.environment.bounds.writes - (RECONFIG_WRITE - 1);
-                self.step(&world, model::Action::Write(server))
+                draft.budget.writes = self.environment.bounds.writes - (RECONFIG_WRITE - 1);
+                self.step(draft, model::Action::Write(server))
             }
             Action::Compact { server, waits_for } => {
-                let (quotient, mut world) = (model.quotient(memory), world.clone());
-                quotient.set_active_learner(world.node_mut(server), waits_for);
-                self.step(&world, model::Action::Snapshot(server))
+                let process = &mut draft.members[index_of(server)].process;
+                *process = self.with_active_learner(*process, waits_for);
+                self.step(draft, model::Action::Snapshot(server))
             }
         }
     }
 
     /// Applies the crash or timeout `lost`, and restarts a crashed server, so that the server is
-    /// LOOKING.
-    pub fn without_role(self, world: &World, lost: RoleLoss) -> World {
-        let mut after = lost.and_then(|lost| self.step(world, lost));
-        if let Some(model::Action::Crash { server, .. }) = lost {
-            after = after.and_then(|down| self.step(&down, model::Action::Restart(server)));
+    /// LOOKING. Changes nothing if the server cannot restart.
+    pub fn end_role(&self, draft: &mut Draft, lost: RoleLoss) {
+        match lost {
+            Some(crash @ model::Action::Crash { server, .. }) => {
+                let before = *draft;
+                self.step(draft, crash);
+                if self.step(draft, model::Action::Restart(server)).is_none() {
+                    draft.restore(&before);
+                }
+            }
+            Some(timeout) => _ = self.step(draft, timeout),
+            None => {}
         }
-        after.unwrap_or_else(|| world.clone())
     }
 
     /// Makes a LOOKING server propose the epoch after `accepted` and flush its own promise.
-    fn proposed(self, looking: &World, server: ServerId, accepted: Epoch) -> Option<World> {
-        let (quotient, leader) = (self.model.quotient(self.memory), server);
-        let mut world = self.step(looking, model::Action::Elect { server, leader })?;
-        for follower in world.ids().filter(|id| *id != server) {
-            if !discovers(&world.server(server)) {
+    fn propose(&self, draft: &mut Draft, server: ServerId, accepted: Epoch) -> Option<()> {
+        let leader = server;
+        self.step(draft, model::Action::Elect { server, leader })?;
+        for follower in draft.ids().filter(|id| *id != server) {
+            if !discovers(&draft.server(server)) {
                 break;
             }
-            let info = model::Action::Deliver(quotient.follower_info(follower, server, accepted));
-            world = self.step(&world, info).unwrap_or(world);
+            let info = self.follower_info(follower, server, accepted);
+            self.step(draft, model::Action::Deliver(info));
         }
-        Some(self.flushed(world, server))
+        self.flush(draft, server);
+        Some(())
     }
 
     /// Makes a server propose an epoch that receives no promise, and then step down. Returns `None`
     /// if only its own promise changed, which is always true for the unmodified protocol.
-    fn failed_proposal(self, looking: &World, server: ServerId, accepted: Epoch) -> Option<World> {
-        let before = self.flushed(looking.clone(), server).server(server).mark;
-        let proposed = self.proposed(looking, server, accepted)?;
-        let after = proposed.server(server).mark;
+    fn fail_proposal(&self, draft: &mut Draft, server: ServerId, accepted: Epoch) -> Option<()> {
+        let mut flushed = *draft;
+        self.flush(&mut flushed, server);
+        self.propose(draft, server, accepted)?;
+        let (before, after) = (flushed.server(server).mark, draft.server(server).mark);
         let is_promise =
             (before.current_epoch, before.last_zxid) == (after.current_epoch, after.last_zxid);
-        (!is_promise).then(|| self.without_role(&proposed, Some(model::Action::Timeout(server))))
+        (!is_promise).then(|| self.end_role(draft, Some(model::Action::Timeout(server))))
     }
 
     /// Makes a LOOKING server follow the sender of a NewEpoch message and receive it. A new promise
     /// is flushed in the same step, because it has no effect until it is durable.
-    fn joined(self, looking: &World, by: Interned<Envelope>) -> Option<World> {
+    fn join(&self, draft: &mut Draft, by: Interned<Envelope>) -> Option<()> {
         let (server, leader) = (by.dst, by.src);
-        let follows = self.step(looking, model::Action::Elect { server, leader })?;
-        let mut next = self.step(&follows, model::Action::Deliver(by))?;
-        if by.message.epoch() > Some(looking.server(server).mark.accepted_epoch) {
-            next = self.flushed(next, server);
+        let is_promise = by.message.epoch() > Some(draft.server(server).mark.accepted_epoch);
+        self.step(draft, model::Action::Elect { server, leader })?;
+        self.step(draft, model::Action::Deliver(by))?;
+        if is_promise {
+            self.flush(draft, server);
         }
-        Some(next)
+        Some(())
     }
 
     /// Makes `first` promise the epoch that `leader` proposes, and delivers that promise to the
     /// leader. Returns `None` if `first` does not promise.
-    fn promise_received(self, world: &World, leader: ServerId, first: ServerId) -> Option<World> {
-        let epoch = world.state(leader)?.leading()?.epoch()?;
-        let proposal = *world.node(first).inbox.iter().find(|envelope| {
+    fn receive_promise(&self, draft: &mut Draft, leader: ServerId, first: ServerId) -> Option<()> {
+        let epoch = draft.server(leader).state.as_ref()?.leading()?.epoch()?;
+        let inbox = |draft: &Draft, id| draft.members[index_of(id)].inbox.get().all.as_slice();
+        let proposal = *inbox(draft, first).iter().find(|envelope| {
             envelope.src == leader
                 && matches!(&envelope.message, Message::NewEpoch(new) if new.epoch == epoch)
         })?;
-        let promised = self.flushed(self.joined(world, proposal)?, first);
-        let promise = *promised.node(leader).inbox.iter().find(|envelope| {
-envelope.src == first && matches!(&envelope.message, Message::AckEpoch(ack) if ack.epoch == epoch && ack.promise)
-})?;
-        self.step(&promised, model::Action::Deliver(promise))
+        self.join(draft, proposal)?;
+        self.flush(draft, first);
+        let promise = *inbox(draft, leader).iter().find(|envelope| {
+            let Message::AckEpoch(ack) = &envelope.message else {
+                return false;
+            };
+            envelope.src == first && ack.epoch == epoch && ack.promise
+        })?;
+        self.step(draft, model::Action::Deliver(promise))
     }
 
     /// Flushes all pending saves of a server, which releases the messages that wait for them.
-    fn flushed(self, mut world: World, server: ServerId) -> World {
-        for _ in 0..world.server(server).unsaved.len() {
-            let next = self.step(&world, model::Action::Flush(server));
-            world = next.expect("the server has a pending save");
+    fn flush(&self, draft: &mut Draft, server: ServerId) {
+        for _ in 0..draft.server(server).unsaved.len() {
+            let flushed = self.step(draft, model::Action::Flush(server));
+            flushed.expect("the server has a pending save");
         }
-        world
     }
 
-    fn step(self, world: &World, step: model::Action) -> Option<World> {
-        let environment = &self.model.environment;
-        environment.successor(&self.memory.steps, world, step)
+    /// Takes one step of the bounded model. Returns `None` if it changes nothing.
+    pub(super) fn step(&self, draft: &mut Draft, action: model::Action) -> Option<()> {
+        let checked = self.checked_step(draft.server(action.server()), &draft.budget, action);
+        draft.broken = draft.broken.or(checked.broken);
+        self.apply(draft, checked.step?).then_some(())
+    }
+
+    /// Returns the result of an action on a server. Checks the assumptions about this step when it
+    /// is computed.
+    pub(super) fn checked_step(
+        &self,
+        process: Interned<CachedProcess>,
+        budget: &Budget,
+        action: model::Action,
+    ) -> &'static CheckedStep {
+        let (environment, server) = (self.environment, action.server());
+        let key = key(process, action.key(server, budget));
+        self.cache.steps.get(key, || {
+            let step = environment.known_step(server, process, budget, action);
+            let epochs = || self.epochs_of_step(process, action);
+            let broken = self
+                .assumptions
+                .check_step(environment, process, budget, action, &epochs);
+            leak(CheckedStep { step, broken })
+        })
+    }
+
+    /// Applies a step to its server, to the network and to the record. Returns whether it changed
+    /// any of them.
+    pub(super) fn apply(&self, draft: &mut Draft, step: &LocalStep) -> bool {
+        let (index, record) = (index_of(step.server), draft.record);
+        if step.updates_record {
+            let (memory, server) = (&self.cache.bounded, |id| draft.server(id));
+            draft.record = self.environment.record_after(memory, record, &server, step);
+        }
+        let mut has_changed = draft.record != record || draft.members[index].process != step.after;
+        draft.members[index].process = step.after;
+        if self.bounds.election {
+            return has_changed; // Every message is in flight from the start.
+        }
+        if step.view_changes && draft.members[index].inbox.senders != 0 {
+            draft.members[index].inbox = self.without_obsolete(draft, index);
+        }
+        for remote in step.remote_effects.as_slice() {
+            let to = &draft.members[index_of(remote.to)];
+            if to.inbox.has_sender(index) || !remote.effect.sent.is_empty() {
+                has_changed |= self.receive(draft, remote);
+            }
+        }
+        has_changed
+    }
+
+    /// Returns the inbox of a server without the messages that have become obsolete.
+    fn without_obsolete(&self, draft: &Draft, index: usize) -> Interned<MessageSet> {
+        let member = draft.members[index];
+        let mut senders = index as u64;
+        for other in 0..draft.size {
+            if member.inbox.has_sender(other) {
+                senders = mix(draft.members[other].process.sender_hash, senders);
+            }
+        }
+        self.cache.received.get(member.key(senders), || {
+            let (to, server) = (peer(id_at(index), &member.process), |id| draft.server(id));
+            self.changed_inbox(member.inbox, &mut |inbox| {
+                self.environment
+                    .drop_obsolete(&to, inbox, &server, self.faults());
+            })
+        })
+    }
+
+    /// Updates an inbox after a step of another server. Returns whether the inbox changed.
+    pub(super) fn receive(&self, draft: &mut Draft, remote: &RemoteEffect) -> bool {
+        let member = &mut draft.members[index_of(remote.to)];
+        let Member { process, inbox } = *member;
+        let flags = u64::from(remote.to.0) << 1 | u64::from(remote.changes_sender);
+        let by = u64::from(remote.number) << 16 | flags;
+        member.inbox = self.cache.received.get(member.key(by), || {
+            if remote.is_repetition(&inbox.all) {
+                return inbox;
+            }
+            self.changed_inbox(inbox, &mut |inbox| {
+                let to = peer(remote.to, &process);
+                self.environment
+                    .receive(&to, inbox, &remote.effect, self.faults());
+                // A leader responds to a FollowerInfo from every server without receiving one.
+                inbox.retain(|envelope| !matches!(envelope.message, Message::FollowerInfo(_)));
+            })
+        });
+        member.inbox != inbox
+    }
+
+    fn faults(&self) -> RemainingFaults {
+        RemainingFaults::of(Budget::of(&self.environment.bounds))
     }
 }

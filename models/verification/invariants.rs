@@ -25,10 +25,12 @@ mod lineage;
 mod progress;
 mod reconfiguration;
 mod record;
+mod reductions;
 mod synchronization;
 
 pub use diagnosis::LastStep;
 pub use record::Record;
+pub use reductions::REDUCTION_INVARIANTS;
 pub use synchronization::leaves_behind;
 
 use diagnosis::{entry, history, list, servers};
@@ -36,6 +38,7 @@ use election::*;
 use lineage::*;
 use progress::*;
 use reconfiguration::*;
+use reductions::*;
 use synchronization::*;
 use types::persistent::Vector;
 use types::{Epoch, ServerId, Zxid};
@@ -576,6 +579,7 @@ fn leader_established<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// empty disks, which excludes imported or foreign data.
 pub fn general<P: Recorded>() -> Vec<Invariant<P>> {
     let mut all = all();
+    all.retain(|invariant| !REDUCTION_INVARIANTS.contains(&invariant.id));
     all.retain(|invariant| {
         !["one_ensemble_serves", "member_never_rejected"].contains(&invariant.id)
     });
@@ -625,6 +629,8 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         member_never_rejected of Pair / member_missed_forgotten_epoch of Pair,
         activated_after_commit of Server / membership_activated of Server,
         reconfig_survives_leader of Ensemble / leader_dispensable of Server,
+        canonical_steps_match of Record / follower_delivered of Pair,
+        obsolete_ignored of Record / two_epochs_led of Record,
         one_leader_per_round of Ensemble / leader_supported of Ensemble,
         highest_vote_wins of Record / leader_elected of Pair,
     ]

@@ -86,6 +86,10 @@ mutants! {
         KeepOwnHistory,
         /// A follower accepts a proposal that does not directly follow its last transaction.
         GapAccepted,
+        /// A follower accepts a gap once the counter of its last transaction has reached 3.
+        LateGapAccepted,
+        /// A leader computes its new epoch in 16 bits, and reuses the last one that fits.
+        EpochSaturates,
         /// A follower delivers a proposal before it is committed.
         DeliverProposal,
         /// A follower numbers the proposals itself instead of using the leader's zxids.

@@ -6,9 +6,10 @@ use crate::transaction::Writes;
 use crate::{Mutant, torn};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use types::ServerId;
+use types::quorum::ServerSet;
+use types::{EpochId, ServerId};
 use zab::{DurableMark, Election, Follower, Leader, Lineage, Message, Role, Stage, State};
-use zab::{StateSummary, Storage};
+use zab::{EpochRecord, StateSummary, Storage};
 
 /// One server and its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -146,6 +147,41 @@ impl Process {
                 Role::Leading(leader) if matches!(leader.stage, Stage::Broadcast(_)) => {
                     leader.own_summary = StateSummary::default();
                     leader.own_lineage = Lineage::default();
+                }
+                Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
+            }
+        }
+        process
+    }
+
+    /// Returns a copy whose dead fields have values that a real server could have kept. This is the
+    /// inverse of [`Self::without_dead_fields`].
+    pub fn with_dead_fields(&self) -> Self {
+        let fill = |storage: &mut Storage<Writes>| {
+            let epoch = storage.current_epoch;
+            let recorded = storage.lineage.last().map(|record| record.epoch);
+            if storage.accepted_epoch > epoch && recorded.unwrap_or_default() < epoch {
+                storage.lineage = storage.lineage.begin(EpochRecord {
+                    epoch,
+                    id: EpochId::NONE,
+                    after: storage.history.last_zxid(),
+                    voters: ServerSet::EMPTY,
+                });
+            }
+        };
+        let mut process = self.clone();
+        process.saves_mut().for_each(fill);
+        if let Some(state) = &mut process.state {
+            fill(&mut state.storage);
+            let summary = state.storage.summary();
+            match &mut state.role {
+                Role::Following(follower) if follower.epoch == Some(summary.current_epoch) => {
+                    follower.leader_summary = summary;
+                    follower.promised = false;
+                }
+                Role::Leading(leader) if matches!(leader.stage, Stage::Broadcast(_)) => {
+                    leader.own_summary = summary;
+                    leader.own_lineage = state.storage.known_lineage();
                 }
                 Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
             }

@@ -2,8 +2,9 @@
 //!
 //! The handlers only compare epochs with each other, and never read transactions far behind the end
 //! of a history. A state therefore behaves like its renumbered copy, provided that the renumbering
-//! preserves the order of all epochs and zxids and is applied to all of them. A test compares the
-//! steps of both states.
+//! preserves the order of all epochs and zxids and is applied to all of them. The unbounded model
+//! checks this for each of its steps: it restores large numbers and a [`Prefix`], and runs the
+//! handlers again.
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
@@ -11,7 +12,8 @@ use crate::invariants::Record;
 use crate::{Process, Writes, transaction};
 use std::sync::Arc;
 use types::persistent::Vector;
-use types::{Epoch, Zxid};
+use types::quorum::ServerSet;
+use types::{Epoch, EpochId, Zxid};
 use zab::lineage::Reason;
 use zab::{
     Difference, Divergence, Entry, EpochRecord, History, Leader, Lineage, Message, PeerState, Role,
@@ -30,32 +32,63 @@ pub struct Renumbering<F, G> {
     pub promised: G,
 }
 
+/// Committed transactions that are inserted before all others. This is the inverse of
+/// [`Renumbering::cut`]: the zxid zero becomes `last`, and the counters of its epoch continue there.
+#[derive(Clone, Copy, Debug)]
+pub struct Prefix {
+    /// The zxid of the last inserted transaction. Its epoch is already renumbered.
+    pub last: Zxid,
+    /// The number of inserted transactions that a log retains, at most the counter of `last`. The
+    /// others exist only in the snapshot.
+    pub retained: u32,
+}
+
 /// A [`Renumbering`] that is not generic, so that its methods are compiled once.
-type Erased<'a> = Renumbering<&'a dyn Fn(Epoch) -> Epoch, &'a dyn Fn(Epoch) -> Epoch>;
+struct Erased<'a> {
+    cut: Zxid,
+    epoch: &'a dyn Fn(Epoch) -> Epoch,
+    promised: &'a dyn Fn(Epoch) -> Epoch,
+    prefix: Option<Prefix>,
+}
 
 impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Renumbering<F, G> {
     /// Returns a renumbered copy of a server.
     pub fn process(&self, process: &Process) -> Process {
-        self.erased().renumber_process(process.clone())
+        self.extended_process(process, None)
     }
 
     /// Returns a renumbered copy of a message. Returns `None` if the message carries a transaction
     /// of the removed prefix, which its recipient has.
     pub fn message(&self, message: &Message<Writes>) -> Option<Message<Writes>> {
-        self.erased().renumber_message(message.clone())
+        self.extended_message(message, None)
+    }
+
+    /// Like [`Self::process`], but also inserts `prefix` into the histories.
+    pub fn extended_process(&self, process: &Process, prefix: Option<Prefix>) -> Process {
+        self.erased(prefix).renumber_process(process.clone())
+    }
+
+    /// Like [`Self::message`], but for servers whose histories start with `prefix`.
+    pub fn extended_message(
+        &self,
+        message: &Message<Writes>,
+        prefix: Option<Prefix>,
+    ) -> Option<Message<Writes>> {
+        self.erased(prefix).renumber_message(message.clone())
     }
 
     /// Returns a renumbered copy of the record that keeps only the epochs for which `known` is
     /// true. The other epochs can no longer affect an invariant.
     pub fn record(&self, record: &Record<u8>, known: impl Fn(Epoch) -> bool) -> Record<u8> {
-        self.erased().renumber_record(record.clone(), &known)
+        self.erased(None).renumber_record(record.clone(), &known)
     }
 
-    fn erased(&self) -> Erased<'_> {
-        Renumbering {
+    fn erased(&self, prefix: Option<Prefix>) -> Erased<'_> {
+        Erased {
             cut: self.cut,
             epoch: &self.epoch,
             promised: &self.promised,
+            prefix,
         }
     }
 }
@@ -98,11 +131,11 @@ impl Erased<'_> {
             Message::Sync(m) => {
                 self.epoch(&mut m.epoch);
                 self.difference(&mut m.step);
-                self.lineage(&mut m.lineage);
+                self.lineage(&mut m.lineage, Zxid::ZERO);
             }
             Message::NewLeader(m) => {
+                self.lineage(&mut m.lineage, m.last_zxid);
                 self.position(&mut m.epoch, &mut m.last_zxid);
-                self.lineage(&mut m.lineage);
             }
             Message::Propose(m) => {
                 self.position(&mut m.epoch, &mut m.after);
@@ -192,7 +225,7 @@ impl Erased<'_> {
     fn storage(&self, storage: &mut Storage<Writes>) {
         self.promised(&mut storage.accepted_epoch);
         self.epoch(&mut storage.current_epoch);
-        self.lineage(&mut storage.lineage);
+        self.lineage(&mut storage.lineage, storage.history.last_zxid());
         storage.history = self.history(&storage.history);
     }
 
@@ -200,8 +233,17 @@ impl Erased<'_> {
         let entries = || history.entries().iter();
         let later = entries().filter(|entry| entry.zxid > history.snapshot().zxid);
         let snapshot = self.snapshot(history.snapshot(), later);
-        let entries: Vector<_> = entries().filter_map(|entry| self.entry(entry)).collect();
-        let start = self.new_zxid(history.start());
+        let mut entries: Vector<_> = entries().filter_map(|entry| self.entry(entry)).collect();
+        let mut start = self.new_zxid(history.start());
+        if let Some(prefix) = self.prefix.filter(|_| history.start() == Zxid::ZERO) {
+            let (zxids, later) = (start.0 - u64::from(prefix.retained)..start.0, entries);
+            start = Zxid(zxids.start);
+            let retained = zxids.map(|previous| Entry {
+                zxid: Zxid(previous + 1),
+                txn: 1,
+            });
+            entries = retained.chain(later.iter().cloned()).collect();
+        }
         History::from_parts(start, entries.clone(), Arc::clone(&snapshot)).unwrap_or_else(|| {
             // Only a mutant creates such a history, for example with a duplicate entry.
             let mut history = History::from_snapshot(snapshot);
@@ -251,8 +293,9 @@ impl Erased<'_> {
         }
     }
 
-    /// Renumbers a server's own lineage, which includes its current epoch.
-    fn lineage(&self, lineage: &mut Lineage) {
+    /// Renumbers a server's own lineage, which includes its current epoch. `last` is the end of its
+    /// history, and must not be renumbered yet.
+    fn lineage(&self, lineage: &mut Lineage, last: Zxid) {
         let records = lineage.records();
         let renumbered = records.iter().enumerate().filter_map(|(index, record)| {
             let after = self.new_zxid(record.after);
@@ -264,14 +307,35 @@ impl Erased<'_> {
                 ..*record
             })
         });
-        *lineage = Lineage::of(renumbered.collect());
+        let mut renumbered: Vec<_> = renumbered.collect();
+        // A lineage that describes the whole history also describes the inserted transactions.
+        let is_whole = records.first().map_or(last, |first| first.after) == Zxid::ZERO;
+        if let Some(prefix) = self.prefix.filter(|_| is_whole) {
+            let (epoch, after) = (prefix.last.epoch(), Zxid::ZERO);
+            match renumbered.first_mut() {
+                Some(first) if first.epoch == epoch => first.after = after,
+                _ => {
+                    let (id, voters) = (EpochId::NONE, ServerSet::EMPTY);
+                    renumbered.insert(
+                        0,
+                        EpochRecord {
+                            epoch,
+                            id,
+                            after,
+                            voters,
+                        },
+                    );
+                }
+            }
+        }
+        *lineage = Lineage::of(renumbered);
     }
 
     /// Renumbers the lineage that a server reports for a history that ends at `last`. That zxid
     /// must not be renumbered yet.
     fn known_lineage(&self, lineage: &mut Lineage, last: Zxid) {
         let mut known = lineage.up_to(last);
-        self.lineage(&mut known);
+        self.lineage(&mut known, last);
         *lineage = known.up_to(self.new_zxid(last));
     }
 
@@ -289,7 +353,10 @@ impl Erased<'_> {
 
     fn vote(&self, vote: &mut Vote) {
         self.position(&mut vote.current_epoch, &mut vote.last_zxid);
-        self.zxid(&mut vote.change);
+        // Zero means that the history has no membership change.
+        if vote.change != Zxid::ZERO {
+            self.zxid(&mut vote.change);
+        }
     }
 
     fn summary(&self, summary: &mut StateSummary) {
@@ -329,14 +396,18 @@ impl Erased<'_> {
         *zxid = self.new_zxid(*zxid);
     }
 
-    /// Returns the new value of a zxid. Every zxid in the removed prefix becomes zero.
+    /// Returns the new value of a zxid. Every zxid in the removed prefix becomes zero, or the end of
+    /// the inserted prefix.
     fn new_zxid(&self, zxid: Zxid) -> Zxid {
-        let renumbered = |removed| Zxid::new((self.epoch)(zxid.epoch()), zxid.counter() - removed);
-        match zxid {
-            Zxid(u64::MAX) => zxid, // A sentinel, not a transaction.
-            _ if zxid <= self.cut => Zxid::ZERO,
-            _ if zxid.epoch() == self.cut.epoch() => renumbered(self.cut.counter()),
-            _ => renumbered(0),
+        let inserted = self.prefix.map_or(Zxid::ZERO, |prefix| prefix.last);
+        if zxid == Zxid(u64::MAX) {
+            return zxid; // A sentinel, not a transaction.
+        } else if zxid <= self.cut {
+            return inserted;
         }
+        let within = |epoch, last: Zxid| u32::from(last.epoch() == epoch) * last.counter();
+        let epoch = (self.epoch)(zxid.epoch());
+        let counter = zxid.counter() - within(zxid.epoch(), self.cut) + within(epoch, inserted);
+        Zxid::new(epoch, counter)
     }
 }

@@ -57,6 +57,7 @@ pub enum Action {
 
 impl Action {
     /// Returns the server that takes the step. Panics for an outage.
+    #[inline]
     pub fn server(self) -> ServerId {
         match self {
             Self::Deliver(envelope) => envelope.dst,
@@ -106,7 +107,8 @@ impl Action {
     }
 
     /// Returns a cache key. The key and the state of the server determine the effect of the action.
-    pub(super) fn key(self, server: ServerId, budget: &Budget) -> u64 {
+    #[inline]
+    pub(crate) fn key(self, server: ServerId, budget: &Budget) -> u64 {
         // The key includes the server id, because the state of a server that is down does not
         // identify it.
         let key =

@@ -102,7 +102,7 @@ impl Environment {
     }
 
     /// Appends the enabled actions of one server, except message deliveries.
-    fn local_actions(
+    pub(crate) fn local_actions(
         &self,
         server: ServerId,
         process: &Process,

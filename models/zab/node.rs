@@ -181,7 +181,7 @@ impl Environment {
         for remote in &step.remote_effects {
             let slot = usize::from(remote.to.0) - 1;
             let node = world.nodes[slot];
-            if !remote.is_repetition(&node) {
+            if !remote.is_repetition(&node.inbox) {
                 let (key, remote) = (Key::Effect(remote.number).of(node, rules), Some(remote));
                 all.push(Edit { slot, key, remote });
             }
@@ -227,10 +227,21 @@ impl Environment {
         effect: &Effect,
         rules: RemainingFaults,
     ) -> Interned<Node> {
-        let Effect { from, sent } = effect;
-        let to = peer(node.id, &node.process);
-        let is_obsolete = |envelope: &Envelope| self.is_obsolete(rules, *from, &to, envelope);
         let mut inbox = Inbox::from_slice(&node.inbox);
+        self.receive(&peer(node.id, &node.process), &mut inbox, effect, rules);
+        self.intern_node(node.id, node.process, inbox)
+    }
+
+    /// Updates the inbox of the server `to` after a step of another server.
+    pub(crate) fn receive(
+        &self,
+        to: &Peer<'_, Writes>,
+        inbox: &mut Inbox,
+        effect: &Effect,
+        rules: RemainingFaults,
+    ) {
+        let Effect { from, sent } = effect;
+        let is_obsolete = |envelope: &Envelope| self.is_obsolete(rules, *from, to, envelope);
         inbox.retain(|envelope| envelope.src != from.id || !is_obsolete(envelope));
         for envelope in sent {
             let slot = inbox.binary_search_by_key(&envelope.order(), |e| e.order());
@@ -240,8 +251,7 @@ impl Environment {
                 inbox.insert(slot, *envelope);
             }
         }
-        self.drop_superseded(rules, &to, &mut inbox);
-        self.intern_node(node.id, node.process, inbox)
+        self.drop_superseded(rules, to, inbox);
     }
 
     /// Returns the node with the server replaced by `process` and obsolete messages removed.
@@ -254,15 +264,27 @@ impl Environment {
         rules: RemainingFaults,
     ) -> Interned<Node> {
         let (to, mut inbox) = (peer(node.id, &process), Inbox::from_slice(&node.inbox));
-        inbox.retain(|envelope| {
-            let from = sender(envelope.src, world.server(envelope.src).get());
-            !self.is_obsolete(rules, from, &to, envelope)
-        });
-        self.drop_superseded(rules, &to, &mut inbox);
+        self.drop_obsolete(&to, &mut inbox, &|id| world.server(id), rules);
         self.intern_node(node.id, process, inbox)
     }
 
-    fn is_obsolete(
+    /// Removes the obsolete messages from the inbox of the server `to`. `server` returns a sender.
+    pub(crate) fn drop_obsolete(
+        &self,
+        to: &Peer<'_, Writes>,
+        inbox: &mut Inbox,
+        server: &dyn Fn(ServerId) -> Interned<CachedProcess>,
+        rules: RemainingFaults,
+    ) {
+        inbox.retain(|envelope| {
+            let from = sender(envelope.src, server(envelope.src).get());
+            !self.is_obsolete(rules, from, to, envelope)
+        });
+        self.drop_superseded(rules, to, inbox);
+    }
+
+    /// Returns whether this model drops a message as obsolete.
+    pub(crate) fn is_obsolete(
         &self,
         rules: RemainingFaults,
         from: Sender,
@@ -318,7 +340,7 @@ pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
 }
 
 /// Returns the view of a recipient that the obsolete-message rule needs.
-pub(super) fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
+pub(crate) fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
     Peer {
         id,
         durable: known.mark,

@@ -102,7 +102,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         let mut effects = step.remote_effects.iter();
         let is_void = step.after == world.server(step.server)
             && step.spends == 0
-            && effects.all(|remote| remote.is_repetition(&world.node(remote.to)));
+            && effects.all(|remote| remote.is_repetition(&world.node(remote.to).inbox));
         let budget = world.budget.without(step.spends);
         (!is_void || step.updates_record)
             .then(|| self.model.after_one(self.memory, world, step, budget))?

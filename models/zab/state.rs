@@ -55,6 +55,7 @@ impl From<Process> for CachedProcess {
 
 impl Deref for CachedProcess {
     type Target = Process;
+    #[inline]
     fn deref(&self) -> &Process {
         &self.process
     }
@@ -208,11 +209,13 @@ impl World {
     }
 
     /// Returns a server with the messages in flight to it.
+    #[inline]
     pub fn node(&self, id: ServerId) -> Interned<Node> {
         self.nodes[usize::from(id.0) - 1]
     }
 
     /// Returns a server and its disk.
+    #[inline]
     pub fn server(&self, id: ServerId) -> Interned<CachedProcess> {
         self.node(id).process
     }
@@ -256,9 +259,11 @@ impl HashSums {
     /// Computes the sums of a state.
     pub fn of(world: &World) -> Self {
         let mut sums = Self(SmallVec::from_slice(world.record.images()));
-        for node in &world.nodes {
-            for (sum, image) in sums.0.iter_mut().zip(node.images()) {
-                *sum = sum.wrapping_add(*image);
+        let all = sums.0.as_mut_slice();
+        for node in world.nodes.as_slice() {
+            let images = &node.images()[..all.len()];
+            for index in 0..all.len() {
+                all[index] = all[index].wrapping_add(images[index]);
             }
         }
         sums
@@ -352,12 +357,12 @@ pub struct RemoteEffect {
 }
 
 impl RemoteEffect {
-    /// Returns whether the step only repeats messages that are already in flight to `node`. Many
-    /// steps do.
+    /// Returns whether the step only repeats messages that are already in the recipient's `inbox`.
+    /// Many steps do.
     #[inline]
-    pub fn is_repetition(&self, node: &Node) -> bool {
+    pub fn is_repetition(&self, inbox: &[Interned<Envelope>]) -> bool {
         let mut sent = self.effect.get().sent.iter();
-        !self.changes_sender && sent.all(|envelope| node.inbox.contains(envelope))
+        !self.changes_sender && sent.all(|envelope| inbox.contains(envelope))
     }
 }
 
@@ -386,7 +391,7 @@ pub struct LocalStep {
     pub left_behind: bool,
     /// See [`Step::alone`].
     pub alone: Option<Entry<u8>>,
-    /// Whether a LOOKING server becomes a leader.
+    /// Whether a LOOKING server becomes a leader with the votes of other servers.
     pub is_elected: bool,
     /// Whether the step can change the ghost record.
     pub updates_record: bool,

@@ -9,7 +9,7 @@ use super::model::{Disks, Environment};
 use super::node::{Edit, NodeCache, RemainingFaults};
 use super::packed;
 use super::properties::EvaluationCache;
-use super::state::{Budget, HashSums, LocalStep, World};
+use super::state::{Budget, CachedProcess, HashSums, LocalStep, World};
 use search::collisions;
 use search::engine::{self, Expand, Successor, touch};
 use search::intern::Interned;
@@ -113,7 +113,7 @@ impl Environment {
             }
         }
         if step.updates_record {
-            next.record = self.record_after(memory, world, step);
+            next.record = self.record_after(memory, world.record, &|id| world.server(id), step);
         }
         next.budget = budget;
         (next != *world).then_some(next)
@@ -146,15 +146,16 @@ impl Environment {
         sums.seal(next.budget)
     }
 
-    /// Returns the ghost record after a step.
-    fn record_after(
+    /// Returns the ghost record after a step. `server` returns a server before the step.
+    pub(crate) fn record_after(
         &self,
         memory: &SuccessorCache,
-        world: &World,
+        old: Interned<Record<u8>>,
+        server: &dyn Fn(ServerId) -> Interned<CachedProcess>,
         step: &LocalStep,
     ) -> Interned<Record<u8>> {
         let find = || {
-            let mut record = world.record.get().clone();
+            let mut record = old.get().clone();
             let Some(state) = step.after.get().state.as_ref() else {
                 let alone = step.alone.iter().cloned();
                 record.alone.extend(alone.map(|entry| (step.server, entry)));
@@ -162,14 +163,14 @@ impl Environment {
             };
             record.sent_before_durable |= step.sent_before_durable;
             record.left_behind |= step.left_behind;
-            let others = |id| world.server(id).get().state.as_ref();
-            let before = world.server(step.server).get().state.as_ref();
+            let others = |id| server(id).get().state.as_ref();
+            let before = server(step.server).get().state.as_ref();
             record.observe(step.server, before, state, others);
             if let Some(before) = before.filter(|_| self.setting.strict_reconfig) {
                 record.observe_reconfiguration(before, state);
             }
-            if record == *world.record {
-                world.record
+            if record == *old {
+                old
             } else {
                 self.intern_record(record)
             }
@@ -177,7 +178,7 @@ impl Environment {
         if step.is_elected {
             return find(); // The result also depends on the other servers, so it is not cached.
         }
-        let key = u64::from(step.number) << 32 | u64::from(world.record.number());
+        let key = u64::from(step.number) << 32 | u64::from(old.number());
         memory.records.get(key, find)
     }
 }

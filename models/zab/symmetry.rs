@@ -8,12 +8,19 @@
 
 use super::state::{Envelope, World};
 use search::intern::{Images, fingerprint};
+use search::memo::Memo;
+use std::sync::OnceLock;
 use types::ServerId;
 use verification::symmetry::Rename;
 
 /// The permutations of server ids under which a model is symmetric. The first is the identity.
-#[derive(Clone, Debug)]
-pub struct Renamings(Vec<Vec<u8>>);
+pub struct Renamings {
+    all: Vec<Vec<u8>>,
+    /// For each permutation, the indexes of its compositions with all permutations.
+    products: Vec<OnceLock<Vec<usize>>>,
+    /// The images of an earlier value and an index into them, keyed by the hash at that index.
+    orbits: Memo<(&'static [u64], usize)>,
+}
 
 impl Renamings {
     /// Returns all permutations of the first `voters` of `size` servers, in lexicographic order.
@@ -29,25 +36,55 @@ impl Renamings {
         for names in &mut all {
             names.extend(voters + 1..=size);
         }
-        Self(all)
+        Self {
+            products: all.iter().map(|_| OnceLock::new()).collect(),
+            orbits: Memo::default(),
+            all,
+        }
     }
 
     /// Returns the number of permutations.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.all.len()
     }
 
     /// Maps `id` through permutation number `index`. An id outside the ensemble is unchanged.
     pub fn name(&self, index: usize, id: ServerId) -> ServerId {
-        let name = self.0[index].get(usize::from(id.0).wrapping_sub(1));
+        let name = self.all[index].get(usize::from(id.0).wrapping_sub(1));
         name.map_or(id, |name| ServerId(*name))
     }
 
-    /// Returns the hash of a value under each permutation.
+    /// Returns the hash of a value under each permutation. A renamed copy of an earlier value has
+    /// the same hashes in another order, so only one of them is renamed and hashed.
     pub fn images<T: Rename + std::hash::Hash>(&self, value: &T) -> Images {
-        (0..self.len())
-            .map(|index| fingerprint(&value.renamed(&|id| self.name(index, id))))
-            .collect()
+        let own = fingerprint(value);
+        if self.len() == 1 {
+            return smallvec::smallvec![own];
+        }
+        let kind = size_of::<T>() as u64; // Separates the types of values.
+        if let Some((earlier, first)) = self.orbits.find((own, kind)) {
+            return self.products(first).iter().map(|at| earlier[*at]).collect();
+        }
+        let image = |index| fingerprint(&value.renamed(&|id| self.name(index, id)));
+        let images = Vec::from_iter([own].into_iter().chain((1..self.len()).map(image)));
+        let images: &[u64] = images.leak();
+        for (index, image) in images.iter().enumerate().skip(1) {
+            self.orbits.get((*image, kind), || (images, index));
+        }
+        Images::from_slice(images)
+    }
+
+    /// Returns, for each permutation, the index of the one that results from applying it after
+    /// permutation number `first`.
+    fn products(&self, first: usize) -> &[usize] {
+        self.products[first].get_or_init(|| {
+            let product = |second| {
+                let names = self.all[first].iter();
+                let names = Vec::from_iter(names.map(|id| self.name(second, ServerId(*id)).0));
+                self.all.binary_search(&names).expect("a permutation")
+            };
+            (0..self.len()).map(product).collect()
+        })
     }
 
     /// Returns whether permutation number `index` maps `one` to `other`. Compares values, not
@@ -75,14 +112,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn renamed_copies_have_the_hashes_that_renaming_them_gives() {
+        let renamings = Renamings::of_voters(4, 4);
+        let first = Envelope {
+            src: ServerId(1),
+            dst: ServerId(3),
+            message: zab::Message::Ack(zab::Ack::new(types::Epoch(1), types::Zxid::ZERO)),
+        };
+        let copies = |value: &Envelope| -> Vec<_> {
+            let copy = |index| value.renamed(&|id| renamings.name(index, id));
+            (0..renamings.len()).map(copy).collect()
+        };
+        for copy in copies(&first) {
+            let expected: Images = copies(&copy).iter().map(fingerprint).collect();
+            assert_eq!(renamings.images(&copy), expected);
+        }
+    }
+
+    #[test]
     fn three_voters_have_six_renamings_and_observers_keep_their_names() {
         let renamings = Renamings::of_voters(3, 4);
         assert_eq!(renamings.len(), 6);
         assert_eq!(
-            renamings.0[0],
+            renamings.all[0],
             [1, 2, 3, 4],
             "the first permutation is the identity"
         );
-        assert!(renamings.0.iter().all(|names| names[3] == 4));
+        assert!(renamings.all.iter().all(|names| names[3] == 4));
     }
 }

@@ -28,7 +28,7 @@ impl Environment {
         self.known_step(server, world.server(server), &world.budget, action)
     }
 
-    pub(super) fn known_step(
+    pub(crate) fn known_step(
         &self,
         server: ServerId,
         before: Interned<CachedProcess>,
@@ -179,8 +179,9 @@ impl Environment {
         let (old, new) = (before.state.as_ref(), step.process.state.as_ref());
         let is_recorded = step.sent_before_durable || step.left_behind || changes_record(old, new);
         let updates_record = is_recorded && new.is_some() || step.alone.is_some();
-        let was_looking = matches!(before.role(), Some(Role::Looking(_)));
-        let is_elected = was_looking && new.is_some_and(State::is_leading);
+        let has_supporters = matches!(before.role(), Some(Role::Looking(election))
+            if election.supporters.iter().any(|id| id != server));
+        let is_elected = has_supporters && new.is_some_and(State::is_leading);
         let after = self.intern_process(step.process);
         let view_changes = !self
             .zab

@@ -325,7 +325,7 @@ fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// The mutants that a walk cannot detect. A walk has no disk faults and no spoofed messages. It
 /// does not check liveness, and it does not record the messages that a leader omits.
-const UNDETECTABLE: [Mutant; 34] = [
+const UNDETECTABLE: [Mutant; 36] = [
     Mutant::Unmodified,
     Mutant::DiskErrorIgnored,
     Mutant::DirectoryNotFlushed,
@@ -360,6 +360,9 @@ const UNDETECTABLE: [Mutant; 34] = [
     Mutant::ActivatedWhenProposed,
     Mutant::ElectedByOld,
     Mutant::JoinerNotAwaited,
+    // These need long histories or large epochs.
+    Mutant::LateGapAccepted,
+    Mutant::EpochSaturates,
     // This one needs flow control with small limits.
     Mutant::UnlimitedLearnerLog,
 ];

@@ -8,7 +8,7 @@
 
 use super::graph::{Event, Live, LiveState, Nodes, Stage, Transition};
 use super::suffix::{Enabled, Network, is_quiescent};
-use crate::unbounded::quotient;
+use crate::unbounded::{draft, quotient};
 use crate::zab::model::Action;
 use crate::zab::state::{Node, Process, World};
 use search::fair::Step;
@@ -61,7 +61,7 @@ impl Live<'_> {
         let mut steps = Vec::new();
         self.model.environment.actions_of_servers(world, &mut steps);
         steps.retain(|step| match *step {
-            Action::Write(server) => self.model.can_write(world, server),
+            Action::Write(server) => self.model.bounds.can_write(&world.server(server)),
             Action::Flush(_) => true,
             Action::Finalize(_) | Action::Timeout(_) | Action::Crash { .. } => faults,
             _ => false,
@@ -141,7 +141,7 @@ impl Live<'_> {
         name: (&str, u32),
         change: impl FnOnce(&Process) -> Process,
     ) -> Interned<Node> {
-        let key = quotient::key(node, fingerprint(&name));
+        let key = draft::key(node, fingerprint(&name));
         self.changed_nodes.get(key, || {
             let process = self.model.environment.intern_process(change(&node.process));
             self.node(node.id, process)

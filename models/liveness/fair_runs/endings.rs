@@ -28,18 +28,14 @@ impl Live<'_> {
     /// roles.
     pub fn last_faults(&self, nodes: &Nodes) -> Vec<Transition> {
         let (model, world) = (self.model, self.world(nodes));
-        let mut steps = Vec::new();
+        let (quotient, mut steps) = (model.quotient(&self.cache), Vec::new());
         model.environment.actions_of_servers(&world, &mut steps);
         let without_role = |id| {
             let mut endings: Vec<Ending> = Vec::new();
-            for lost in model.role_losses(&world, &steps, id) {
-                let node = self.node(
-                    id,
-                    model
-                        .steps(&self.cache)
-                        .without_role(&world, lost)
-                        .server(id),
-                );
+            for lost in quotient.role_losses(world.server(id), &steps, id) {
+                let mut draft = quotient.draft(&world);
+                quotient.end_role(&mut draft, lost);
+                let node = self.node(id, draft.server(id));
                 if endings.iter().all(|(known, _)| *known != node) {
                     endings.push((node, Some(lost)));
                 }
@@ -128,7 +124,8 @@ impl Live<'_> {
         for ranks in orders(looking.len()) {
             let (mut next, mut by) = (world.clone(), SmallVec::new());
             for (id, rank) in looking.iter().zip(ranks).filter(|(_, rank)| *rank > 0) {
-                quotient.set_accepted_epoch(next.node_mut(*id), Epoch(latest + rank));
+                let process = quotient.with_accepted_epoch(next.server(*id), Epoch(latest + rank));
+                *next.node_mut(*id) = self.node(*id, process);
                 by.push(*id);
             }
             let (nodes, _) = self.canonical(&next.nodes);

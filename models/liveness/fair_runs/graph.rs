@@ -1,7 +1,7 @@
 //! The states and edges of the liveness graph.
 
 use crate::unbounded::Unbounded;
-use crate::unbounded::model::SearchCache;
+use crate::unbounded::cache::SearchCache;
 use crate::unbounded::quotient::Retain;
 use crate::zab::explain::describe_action;
 use crate::zab::model::Action;
@@ -182,7 +182,7 @@ impl<'a> Live<'a> {
     /// Returns the latest epoch that the canonical form of a state refers to, including promises.
     pub fn latest_epoch(&self, world: &World) -> u32 {
         let quotient = self.model.quotient(&self.cache);
-        quotient.latest_epoch(world, PROMISES)
+        quotient.latest_epoch(&quotient.draft(world), PROMISES)
     }
 
     /// Converts the nodes to canonical form, which renumbers epochs but not server ids. Also
@@ -193,7 +193,8 @@ impl<'a> Live<'a> {
         let after = delivered.min().unwrap_or(Zxid::ZERO);
         let quotient = self.model.quotient(&self.cache);
         let retain = Retain { after, ..PROMISES };
-        let (next, numbering) = quotient.canonical(&self.world(nodes), retain);
-        (next.nodes, numbering.trims())
+        let mut draft = quotient.draft(&self.world(nodes));
+        let numbering = quotient.canonical(&mut draft, retain);
+        (quotient.world(&draft).nodes, numbering.trims())
     }
 }

@@ -40,7 +40,7 @@ impl Live<'_> {
                 enabled.push(network.fair(Action::Flush(server)));
             }
             if world.state(server).and_then(State::next_zxid).is_some()
-                && self.model.can_write(world, server)
+                && self.model.bounds.can_write(&world.server(server))
             {
                 enabled.push((Action::Write(server), None));
             }

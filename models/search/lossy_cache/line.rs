@@ -29,6 +29,7 @@ impl<V, const SLOTS: usize> Default for Line<V, SLOTS> {
     }
 }
 
+#[inline]
 fn mark_of<V: Word>(key: u64, value: V) -> u64 {
     key ^ value.word().wrapping_mul(0xd6e8_feb8_6659_fd93)
 }

@@ -1,7 +1,8 @@
 //! Tests that the unbounded model reaches every outcome of the bounded models.
 
 use crate::unbounded::bounds::Bounds;
-use crate::unbounded::model::{SearchCache, spec};
+use crate::unbounded::cache::SearchCache;
+use crate::unbounded::model::spec;
 use crate::unbounded::quotient::Retain;
 use crate::unbounded::{Unbounded, unmodified};
 use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
@@ -87,10 +88,11 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
         record: environment.intern_record(record),
         ..*world
     };
-    let (canonical, _) = model
-        .quotient(&SearchCache::default())
-        .canonical(&world, Retain::MINIMAL);
-    HashSums::of(&canonical).seal(Budget::default())
+    let memory = SearchCache::default();
+    let quotient = model.quotient(&memory);
+    let mut draft = quotient.draft(&world);
+    quotient.canonical(&mut draft, Retain::MINIMAL);
+    HashSums::of(&quotient.world(&draft)).seal(Budget::default())
 }
 
 /// Asserts that the unbounded model, limited to `epochs` epochs per state, reaches every

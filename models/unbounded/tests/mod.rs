@@ -1,31 +1,73 @@
 //! Tests that a canonical state can simulate every state that it represents.
 
+mod assumptions;
 mod containment;
 
-use super::action::{Action, is_between_epochs};
+use super::action::Action;
 use super::bounds::Bounds;
-use super::model::{self, SearchCache};
+use super::cache::SearchCache;
+use super::enabled::Deliveries;
+use super::model;
 use super::{Unbounded, unmodified};
 use crate::zab::bounds as budgets;
 use crate::zab::features::{OBSERVER, PENDING, SNAPSHOT};
 use crate::zab::model::{self as steps, Environment};
-use crate::zab::state::{Budget, Envelope, World, Writes};
+use crate::zab::state::{Envelope, World, Writes};
 use explore::checked::Checked as _;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
+use search::engine::{self, Expand, Limits, Progress};
 use search::intern::Interned;
 use stateright::Model;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use types::{Epoch, ServerId, Zxid};
+use verification::Mutant;
 use zab::{Difference, Message, Role, Stage, Storage};
 
 const WIDE: Bounds = Bounds::new(3, 40).with_overlap();
 
-fn with_whole_budgets(model: &Unbounded, mut world: World) -> World {
-    let is_between_epochs = is_between_epochs(&world);
-    world.budget = Budget::of(&model.environment.bounds);
-    world.budget.timeouts *= u8::from(!is_between_epochs);
-    world
+/// Builds a model that checks no invariants.
+fn unchecked(bounds: Bounds) -> Unbounded {
+    Unbounded::new(bounds, Mutant::Unmodified, &[])
+}
+
+/// Applies an action and normalizes the result, but does not renumber it.
+fn after(model: &Unbounded, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
+    let quotient = model.quotient(memory);
+    let mut draft = quotient.draft(world);
+    quotient.take(&mut draft, action)?;
+    quotient.normalize(&mut draft);
+    draft.budget.writes = model.environment.bounds.writes;
+    Some(quotient.world(&draft))
+}
+
+/// The search uses caches and omits the deliveries that only repeat a response. The explorer and
+/// the reconstruction of a path do neither.
+#[test]
+fn search_and_explorer_find_the_same_successors() {
+    let changing = Bounds::new(2, 1).with_members(1, 1).with(SNAPSHOT);
+    for bounds in [Bounds::new(3, 1).with(PENDING), changing.with_epochs(2)] {
+        let (model, mut memory) = (unmodified(bounds), SearchCache::default());
+        memory.grow();
+        let compare = |world: &World, _| {
+            if world.fingerprint % 32 == 0 {
+                let mut found = Vec::new();
+                model.successors(&memory, std::slice::from_ref(world), &mut found);
+                let found: BTreeSet<_> = found.iter().map(|it| it.state.fingerprint).collect();
+                let expected = model.next_states(world).into_iter();
+                assert_eq!(
+                    found,
+                    expected.map(|it| it.fingerprint).collect(),
+                    "{world:?}"
+                );
+            }
+        };
+        let limits = Limits {
+            max_states: Some(10_000),
+            ..Limits::none(1)
+        };
+        engine::search_and_visit(&model, limits, &Progress::default(), &compare);
+    }
 }
 
 /// Returns whether a message is part of a SNAP whose snapshot contains only the trimmed prefix.
@@ -51,14 +93,16 @@ fn renumbering_commutes_with_steps() {
         WIDE.with(PENDING),
         Bounds::new(2, 40).with_overlap().with_members(2, 3),
     ];
-    let models = ensembles.map(unmodified);
-    let memory = SearchCache::default(); // The default cache has no capacity.
+    let models = ensembles.map(unchecked);
     for (seed, model) in (0..120).zip(models.iter().cycle()) {
+        let mut memory = SearchCache::default();
+        memory.grow();
+        let quotient = model.quotient(&memory);
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut world = model.environment.init_states().remove(0);
         for _ in 0..100 {
-            let mut actions = Vec::new();
-            model.all_actions(&memory, &world, &mut actions);
+            let (draft, mut actions) = (quotient.draft(&world), Vec::new());
+            quotient.actions(&world, &draft, Deliveries::All, &mut actions);
             // Make role changes rare, so that leaders live long enough to commit.
             let often = random.next_u32() % 8 > 0;
             let is_rare = |action: &Action| {
@@ -74,14 +118,14 @@ fn renumbering_commutes_with_steps() {
                 break; // No action is enabled, because a leader that is a quorum by itself did not step down.
             };
             let action = actions[chosen];
-            let Some(next) = model.steps(&memory).take(&world, action) else {
+            let Some(next) = after(model, &memory, &world, action) else {
                 continue;
             };
-            let next = with_whole_budgets(model, model.normalize(&memory, next));
             let canonical = |world| {
-                model
-                    .canonical(&memory, world)
-                    .expect("the state is within the bounds")
+                let mut draft = quotient.draft(world);
+                let is_within = model.canonical(&quotient, &mut draft);
+                is_within.expect("the state is within the bounds");
+                quotient.world(&draft)
             };
             let (before, after) = (canonical(&world), canonical(&next));
             // The canonical state may have more messages. If a leader discarded only the shared
@@ -193,9 +237,9 @@ struct Shadow<'a> {
 
 impl Shadow<'_> {
     fn take(&mut self, action: Action) {
-        let next = self.model.steps(self.memory).take(&self.world, action);
+        let next = after(self.model, self.memory, &self.world, action);
         let next = next.unwrap_or_else(|| panic!("{action:?} is not enabled in\n{:?}", self.world));
-        self.world = with_whole_budgets(self.model, self.model.normalize(self.memory, next));
+        self.world = next;
     }
 
     /// Returns the fault that ends the current role of a server in this run.
@@ -352,9 +396,10 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
 #[test]
 fn unbounded_model_simulates_random_bounded_runs() {
     let budgets = model::spec(WIDE).unmodified(budgets::Bounds::new(3, 9, 99, 99));
-    let (model, memory) = (unmodified(WIDE), SearchCache::default());
+    let (model, mut memory) = (unchecked(WIDE), SearchCache::default());
     let (mut epochs, mut delivered) = (0, 0);
     for seed in 0..300 {
+        memory.grow();
         let run = run_at_random(&budgets, seed);
         let epoch_starts = epoch_starts(&run);
         let mut shadow = Shadow {

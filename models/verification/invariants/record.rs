@@ -25,6 +25,12 @@ pub struct Record<T> {
     /// Whether a leader has omitted a message that a follower needs; see
     /// [`super::leaves_behind`].
     pub left_behind: bool,
+    /// Whether a server has taken another step than a server with the same canonical form. Only the
+    /// unbounded model checks this.
+    pub steps_differ: bool,
+    /// Whether a server has been in a state in which an obsolete message has an effect. Only the
+    /// unbounded model checks this.
+    pub obsolete_handled: bool,
     /// The transactions that each server committed while it ran standalone.
     pub alone: Vec<(ServerId, Entry<T>)>,
     /// Whether a server has won an election although one of its supporters had a better vote.
@@ -44,6 +50,8 @@ impl<T> Default for Record<T> {
             sent_before_durable: false,
             served_too_early: false,
             left_behind: false,
+            steps_differ: false,
+            obsolete_handled: false,
             alone: Vec::new(),
             lower_vote_won: false,
             learners_at_proposal: Vec::new(),

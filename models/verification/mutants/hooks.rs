@@ -141,6 +141,7 @@ impl<P: Payload> Hooks<P> for Mutant {
     fn next_epoch(&self, real: Option<Epoch>, highest: Epoch) -> Option<Epoch> {
         match self {
             Self::NoNewEpoch if highest > Epoch(0) => Some(highest),
+            Self::EpochSaturates if highest >= Epoch(u16::MAX.into()) => Some(highest),
             _ => real,
         }
     }
@@ -312,6 +313,11 @@ impl<P: Payload> Hooks<P> for Mutant {
         let is_logged = || storage.history.entries().contains(entry);
         let appends = match self {
             Self::StaleProposalAccepted => *epoch < storage.current_epoch && !is_logged(),
+            Self::LateGapAccepted => {
+                let last = storage.history.last_zxid();
+                let is_gap = proposal.after > last && last.counter() >= 3;
+                step.is_synchronized(peer, *epoch) && is_gap
+            }
             Self::ProposalTwice => step.is_synchronized(peer, *epoch) && is_logged(),
             _ => false,
         };
