@@ -326,7 +326,8 @@ fn spec_lists_the_models_that_check_each_invariant() {
     let source = read("models/zab/catalogue.rs");
     let mut in_code = BTreeSet::new();
     for spec in source.split("    Spec {\n").skip(1) {
-        let model = between(spec, "setting: ", ",").to_lowercase();
+        let setting = format!("const {}: Setting", between(spec, "setting: ", ","));
+        let model = quoted(between(&source, &setting, ","), '"')[0].to_owned();
         let lists = between(spec, "invariants: &[", "]")
             .split(',')
             .map(str::trim);

@@ -43,6 +43,8 @@ pub struct Bug {
     /// The reason why the bug is not applicable to keepright.
     #[serde(rename(deserialize = "cannot", serialize = "cannot_happen"))]
     pub not_applicable: Option<String>,
+    /// The test that fails if a bug that is not applicable is introduced, as `FILE::FUNCTION`.
+    pub test: Option<String>,
 }
 
 /// How closely the checker reproduces a bug.
@@ -149,6 +151,21 @@ mod tests {
             }
         }
         assert!(REPRODUCED.iter().all(|case| find(case.name).is_some()));
+    }
+
+    #[test]
+    fn every_bug_that_is_not_applicable_names_an_existing_test() {
+        for bug in all() {
+            let name = &bug.name;
+            assert_eq!(bug.test.is_some(), bug.not_applicable.is_some(), "{name}");
+            let Some(test) = &bug.test else { continue };
+            let (file, function) = test.split_once("::").expect(name);
+            let path = format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"));
+            let source = std::fs::read_to_string(path).expect(name);
+            let source = String::from_iter(source.split_whitespace());
+            let definition = format!("#[test]fn{function}()");
+            assert!(source.contains(&definition), "{name}: no test {test}");
+        }
     }
 
     #[test]

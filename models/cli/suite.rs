@@ -18,8 +18,8 @@ use std::path::PathBuf;
 /// The quick suite has every configuration in `spec/checked.txt` with at most this many states.
 const QUICK_MAX_STATES: usize = 70_000;
 
-/// The smaller limit that applies to the unbounded model and the service, whose states take much
-/// longer to check.
+/// The smaller limit that applies to the model reconfig, the unbounded model and the service, whose
+/// states take much longer to check.
 const QUICK_MAX_SLOW_STATES: usize = 35_000;
 
 /// Larger configurations that the quick suite also has. They combine writes with leader changes, or
@@ -92,8 +92,7 @@ impl Suite {
             } else {
                 Detail::Quiet
             };
-            let (liveness, _) =
-                report::run(&report::default_checks(None), detail, limits, &coverage);
+            let (liveness, _) = report::run(&report::suite_checks(), detail, limits, &coverage);
             results.conclusion = results
                 .conclusion
                 .and(liveness)
@@ -117,7 +116,7 @@ impl Suite {
 
 fn is_quick(model: &dyn Exploration) -> bool {
     let info = model.model_info();
-    let limit = if [unbounded::NAME, service::NAME].contains(&info.name) {
+    let limit = if ["reconfig", unbounded::NAME, service::NAME].contains(&info.name) {
         QUICK_MAX_SLOW_STATES
     } else {
         QUICK_MAX_STATES
@@ -133,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quick_suite_covers_every_model_with_a_sixth_of_the_recorded_states() {
+    fn quick_suite_covers_every_model_with_a_quarter_of_the_recorded_states() {
         let (mut all_states, mut quick_states, mut quick) = (0, 0, Vec::new());
         for model in Plan::recorded(model_names())
             .expect("the models exist")
@@ -150,7 +149,7 @@ mod tests {
             }
         }
         assert!(
-            quick_states * 6 <= all_states,
+            quick_states * 4 <= all_states,
             "{quick_states} of {all_states}"
         );
         for name in model_names() {

@@ -14,9 +14,9 @@ use super::scheduler::{
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::Spec;
 use crate::zab::explain;
-use crate::zab::features::{LINK_FAILURE, OBSERVER, PENDING, RECONFIG, WIPE};
-use crate::zab::graph::LinkGraph;
-use crate::zab::model::{Environment, LivenessCheck, Setting};
+use crate::zab::features::{LINK_FAILURE, OBSERVER, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE};
+use crate::zab::graph::{LinkGraph, Links};
+use crate::zab::model::{Disks, Environment, LivenessCheck, Setting};
 use crate::zab::state::{World, Writes};
 use display::style::Palette;
 use explore::checked::Checked as _;
@@ -30,17 +30,28 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use types::ServerId;
 use types::quorum::ServerSet;
-use verification::Mutant;
 use verification::invariants::delivered;
-use zab::{Role, State, Storage};
+use verification::{Mutant, transaction};
+use zab::{Entry, Role, State, Storage};
 
 const CONVERGES: &str = "converges";
 const UNDISTURBED: &str = "leader_undisturbed";
 const LED: &str = "led_if_possible";
 const RESUMES: &str = "writes_resume";
+const SERVES: &str = "learner_serves";
+const COMPLETES: &str = "reconfig_completes";
+const SUFFICE: &str = "new_voters_suffice";
 
 /// The ids of the convergence properties.
-pub const IDS: [&str; 4] = [CONVERGES, UNDISTURBED, LED, RESUMES];
+pub const IDS: [&str; 7] = [
+    CONVERGES,
+    UNDISTURBED,
+    LED,
+    RESUMES,
+    SERVES,
+    COMPLETES,
+    SUFFICE,
+];
 
 /// The schedules that are checked from each state.
 const SCHEDULES: [Schedule; 5] = [
@@ -60,13 +71,20 @@ const PRINTED_ROUNDS: usize = 16;
 /// The models and bounds in which convergence is checked by default.
 pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ("election", Bounds::new(3, 0, 0, 1)),
-    ("zab", Bounds::new(3, 1, 1, 1)),
+    ("zab", Bounds::new(3, 1, 1, 0)),
+    ("zab", Bounds::new(3, 1, 0, 1)),
+    (
+        "zab",
+        Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS | LINK_FAILURE),
+    ),
     ("zab", Bounds::new(3, 0, 2, 0)),
-    ("zab", Bounds::new(3, 1, 1, 0).with(OBSERVER)),
+    ("zab", Bounds::new(2, 1, 1, 0).with(OBSERVER)),
     ("zab", Bounds::new(3, 1, 0, 0).with(OBSERVER | WIPE)),
-    ("replaced", Bounds::new(3, 1, 1, 0).with(WIPE)),
+    ("replaced", Bounds::new(3, 1, 0, 0).with(WIPE)),
+    ("replaced", Bounds::new(3, 0, 1, 0).with(WIPE)),
     ("replaced", Bounds::new(2, 1, 0, 0).with(WIPE)),
-    ("ensemble", Bounds::new(3, 1, 0, 0)),
+    ("ensemble", Bounds::new(3, 1, 0, 0).with(SNAPSHOT)),
+    ("ensemble", Bounds::new(3, 0, 0, 1)),
     (
         "ensemble",
         Bounds {
@@ -76,6 +94,36 @@ pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ),
     ("ensemble", Bounds::new(2, 1, 1, 1).with(PENDING)),
     ("ensemble", Bounds::new(2, 1, 1, 0).with(RECONFIG)),
+    (
+        "ensemble",
+        Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 2, 3),
+    ),
+    (
+        "reconfig",
+        Bounds::new(3, 1, 0, 0).with_reconfiguration(1, 1, 5),
+    ),
+    (
+        "reconfig",
+        Bounds::new(3, 1, 0, 0).with_voters(1, &[1, 2, 4], &[]),
+    ),
+    (
+        "reconfig",
+        Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 1),
+    ),
+    (
+        "reconfig",
+        Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 2),
+    ),
+    (
+        "reconfig",
+        Bounds::new(2, 1, 1, 0)
+            .with(OBSERVER)
+            .with_reconfiguration(1, 2, 3),
+    ),
+    (
+        "joining",
+        Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
+    ),
     ("links", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
     ("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
 ];
@@ -95,10 +143,15 @@ impl ConvergenceModel {
             &[CONVERGES, UNDISTURBED, LED]
         } else if spec.setting.health {
             &[CONVERGES, RESUMES]
+        } else if bounds.reconfigure.is_none() {
+            &[CONVERGES, UNDISTURBED, SERVES]
+        } else if spec.setting.disks != Disks::Intact {
+            // A quorum of the new voters may include a recovering one.
+            &[CONVERGES, UNDISTURBED, SERVES, COMPLETES]
         } else {
-            &[CONVERGES, UNDISTURBED]
+            &[CONVERGES, UNDISTURBED, SERVES, COMPLETES, SUFFICE]
         };
-        let model = Environment::new(spec.setting, bounds, mutant, &[], false);
+        let model = Environment::new(with_ids(spec.setting), bounds, mutant, &[], false);
         Self::of(model, ids)
     }
 
@@ -113,9 +166,12 @@ impl ConvergenceModel {
             Property::always(UNDISTURBED, |model, world| holds(model, UNDISTURBED, world)),
             Property::always(LED, |model, world| holds(model, LED, world)),
             Property::always(RESUMES, |model, world| holds(model, RESUMES, world)),
+            Property::always(SERVES, |model, world| holds(model, SERVES, world)),
+            Property::always(COMPLETES, |model, world| holds(model, COMPLETES, world)),
+            Property::always(SUFFICE, |model, world| holds(model, SUFFICE, world)),
         ];
         let checked = all.into_iter().filter(|p| ids.contains(&p.name));
-        let cache = Arc::new(RunCache::default());
+        let cache = Arc::new(RunCache::of(&model));
         let model = model.with_liveness(Arc::clone(&cache) as _, checked.collect());
         Self { model, cache }
     }
@@ -184,6 +240,16 @@ impl ConvergenceModel {
 }
 
 const NOT_POISONED: &str = "no thread panics with this lock";
+
+/// Disables the symmetry reduction in a model of whole phases. Its runs continue with the real
+/// election, which compares ids.
+fn with_ids(setting: Setting) -> Setting {
+    Setting {
+        symmetry: setting.symmetry && !setting.whole_phases,
+        ..setting
+    }
+}
+
 /// Builds a model like [`Environment::new`], but also accepts convergence properties in `ids`.
 pub(crate) fn environment(
     setting: Setting,
@@ -193,11 +259,11 @@ pub(crate) fn environment(
     witnesses: bool,
 ) -> Environment {
     let (here, invariants): (Vec<&str>, Vec<_>) = ids.iter().partition(|id| IDS.contains(id));
-    let model = Environment::new(setting, bounds, mutant, &invariants, witnesses);
+    let model = |setting| Environment::new(setting, bounds, mutant, &invariants, witnesses);
     if here.is_empty() {
-        model
+        model(setting)
     } else {
-        ConvergenceModel::of(model, &here).model
+        ConvergenceModel::of(model(with_ids(setting)), &here).model
     }
 }
 
@@ -243,7 +309,11 @@ impl Scheduler<'_> {
     fn violating(self, property: &str, world: &World) -> Option<Self> {
         let diverges =
             |(schedule, length): Convergence| length.is_none().then(|| self.under(schedule));
+        let fails = |schedule| diverges((schedule, self.under(schedule).recovery_time(world)));
         match property {
+            SERVES => fails(Schedule::Idle),
+            COMPLETES => fails(Schedule::Reconfiguring),
+            SUFFICE => new_quorums(world).map(Schedule::Only).find_map(fails),
             CONVERGES => self.results(world).into_iter().flatten().find_map(diverges),
             LED | RESUMES => diverges(self.worst_fault(world)),
             UNDISTURBED => {
@@ -371,6 +441,9 @@ impl Scheduler<'_> {
     /// write. In the election-only model, it is sufficient that all running servers agree on a
     /// running leader. If the schedule starts servers, each of them must be able to start.
     ///
+    /// The schedules without a write need none. With a reconfiguration instead, its membership must
+    /// be active and include the leader.
+    ///
     /// With an incomplete link graph, the condition applies only to the servers that are connected
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
     /// server leads. With a faulty server, it is sufficient that another one has committed the write.
@@ -385,7 +458,7 @@ impl Scheduler<'_> {
         let cannot_start = ensemble.servers().any(|(_, process)| {
             process.state.is_none() && process.disk.incomplete_epoch().is_some()
         });
-        if cannot_start && schedule != Schedule::Down {
+        if cannot_start && !schedule.starts_no_server() {
             return false;
         }
         let (graph, up) = (schedule.graph(), ensemble.those(|_, _| true));
@@ -412,8 +485,18 @@ impl Scheduler<'_> {
                 && state.storage().history.last_zxid() == last
                 && state.committed() == last
                 && delivered(state) == delivered(leads)
+                && (schedule == Schedule::Idle || model.zab.deliverable(state) == last)
         };
-        is_established(leads) && has_write(leads) && members.all(is_in_step)
+        let voters = model.zab.voter_config(leads);
+        let is_done = match schedule {
+            Schedule::Reconfiguring => {
+                voters.next.is_none()
+                    && Some(voters.now.voters) == self.target()
+                    && voters.votes(leader)
+            }
+            _ => !schedule.writes() || has_write(leads),
+        };
+        is_established(leads) && is_done && members.all(is_in_step)
     }
 
     /// Returns whether `leader` remains the only leader and keeps serving until the ensemble
@@ -485,6 +568,33 @@ fn can_stay_down(model: &Environment, world: &World) -> bool {
             suffices(&world.server(id).disk)
                 && world.state(id).map(State::storage).is_none_or(suffices)
         })
+}
+
+/// Returns the smallest quorums of running servers in the last proposed membership, if its
+/// activation is committed. An operator may then stop all other servers.
+fn new_quorums(world: &World) -> impl Iterator<Item = Links> {
+    let record = world.record.get();
+    let is_change = |entry: &&Entry<u8>| transaction::is_change(entry.txn);
+    let mut changes = record.delivered.iter().rev().filter(is_change);
+    let (activation, proposal) = (changes.next(), changes.next());
+    let is_last = activation == record.proposed.iter().rfind(is_change);
+    let is_active = is_last && activation.is_some_and(|it| it.txn == transaction::ACTIVATE);
+    let voters = proposal
+        .filter(|_| is_active)
+        .map(|it| transaction::voters(it.txn));
+    let up: ServerSet = world
+        .ids()
+        .filter(|id| world.state(*id).is_some())
+        .collect();
+    let sets = 0..1u8 << world.nodes.len();
+    voters.into_iter().flat_map(move |voters| {
+        let (size, running) = (voters.len() / 2 + 1, voters.intersection(&up));
+        let is_quorum =
+            move |set: ServerSet| set.len() == size && set.difference(&running).is_empty();
+        sets.clone()
+            .map(Links)
+            .filter(move |set| is_quorum(set.servers()))
+    })
 }
 
 /// Returns the leader that must stay undisturbed while the other servers join, if there is one.

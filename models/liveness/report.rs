@@ -47,6 +47,16 @@ pub fn default_checks(model: Option<&str>) -> Vec<Check> {
         .collect()
 }
 
+/// Returns the checks of `check --all`: the default convergence checks, and every fair run with one
+/// transaction in flight, from the states that refer to one epoch.
+pub fn suite_checks() -> Vec<Check> {
+    let fair_runs = Check::FairRuns(unbounded::bounds::Bounds::new(3, 1).with_epochs(1), None);
+    default_checks(None)
+        .into_iter()
+        .chain([fair_runs])
+        .collect()
+}
+
 /// Runs the checks until one fails, and adds the handler coverage of the bounded models to
 /// `coverage`. Returns the conclusion without printing it, and the diagram of the counterexample if
 /// there is one.

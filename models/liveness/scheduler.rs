@@ -7,8 +7,8 @@
 //! Spec: `spec/7-convergence.md`.
 
 use crate::zab::action::Report;
-use crate::zab::graph::LinkGraph;
-use crate::zab::model::Environment;
+use crate::zab::graph::{LinkGraph, Links};
+use crate::zab::model::{Environment, Setting};
 use crate::zab::state::{CachedProcess, Envelope, Process, World, Writes};
 use crate::zab::timers::{self, Timers};
 use search::intern::{Images, Interned, Interner, fingerprint};
@@ -17,7 +17,8 @@ use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
 use verification::prelude::*;
-use verification::runtime::{Input, Runtime};
+use verification::runtime::{Input, Runtime, Step};
+use verification::transaction;
 use zab::{DiskHealth, Elections, Message, Msg, Role, State, Timer};
 
 /// The transaction that a client writes during the schedule. No model uses this number for its own
@@ -35,6 +36,8 @@ pub struct Scheduler<'a> {
 /// The caches that the schedulers of one model share.
 #[derive(Default)]
 pub struct RunCache {
+    /// The model whose servers run the rounds, if it is not the model that is searched.
+    continuation: Option<Environment>,
     inboxes: Interner<Inbox>,
     server_rounds: Memo<&'static ServerRound>,
     /// The results of the runs from each state, by [`Scheduler::key`].
@@ -71,6 +74,12 @@ pub enum Schedule {
     HungDisk(ServerId),
     /// Leadership is transferred to this server, which has just stopped, and no long timeout fires.
     DeadSuccessor(ServerId),
+    /// No client writes.
+    Idle,
+    /// A client requests the last membership of the bounds until it is active, and does not write.
+    Reconfiguring,
+    /// All servers except these stop or stay down.
+    Only(Links),
 }
 
 impl Schedule {
@@ -84,6 +93,9 @@ impl Schedule {
             Self::VeryLate => "very late",
             Self::Links(_) => "any links",
             Self::HungDisk(_) | Self::DeadSuccessor(_) => "bad server",
+            Self::Idle => "idle",
+            Self::Reconfiguring => "reconfig",
+            Self::Only(_) => "quorum",
         }
     }
 
@@ -94,6 +106,22 @@ impl Schedule {
             Self::HungDisk(server) | Self::DeadSuccessor(server) => Some(server),
             _ => None,
         }
+    }
+
+    /// Returns whether the servers that are down at the start of the run stay down.
+    pub fn starts_no_server(self) -> bool {
+        matches!(self, Self::Down | Self::Only(_))
+    }
+
+    /// Returns whether a client sends the scheduler's write.
+    pub fn writes(self) -> bool {
+        !matches!(self, Self::Idle | Self::Reconfiguring)
+    }
+
+    /// Returns whether server `id` is stopped when the run starts.
+    fn stops(self, id: ServerId) -> bool {
+        self == Self::DeadSuccessor(id)
+            || matches!(self, Self::Only(up) if !up.servers().contains(id))
     }
 
     /// Returns the links that work during the run.
@@ -118,6 +146,9 @@ impl std::fmt::Display for Schedule {
             Self::DeadSuccessor(id) => {
                 write!(f, "the successor {id} has stopped, no long timeouts")
             }
+            Self::Idle => f.write_str("all servers start, no writes"),
+            Self::Reconfiguring => f.write_str("all servers start, only a reconfiguration"),
+            Self::Only(up) => write!(f, "only servers {:?} run", up.servers()),
         }
     }
 }
@@ -162,8 +193,10 @@ type Inbox = Vec<Interned<Envelope>>;
 #[derive(Clone, Copy, Hash)]
 struct Inputs {
     start: bool,
+    stop: bool,
     elected: Option<ServerId>,
-    write: bool,
+    /// The transactions that a client submits, in order.
+    writes: [Option<u8>; 2],
     /// The reachable peers, if the server does not know them yet.
     links: Option<ServerSet>,
     /// The facts about its disk, its transfers and a leadership transfer that are new to the
@@ -179,11 +212,12 @@ struct Inputs {
 #[derive(Clone, Copy)]
 enum Event {
     Start,
+    Stop,
     Saved,
     Links(ServerSet),
     Report(Report),
     Elected(ServerId),
-    Write,
+    Write(u8),
     Deliver(Interned<Envelope>),
     Fire(Timer),
 }
@@ -217,10 +251,27 @@ impl RoundState {
 }
 
 impl RunCache {
+    /// Returns an empty cache for the runs from the states of `model`.
+    ///
+    /// A model of whole phases reaches its states with the oracle. Its runs continue with the real
+    /// election, because a search with that election cannot cover as many servers.
+    pub fn of(model: &Environment) -> Self {
+        let setting = Setting {
+            elections: Elections::Held,
+            whole_phases: false,
+            ..model.setting
+        };
+        let elects = || Environment::new(setting, model.bounds, model.zab.mutant(), &[], false);
+        Self {
+            continuation: model.setting.whole_phases.then(elects),
+            ..Self::default()
+        }
+    }
+
     /// Returns a scheduler that uses this cache, with the schedule [`Schedule::Restart`].
     pub fn scheduler<'a>(&'a self, model: &'a Environment) -> Scheduler<'a> {
         Scheduler {
-            model,
+            model: self.continuation.as_ref().unwrap_or(model),
             cache: self,
             schedule: Schedule::Restart,
         }
@@ -239,7 +290,7 @@ impl Scheduler<'_> {
         let inbox = self.inbox(Inbox::new());
         let member = |id: ServerId| {
             let mut process = world.server(id);
-            if self.schedule == Schedule::DeadSuccessor(id) {
+            if self.schedule.stops(id) {
                 process = self
                     .model
                     .intern_process(Process::down(process.disk.clone()));
@@ -276,7 +327,9 @@ impl Scheduler<'_> {
             .faulty()
             .map(|id| (id, schedule == Schedule::HungDisk(id)));
         let rules = (
-            schedule == Schedule::Down,
+            schedule.starts_no_server(),
+            schedule == Schedule::Idle,
+            schedule == Schedule::Reconfiguring,
             schedule == Schedule::Reversed,
             hung,
         );
@@ -354,30 +407,69 @@ impl Scheduler<'_> {
         ensemble: &'e RoundState,
     ) -> impl Iterator<Item = (ServerId, &'e Member, Inputs)> {
         let elected = elect(self.model, &ensemble.up().collect::<SmallVec<[_; 5]>>());
-        let writer = ensemble
+        let leader = ensemble
             .up()
             .filter(|(_, state)| state.next_zxid().is_some())
-            .max_by_key(|(_, state)| state.epoch())
-            .filter(|(_, state)| !has_write(state))
-            .map(|(id, _)| id);
+            .max_by_key(|(_, state)| state.epoch());
+        let writer = leader.map(|(id, state)| (id, self.writes(state)));
         let (up, graph) = (ensemble.those(|_, _| true), self.schedule.graph());
         let members = (1..).map(ServerId).zip(&ensemble.members);
         members.map(move |(id, member)| {
             let state = member.process.state.as_ref();
             let faulty = self.schedule.faulty();
             let links = (self.model.setting.links || faulty.is_some()).then(|| graph.links(id, up));
-            let stays_down = [Schedule::Down, Schedule::DeadSuccessor(id)].contains(&self.schedule);
+            let stays_down = self.schedule.starts_no_server() || self.schedule.stops(id);
+            let is_stranded =
+                leader.is_some_and(|(_, leads)| self.is_stranded(id, &member.process, leads));
             let inputs = Inputs {
-                start: state.is_none() && !stays_down,
+                start: state.is_none() && !stays_down && !is_stranded,
+                stop: state.is_some() && is_stranded,
                 reports: self.reports(id, &member.process),
                 hangs: self.schedule == Schedule::HungDisk(id),
                 has_long_timeouts: faulty.is_none(),
                 elected: elected.filter(|_| state.is_some_and(is_looking)),
-                write: writer == Some(id),
+                writes: writer
+                    .filter(|(leader, _)| *leader == id)
+                    .map_or([None; 2], |(_, writes)| writes),
                 links: links.filter(|_| state.is_some_and(|state| state.links() != links)),
             };
             (id, member, inputs)
         })
+    }
+
+    /// Returns whether server `id` cannot join the established `leader` before the next epoch.
+    ///
+    /// The server has missed its removal, and has promised a later epoch that never started. It
+    /// keeps that promise because it considers itself a voter, and the leader does not step down for
+    /// a non-voter. This is a known limit (`spec/9-reconfiguration.md`), so the scheduler stops such
+    /// a server, as an operator would.
+    fn is_stranded(&self, id: ServerId, process: &Process, leader: &State<Writes>) -> bool {
+        let (zab, disk) = (&self.model.zab, &process.disk);
+        Some(disk.accepted_epoch) > leader.epoch()
+            && !zab.voter_config(leader).votes(id)
+            && disk.history.voter_config(&zab.config.membership).votes(id)
+            && disk.summary() < leader.summary()
+    }
+
+    /// Returns the transactions that a client submits to the established leader in this round.
+    fn writes(&self, leader: &State<Writes>) -> [Option<u8>; 2] {
+        if self.schedule != Schedule::Reconfiguring {
+            return [
+                (self.schedule.writes() && !has_write(leader)).then_some(WRITE),
+                None,
+            ];
+        }
+        let voters = self.model.zab.voter_config(leader);
+        let is_needed = |target: &ServerSet| voters.next.is_none() && voters.now.voters != *target;
+        let request = self.target().filter(is_needed).map(transaction::proposing);
+        // The service proposes a no-op before each request. A joining server needs its commit.
+        let probes = self.model.setting.strict_reconfig && request.is_some();
+        [probes.then_some(WRITE), request]
+    }
+
+    /// Returns the voters of the last membership of the bounds, if they have a reconfiguration.
+    pub fn target(&self) -> Option<ServerSet> {
+        self.model.bounds.reconfigure?.memberships().last()
     }
 
     /// Returns the true reports that differ from a server's current state.
@@ -488,6 +580,10 @@ impl<'a> RoundRunner<'a> {
         if inputs.start {
             runner.take(Event::Start);
         }
+        if inputs.stop {
+            runner.timers = Timers::default();
+            runner.take(Event::Stop);
+        }
         let saves = if inputs.hangs {
             0
         } else {
@@ -501,7 +597,7 @@ impl<'a> RoundRunner<'a> {
         let events = (inputs.links.map(Event::Links).into_iter())
             .chain(inputs.reports.into_iter().flatten().map(Event::Report))
             .chain(inputs.elected.map(Event::Elected))
-            .chain(inputs.write.then_some(Event::Write))
+            .chain(inputs.writes.into_iter().flatten().map(Event::Write))
             .chain(member.inbox.iter().copied().map(Event::Deliver));
         for event in events {
             runner.take(event);
@@ -533,11 +629,12 @@ impl<'a> RoundRunner<'a> {
         };
         let step = match event {
             Event::Start => model.start(id, &process.disk),
+            Event::Stop => Some(Step::of(Process::down(process.disk.clone()))),
             Event::Saved => handle(Input::Local(Msg::Saved(1))),
             Event::Links(links) => handle(Input::Local(Msg::Links(links))),
             Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
             Event::Report(report) => handle(Input::Local(report.input())),
-            Event::Write => handle(Input::Local(Msg::Propose(WRITE))),
+            Event::Write(txn) => handle(Input::Local(Msg::Propose(txn))),
             Event::Deliver(envelope) => handle(Input::Deliver(envelope.get())),
             Event::Fire(timer) => handle(Input::Timeout(timer)),
         };
@@ -558,13 +655,15 @@ impl Event {
     fn describe(self, id: ServerId) -> String {
         match self {
             Self::Start => format!("server {id} starts"),
+            Self::Stop => format!("an operator stops server {id}, which has missed its removal"),
             Self::Saved => format!("server {id}: a save is durable"),
             Self::Links(links) => {
                 format!("server {id} detects that its reachable peers are {links:?}")
             }
             Self::Report(report) => report.describe(id),
             Self::Elected(leader) => format!("server {id} learns that server {leader} is elected"),
-            Self::Write => format!("a client sends a write to leader {id}"),
+            Self::Write(WRITE) => format!("a client sends a write to leader {id}"),
+            Self::Write(txn) => format!("a client sends {} to leader {id}", transaction::name(txn)),
             Self::Deliver(envelope) => {
                 let Envelope { src, message, .. } = envelope.get();
                 format!("server {id} receives {message} from server {src}")

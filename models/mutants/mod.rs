@@ -96,6 +96,90 @@ pub const ALL: &[Case] = &[
             Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
         )
         .violates("reconfig_survives_leader"),
+    case("promised_by_own_voters", Mutant::PromisedByOwnVoters)
+        .within(
+            "reconfig",
+            Bounds::new(3, 1, 1, 0).with_voters(1, &[1], &[]),
+        )
+        .violates("leader_completeness"),
+    case("promised_by_own_voters", Mutant::PromisedByOwnVoters)
+        .within("zab", Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 2))
+        .violates("promised_by_quorum"),
+    case("promised_by_own_voters", Mutant::PromisedByOwnVoters)
+        .within(
+            "reconfig",
+            Bounds::new(3, 2, 1, 0).with_reconfiguration(2, 1, 2),
+        )
+        .violates("promised_by_quorum"),
+    case("reconfigured_by_old", Mutant::ReconfiguredByOld)
+        .within(
+            "reconfig",
+            Bounds::new(3, 1, 0, 0).with_reconfiguration(1, 2, 4),
+        )
+        .violates("reconfigured_by_both"),
+    case("union_is_quorum", Mutant::UnionIsQuorum)
+        .within(
+            "reconfig",
+            Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 5),
+        )
+        .violates("leader_completeness"),
+    case("reconfigured_by_new", Mutant::ReconfiguredByNew)
+        .within(
+            "reconfig",
+            Bounds::new(3, 1, 1, 0).with_voters(1, &[1, 2, 4], &[]),
+        )
+        .violates("leader_completeness"),
+    case("overlapping_changes", Mutant::OverlappingChanges)
+        .within(
+            "reconfig",
+            Bounds::new(3, 2, 0, 0).with_voters(1, &[1, 2, 4], &[1, 2, 3]),
+        )
+        .violates("reconfigured_by_both"),
+    case("snapshot_while_joint", Mutant::SnapshotWhileJoint)
+        .within("zab", REPLACE_ONE_VOTER.with(SNAPSHOT))
+        .violates("membership_follows_history"),
+    case("pending_removal_releases", Mutant::PendingRemovalReleases)
+        .within("zab", Bounds::new(2, 1, 1, 1).with(PENDING | RECONFIG))
+        .violates("promise_kept"),
+    case("removed_drops_log", Mutant::RemovedDropsLog)
+        .within("zab", Bounds::new(2, 1, 0, 0).with(RECONFIG))
+        .violates("commit_held"),
+    case("inherited_change_stalls", Mutant::InheritedChangeStalls)
+        .within(
+            "reconfig",
+            Bounds::new(3, 0, 0, 0).with_voters(1, &[1, 2, 4], &[]),
+        )
+        .violates("reconfig_completes"),
+    case("unknown_voters_ignored", Mutant::UnknownVotersIgnored)
+        .within(
+            "reconfig",
+            Bounds::new(3, 1, 0, 0).with_reconfiguration(1, 1, 5),
+        )
+        .violates("new_voters_suffice"),
+    case("idle_learner_waits", Mutant::IdleLearnerWaits)
+        .within("ensemble", Bounds::new(3, 0, 0, 0))
+        .violates("learner_serves"),
+    case("commit_point_lowered", Mutant::CommitPointLowered)
+        .within("zab", Bounds::new(3, 1, 1, 0))
+        .violates("commit_never_decreases"),
+    case("commit_waits_for_all", Mutant::CommitWaitsForAll)
+        .within("health", Bounds::new(3, 0, 0, 0))
+        .violates("writes_resume"),
+    case("sync_sent_once", Mutant::SyncSentOnce)
+        .within("ensemble", Bounds::new(3, 0, 0, 0))
+        .violates("converges"),
+    case("snapshot_not_sent", Mutant::SnapshotNotSent)
+        .within("ensemble", Bounds::new(3, 1, 0, 0).with(SNAPSHOT))
+        .violates("converges"),
+    case("snapshot_keeps_log", Mutant::SnapshotKeepsLog)
+        .within(
+            "zab",
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS | LINK_FAILURE),
+        )
+        .violates("converges"),
+    case("learner_waits_forever", Mutant::LearnerWaitsForever)
+        .within("ensemble", Bounds::new(3, 0, 0, 0))
+        .violates("converges"),
     case("no_new_epoch", Mutant::NoNewEpoch)
         .within("zab", Bounds::new(3, 0, 1, 0))
         .violates("leadership2"),

@@ -10,6 +10,7 @@ use crate::unbounded::Unbounded;
 use crate::unbounded::bounds::Bounds;
 use explore::exploration::{Exploration, MutantCase};
 use verification::Mutant;
+use verification::invariants::RULES;
 
 /// The case of a mutant or a reproduced bug in the unbounded model.
 #[derive(Clone, Copy)]
@@ -51,6 +52,8 @@ pub fn of_reductions() -> impl Iterator<Item = super::Named> {
 /// followed by those of [`of_reductions`].
 pub fn cases() -> impl Iterator<Item = Case> {
     let safe = cases::all().filter(|case| !convergence::IDS.contains(&case.invariant));
+    // The unbounded model does not check the rules.
+    let safe = safe.filter(|case| !RULES.contains(&case.invariant));
     let counterparts = safe.filter_map(|case| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.mutant) {
@@ -115,7 +118,8 @@ impl MutantCase for Case {
     }
 
     fn exploration(&self) -> Box<dyn Exploration> {
-        Box::new(self.model(&[self.invariant]))
+        // The report takes the first discovery for the violation, so it must not be a witness.
+        Box::new(self.model(&[self.invariant]).without_witnesses())
     }
 
     fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
@@ -127,6 +131,20 @@ impl MutantCase for Case {
 mod tests {
     use super::*;
     use search::engine::{self, End, Limits, Progress};
+
+    #[test]
+    fn surviving_mutant_has_no_counterexample() {
+        let case = Case {
+            name: "unmodified",
+            mutant: Mutant::Unmodified,
+            bounds: Bounds::new(3, 0),
+            invariant: "epochs_ordered",
+        };
+        let model = case.exploration();
+        let (outcome, trace) = model.find_violation(case.name, Limits::none(1), true);
+        assert_eq!(outcome.end, End::Complete);
+        assert!(outcome.discoveries.is_empty() && trace.is_none());
+    }
 
     #[test]
     fn unbounded_model_catches_every_mutant_and_bug() {
@@ -142,6 +160,7 @@ mod tests {
         let bounded_only =
             cases::all().filter(|bounded| cases().all(|case| case.name != bounded.name));
         let safety = bounded_only.filter(|case| !convergence::IDS.contains(&case.invariant));
+        let safety = safety.filter(|it| it.model != "reconfig" && !RULES.contains(&it.invariant));
         let names: Vec<_> = safety.map(|case| case.name).collect();
         assert_eq!(
             names,

@@ -45,6 +45,10 @@ fn weight(action: &Action) -> u64 {
         | Action::Links { .. }
         | Action::Report { .. }
         | Action::Heartbeat(_) => 1,
-        Action::Deliver(_) | Action::Outage(_) => 0, // These are never local actions.
+        // These are never local actions.
+        Action::Deliver(_)
+        | Action::Outage(_)
+        | Action::Discover { .. }
+        | Action::Replicate { .. } => 0,
     }
 }

@@ -70,10 +70,12 @@ impl fmt::Display for Step {
                 Action::Snapshot(server) => write!(f, "p{server}"),
                 Action::Heartbeat(server) => write!(f, "h{server}"),
                 // These never occur: a run delivers messages by number, and has no outages, health
-                // reports or contacts.
+                // reports, contacts or whole phases.
                 Action::Deliver(_)
                 | Action::Report { .. }
                 | Action::Contact { .. }
+                | Action::Discover { .. }
+                | Action::Replicate { .. }
                 | Action::Outage(_) => Err(fmt::Error),
             },
         }

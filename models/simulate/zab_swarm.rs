@@ -228,7 +228,7 @@ impl RandomWalk for Environment {
                 Message::Reject(_) => Event::Reject,
             },
             Action::Flush(_) => Event::Flush,
-            Action::Elect { .. } => Event::Elect,
+            Action::Elect { .. } | Action::Discover { .. } => Event::Elect,
             Action::Contact { .. } => Event::Contact,
             Action::Finalize(_) => Event::Finalize,
             Action::Write(_) => Event::Write,
@@ -242,7 +242,7 @@ impl RandomWalk for Environment {
             Action::Alone(_) => Event::Alone,
             Action::Restart(_) => Event::Restart,
             Action::Snapshot(_) => Event::Snapshot,
-            Action::Heartbeat(_) => Event::Heartbeat,
+            Action::Heartbeat(_) | Action::Replicate { .. } => Event::Heartbeat,
         };
         name as usize
     }

@@ -5,6 +5,7 @@ mod exploration;
 mod induction;
 mod reductions;
 
+use crate::bugs::case::Case;
 use crate::liveness::convergence;
 use crate::mutants::{self, cases};
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
@@ -244,10 +245,8 @@ fn renaming_servers_hides_no_mutant() {
                 ..zab().setting
             };
             let ids = &[case.invariant];
-            explore(
-                &Environment::new(setting, case.bounds, case.mutant, ids, false),
-                2,
-            )
+            let model = cases::environment(setting, case.bounds, case.mutant, ids, false);
+            explore(&model, 2)
         };
         let (reduced, full) = (explore_with(true), explore_with(false));
         assert_eq!(reduced.end, End::Violation, "{}", case.name);
@@ -256,6 +255,40 @@ fn renaming_servers_hides_no_mutant() {
             "{}: {}",
             case.name, case.invariant
         );
+    }
+}
+
+/// A phase delivers its messages in one order, which must not depend on the ids.
+#[test]
+fn phases_commute_with_renaming() {
+    let spec = catalogue::find("reconfig").expect("it is in the catalogue");
+    for bounds in [
+        Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 2),
+        Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 1, 4),
+    ] {
+        let reduced = spec.unmodified(bounds);
+        let classes = explore(&reduced, 1).distinct;
+        // Without merging any states, count the classes that a search reaches.
+        let mut known = std::collections::HashSet::new();
+        let mut fingerprints = BTreeSet::new();
+        let mut queue = reduced.init_states();
+        while let Some(world) = queue.pop() {
+            fingerprints.insert(world.fingerprint);
+            let next = reduced.next_states(&world).into_iter();
+            queue.extend(next.filter(|next| known.insert(next.clone())));
+        }
+        assert_eq!(fingerprints.len(), classes, "{bounds}");
+        assert!(known.len() > classes * 3 / 2, "{bounds}");
+    }
+}
+
+#[test]
+fn every_configuration_of_reconfig_detects_a_mutant() {
+    let spec = catalogue::find("reconfig").expect("it is in the catalogue");
+    for bounds in spec.bounds {
+        let mut safety = cases::all().filter(|case| !convergence::IDS.contains(&case.invariant));
+        let is_within = |case: &Case| case.model == "reconfig" && bounds.covers(&case.bounds);
+        assert!(safety.any(is_within), "{bounds}");
     }
 }
 

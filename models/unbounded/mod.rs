@@ -79,6 +79,7 @@ pub fn unmodified(bounds: Bounds) -> Unbounded {
 /// Returns the ids of the invariants that apply within `bounds`.
 pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     let mut ids = model::spec(bounds).invariants();
+    ids.retain(|id| !verification::invariants::RULES.contains(id));
     ids.retain(|id| bounds.shared.reconfigure.is_some() || !RECONFIG_INVARIANTS.contains(id));
     ids.retain(|id| {
         bounds.epochs.is_none_or(|epochs| epochs > 2) || !THREE_EPOCH_INVARIANTS.contains(id)

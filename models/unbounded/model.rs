@@ -54,6 +54,12 @@ impl Unbounded {
         Self::of(environment, bounds)
     }
 
+    /// Returns this model with only its invariants as properties.
+    pub(crate) fn without_witnesses(mut self) -> Self {
+        self.properties.truncate(self.environment.invariants.len());
+        self
+    }
+
     /// Builds a model for the liveness check. The check starts from every state, so epochs overlap.
     /// With the real election, the model includes all four phases.
     pub(crate) fn for_liveness(bounds: Bounds, mutant: Mutant) -> Self {

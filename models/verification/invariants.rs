@@ -29,6 +29,7 @@ mod reductions;
 mod synchronization;
 
 pub use diagnosis::LastStep;
+pub use reconfiguration::breaks_promise;
 pub use record::Record;
 pub use reductions::REDUCTION_INVARIANTS;
 pub use synchronization::leaves_behind;
@@ -575,14 +576,25 @@ fn leader_established<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     !e.record.leaders.is_empty()
 }
 
-/// Returns the invariants that apply to any run. The others assume that all servers began with
-/// empty disks, which excludes imported or foreign data.
+/// The invariants that state one rule of the protocol each. A wrong rule violates them long before
+/// it loses a transaction. They assume intact disks, whole histories and the record of the bounded
+/// models.
+pub const RULES: [&str; 4] = [
+    "membership_follows_history",
+    "promised_by_quorum",
+    "promise_kept",
+    "commit_never_decreases",
+];
+
+/// Returns the invariants that apply to any run. It omits the [`RULES`], and those that assume that
+/// all servers began with empty disks, which excludes imported or foreign data.
 pub fn general<P: Recorded>() -> Vec<Invariant<P>> {
     let mut all = all();
     all.retain(|invariant| !REDUCTION_INVARIANTS.contains(&invariant.id));
     all.retain(|invariant| {
         !["one_ensemble_serves", "member_never_rejected"].contains(&invariant.id)
     });
+    all.retain(|invariant| !RULES.contains(&invariant.id));
     all
 }
 
@@ -628,6 +640,10 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         one_ensemble_serves of Pair / ensemble_found of Pair,
         member_never_rejected of Pair / member_missed_forgotten_epoch of Pair,
         activated_after_commit of Server / membership_activated of Server,
+        membership_follows_history of Server / membership_activated of Server,
+        promised_by_quorum of Ensemble / epoch_started_while_joint of Server,
+        promise_kept of Record / epoch_promised of Pair,
+        commit_never_decreases of Record / follower_delivered of Pair,
         reconfig_survives_leader of Ensemble / leader_dispensable of Server,
         canonical_steps_match of Record / follower_delivered of Pair,
         obsolete_ignored of Record / two_epochs_led of Record,

@@ -50,6 +50,38 @@ mutants! {
         JoinerNotAwaited,
         /// A reconfiguration is acknowledged before its activation is committed.
         AcknowledgedWhileJoint,
+        /// Discovery counts promises by the leader's own membership, and not by that of the history
+        /// that it adopts.
+        PromisedByOwnVoters,
+        /// During a reconfiguration, a majority of the old and new voters together is a quorum.
+        UnionIsQuorum,
+        /// The leader proposes a membership while another one is still in flight.
+        OverlappingChanges,
+        /// A server takes a snapshot between the proposal and the activation of a membership.
+        SnapshotWhileJoint,
+        /// A voter acknowledges an earlier epoch than it has promised, because a history that is
+        /// not durable yet removes it.
+        PendingRemovalReleases,
+        /// A removed server discards its log when it leaves its role, but keeps its commit point.
+        RemovedDropsLog,
+        /// A new leader does not activate a membership that its predecessor has proposed.
+        InheritedChangeStalls,
+        /// A voter that has missed a reconfiguration ignores the votes of the new voters.
+        UnknownVotersIgnored,
+        /// A synchronized learner starts to serve only when its commit point advances.
+        IdleLearnerWaits,
+        /// A learner that joins a leader adopts a commit point below its own.
+        CommitPointLowered,
+        /// The leader commits only what all its synchronized learners have acknowledged.
+        CommitWaitsForAll,
+        /// The leader responds only to the first report of each learner.
+        SyncSentOnce,
+        /// The leader sends nothing to a follower that lacks compacted transactions.
+        SnapshotNotSent,
+        /// A server that installs a snapshot keeps the last transaction of its old log.
+        SnapshotKeepsLog,
+        /// A learner has no timeout while it is being synchronized.
+        LearnerWaitsForever,
         /// A new leader reuses the highest epoch that it has seen instead of the next one.
         NoNewEpoch,
         /// A follower saves the current epoch before the history that belongs to it.

@@ -405,7 +405,11 @@ impl Mutant {
     fn keeps_histories(self) -> bool {
         !matches!(
             self,
-            Self::EpochBeforeHistory | Self::ProposalTwice | Self::TruncateToCommitted
+            Self::EpochBeforeHistory
+                | Self::ProposalTwice
+                | Self::TruncateToCommitted
+                | Self::RemovedDropsLog
+                | Self::SnapshotKeepsLog
         )
     }
 

@@ -55,6 +55,8 @@ pub struct Step {
     pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
     /// Whether the server sent a message that depends on data that is not durable yet.
     pub sent_before_durable: bool,
+    /// Whether the server acknowledged an epoch despite its promise for a later one.
+    pub broke_promise: bool,
     /// Whether a leader failed to send a learner all the proposals that it needs. Only
     /// [`Self::check_omissions`] sets this.
     pub left_behind: bool,
@@ -71,6 +73,7 @@ impl Step {
             notices: Vec::new(),
             timers: SmallVec::new(),
             sent_before_durable: false,
+            broke_promise: false,
             left_behind: false,
             alone: None,
         }
@@ -167,6 +170,8 @@ impl Runtime<'_> {
                         let dst = ServerId::from_actor(dst).expect("a server's id");
                         step.sent_before_durable |=
                             !invariants::is_durable(&step.process.disk, &message);
+                        step.broke_promise |=
+                            invariants::breaks_promise(self.zab, src, &step.process.disk, &message);
                         if matches!(message, Message::Notice(_)) {
                             step.notices.push(Envelope { src, dst, message });
                         } else {

@@ -53,6 +53,10 @@ pub enum Action {
     Snapshot(ServerId),
     /// The heartbeat timer of a server fires, and the server retransmits its status.
     Heartbeat(ServerId),
+    /// In a model of whole phases, `server` is elected and runs discovery with `peers`.
+    Discover { server: ServerId, peers: Links },
+    /// In a model of whole phases, the leader `server` synchronizes `peer` or sends it a proposal.
+    Replicate { server: ServerId, peer: ServerId },
 }
 
 impl Action {
@@ -76,6 +80,8 @@ impl Action {
             | Self::Alone(server)
             | Self::Restart(server)
             | Self::Snapshot(server)
+            | Self::Discover { server, .. }
+            | Self::Replicate { server, .. }
             | Self::Heartbeat(server) => server,
             Self::Outage(_) => unreachable!("an outage is a crash of each server"),
         }
@@ -101,6 +107,8 @@ impl Action {
             | Self::Contact { .. }
             | Self::Finalize(_)
             | Self::Restart(_)
+            | Self::Discover { .. } // Only a change of the leader uses a timeout; see `phases.rs`.
+            | Self::Replicate { .. }
             | Self::Heartbeat(_) => {}
         }
         spent.code()
@@ -134,6 +142,9 @@ impl Action {
             Self::Alone(_) => key(13, 0),
             Self::Links { links, .. } => key(14, links.0.into()),
             Self::Report { report, .. } => key(20, report as u16),
+            Self::Discover { .. } | Self::Replicate { .. } => {
+                unreachable!("a phase has several steps")
+            }
             Self::Outage(_) => unreachable!("an outage is a crash of each server"),
         }
     }

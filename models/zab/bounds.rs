@@ -66,7 +66,8 @@ pub struct Bounds {
     #[arg(long, default_value_t = false)]
     pub por: bool,
     /// Make one write a reconfiguration. With `1=2,3`, the first write makes servers 2 and 3 the
-    /// voters. Servers that are not yet in the ensemble are added
+    /// voters. Servers that are not yet in the ensemble are added. With `1=2,3/1,2`, the next write
+    /// is a second reconfiguration
     #[arg(long)]
     pub reconfigure: Option<Reconfiguration>,
 }
@@ -92,6 +93,11 @@ pub enum BoundsError {
          --pending-saves and --weights, and with no other bound"
     )]
     PorBounds,
+    #[error(
+        "the model reconfig accepts only --servers, --observers, --writes, --timeouts, \
+         --snapshots, --weights and --reconfigure"
+    )]
+    PhaseBounds,
     #[error("--reconfigure must name a write from 1 to the value of --writes; raise --writes")]
     ReconfigurationWrite,
     #[error("--wipes applies only to servers that never vote; remove --reconfigure")]
@@ -126,6 +132,8 @@ pub struct Reconfiguration {
     pub write: u8,
     /// The new voters, as a bit mask in which bit `id` is set for each voter (ids 1 to 6).
     voters: u8,
+    /// The voters that the next write proposes, or 0 if it is an ordinary write.
+    second: u8,
 }
 
 impl Reconfiguration {
@@ -133,7 +141,42 @@ impl Reconfiguration {
     /// voters.
     pub const fn of_range(write: u8, first: u8, last: u8) -> Self {
         let voters = (1 << (last + 1)) - (1 << first);
-        Self { write, voters }
+        Self {
+            write,
+            voters,
+            second: 0,
+        }
+    }
+
+    /// Returns the reconfiguration in which write number `write` makes `voters` the voters. Unless
+    /// `second` is empty, the next write proposes those.
+    pub const fn of(write: u8, voters: &[u8], second: &[u8]) -> Self {
+        const fn mask(ids: &[u8]) -> u8 {
+            match ids {
+                [] => 0,
+                [id, others @ ..] => 1 << *id | mask(others),
+            }
+        }
+        Self {
+            write,
+            voters: mask(voters),
+            second: mask(second),
+        }
+    }
+
+    /// Returns the voters of the second reconfiguration, if there is one.
+    pub fn second(self) -> Option<ServerSet> {
+        (self.second != 0).then(|| transaction::voters(self.second))
+    }
+
+    /// Returns the voters of each new membership, in order.
+    pub fn memberships(self) -> impl Iterator<Item = ServerSet> {
+        [self.voters()].into_iter().chain(self.second())
+    }
+
+    /// Returns the servers that vote in at least one new membership.
+    pub fn all_voters(self) -> ServerSet {
+        transaction::voters(self.voters | self.second)
     }
 
     /// Returns the new voters.
@@ -141,20 +184,24 @@ impl Reconfiguration {
         transaction::voters(self.voters)
     }
 
-    /// Returns the same reconfiguration, performed by write number `write`.
+    /// Returns only the first reconfiguration, performed by write number `write`.
     pub const fn by_write(self, write: u8) -> Self {
-        Self { write, ..self }
+        Self {
+            write,
+            second: 0,
+            ..self
+        }
     }
 
-    /// Formats the ids of the new voters, for example `2,3`.
+    /// Formats the ids of the new voters, for example `2,3` or `2,3/1,2`.
     pub fn ids(self) -> String {
-        let ids = self.voters().iter().map(|sid| sid.to_string());
-        ids.collect::<Vec<_>>().join(",")
+        let list = |set: ServerSet| Vec::from_iter(set.iter().map(|sid| sid.to_string())).join(",");
+        Vec::from_iter(self.memberships().map(list)).join("/")
     }
 
     /// Returns the highest id among the new voters.
     fn highest(self) -> u8 {
-        7 - self.voters.leading_zeros() as u8
+        7 - (self.voters | self.second).leading_zeros() as u8
     }
 }
 
@@ -165,16 +212,21 @@ impl FromStr for Reconfiguration {
         let (write, ids) = text
             .split_once('=')
             .ok_or(BoundsError::ReconfigurationSyntax)?;
-        let mut voters = 0;
-        for id in ids.split(',') {
-            match parse_number(id)? {
-                id @ 1..=6 => voters |= 1 << id,
-                id => return Err(BoundsError::InvalidServerId(id)),
-            }
-        }
+        let mask = |ids: &str| {
+            ids.split(',')
+                .try_fold(0, |mask, id| match parse_number(id)? {
+                    id @ 1..=6 => Ok(mask | 1 << id),
+                    id => Err(BoundsError::InvalidServerId(id)),
+                })
+        };
+        let (voters, second) = match ids.split_once('/') {
+            None => (mask(ids)?, 0),
+            Some((first, second)) => (mask(first)?, mask(second)?),
+        };
         Ok(Self {
             write: parse_number(write)?,
             voters,
+            second,
         })
     }
 }
@@ -269,7 +321,10 @@ impl Bounds {
             por: true,
             ..Self::new(self.servers, self.writes, self.timeouts, self.crashes)
         };
-        let is_write = |change: Reconfiguration| (1..=self.writes).contains(&change.write);
+        let is_write = |change: Reconfiguration| {
+            let last = self.writes.saturating_sub((change.second != 0).into());
+            (1..=last).contains(&change.write)
+        };
         if self.por && self != plain {
             Err(BoundsError::PorBounds)
         } else if self.membership().voters.is_empty() {
@@ -333,6 +388,13 @@ impl Bounds {
     /// Lets write number `write` make servers `first..=last` the voters.
     pub const fn with_reconfiguration(mut self, write: u8, first: u8, last: u8) -> Self {
         self.reconfigure = Some(Reconfiguration::of_range(write, first, last));
+        self
+    }
+
+    /// Lets write number `write` make `voters` the voters. Unless `second` is empty, the next write
+    /// proposes those.
+    pub const fn with_voters(mut self, write: u8, voters: &[u8], second: &[u8]) -> Self {
+        self.reconfigure = Some(Reconfiguration::of(write, voters, second));
         self
     }
 

@@ -47,6 +47,13 @@ const ENSEMBLE: Setting = Setting {
     health: false,
     flow_control: false,
     strict_reconfig: false,
+    whole_phases: false,
+};
+
+const PHASES: Setting = Setting {
+    name: "reconfig",
+    whole_phases: true,
+    ..ZAB
 };
 
 const REPLACED: Setting = Setting {
@@ -138,6 +145,30 @@ const MULTI_WRITE_INVARIANTS: &[&str] = &[
     "activated_after_commit",
 ];
 
+/// Invariants that state one rule of the protocol each. The unbounded model omits them.
+const RULE_INVARIANTS: &[&str] = &[
+    "membership_follows_history",
+    "promised_by_quorum",
+    "promise_kept",
+    "commit_never_decreases",
+];
+
+/// Invariants about quorums and histories, which a run can exercise although only leaders deliver.
+const QUORUM_INVARIANTS: &[&str] = &[
+    "leadership2",
+    "committed_survives",
+    "leader_completeness",
+    "history_identified",
+    "history_consistency",
+    "initial_history",
+    "acknowledged_is_held",
+    "reconfigured_by_both",
+    "activated_after_commit",
+    "membership_follows_history",
+    "promised_by_quorum",
+    "promise_kept",
+];
+
 /// Invariants that hold while at most one disk at a time is replaced or used standalone.
 const DISK_FAULT_INVARIANTS: &[&str] = &[
     "prefix_consistency",
@@ -184,6 +215,9 @@ pub const FORGOTTEN_EPOCH: Bounds = Bounds {
 };
 
 /// Every model, in the order in which `check --all` runs them.
+///
+/// A configuration earns its time by what it can detect. Tests verify that the case of each mutant
+/// lies within one of them.
 pub const ALL: &[Spec] = &[
     Spec {
         setting: ELECTION,
@@ -195,97 +229,101 @@ pub const ALL: &[Spec] = &[
         setting: ZAB,
         about: "discovery, synchronization and broadcast, with an oracle that may elect any server",
         bounds: &[
+            // Leader changes, crashes and writes.
             Bounds::new(3, 2, 1, 1),
             Bounds::new(3, 1, 3, 0).with_por(),
-            Bounds::new(3, 1, 1, 1).with(PENDING).with_por(),
-            Bounds::new(3, 1, 2, 0).with(PENDING),
-            Bounds::new(3, 2, 1, 0).with(SNAPSHOT),
-            Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING),
+            Bounds::new(3, 2, 2, 0),
+            Bounds::new(3, 3, 1, 0),
             Bounds::new(3, 2, 1, 0).with(COUNTER),
-            Bounds::new(3, 1, 1, 0).with(OBSERVER | WIPE),
             Bounds::new(3, 2, 1, 0).with(LINK_FAILURE),
+            // Other quorums.
+            Bounds::new(4, 1, 1, 0),
+            Bounds::new(5, 1, 0, 0),
+            Bounds::new(5, 0, 1, 0),
             Bounds {
                 weights: Weights::of_three([3, 1, 1]),
                 ..Bounds::new(3, 1, 1, 0)
             },
+            // Saves that take time, and that a fault can lose.
+            Bounds::new(3, 1, 1, 1).with(PENDING).with_por(),
+            Bounds::new(3, 1, 2, 0).with(PENDING),
             Bounds::new(3, 1, 0, 0).with(OUTAGE | PENDING),
-            Bounds::new(3, 2, 0, 1).with(PENDING),
-            Bounds::new(3, 2, 0, 0).with(OUTAGE | PENDING),
             Bounds::new(3, 1, 1, 0).with(DISK_ERROR).with_por(),
-            Bounds::new(2, 2, 1, 0).with_reconfiguration(1, 2, 3),
-            Bounds::new(2, 1, 1, 1).with_reconfiguration(1, 2, 3),
-            Bounds::new(2, 1, 1, 0)
-                .with(COUNTER)
-                .with_reconfiguration(1, 2, 3),
-            Bounds::new(3, 2, 1, 0)
-                .with(SNAPSHOT)
-                .with_reconfiguration(2, 1, 2),
-            Bounds::new(1, 2, 1, 1)
-                .with(PENDING)
-                .with_reconfiguration(1, 2, 2),
-            Bounds::new(3, 2, 2, 0),
-            Bounds::new(3, 3, 1, 0),
-            Bounds::new(4, 1, 1, 0),
-            Bounds::new(5, 1, 0, 0),
-            Bounds::new(5, 0, 1, 0),
-            // Small ensembles that add the remaining pairs of event kinds. `events.rs` tests the
-            // coverage.
             Bounds::new(2, 2, 2, 0).with(PENDING | WEIGHTS),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | DISK_ERROR | COUNTER),
+            // Snapshots.
+            Bounds::new(3, 2, 1, 0).with(SNAPSHOT),
+            Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING),
+            // Observers.
+            Bounds::new(3, 1, 1, 0).with(OBSERVER),
+            Bounds::new(3, 1, 0, 0).with(OBSERVER | WIPE),
+            Bounds::new(2, 2, 0, 1).with(OBSERVER | WIPE),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | DISK_ERROR),
+            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
+            // Reconfiguration with every order of messages. The model reconfig has more servers.
+            Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 2),
+            Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 1),
+            Bounds::new(2, 1, 1, 1).with_reconfiguration(1, 2, 3),
             Bounds::new(2, 2, 1, 0)
                 .with(SNAPSHOT)
+                .with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 2, 1, 0)
+                .with(SNAPSHOT)
+                .with_reconfiguration(2, 1, 1),
+            Bounds::new(2, 1, 1, 0)
+                .with(COUNTER)
                 .with_reconfiguration(1, 2, 3),
             Bounds::new(2, 2, 0, 1)
                 .with(OBSERVER | SNAPSHOT)
                 .with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 1, 1, 1).with(PENDING | RECONFIG),
+            Bounds::new(1, 2, 1, 1)
+                .with(PENDING)
+                .with_reconfiguration(1, 2, 2),
             Bounds::new(1, 2, 0, 0)
                 .with(OBSERVER | SNAPSHOT | LINK_FAILURE | OUTAGE | COUNTER | RECONFIG),
-            Bounds::new(1, 2, 0, 0)
-                .with(SNAPSHOT | DISK_ERROR | WEIGHTS | RECONFIG)
+            // The reductions assume some of the guards that they should test. These rows have none.
+            Bounds::new(3, 1, 0, 1).without_reductions(),
+            Bounds::new(3, 2, 1, 0).without_reductions(),
+            Bounds::new(2, 2, 0, 0)
+                .with(OUTAGE | PENDING)
                 .without_reductions(),
-            Bounds::new(2, 2, 0, 1).with(LINK_FAILURE | COUNTER | WEIGHTS),
             Bounds::new(2, 2, 0, 0)
                 .with(LINK_FAILURE | DISK_ERROR | COUNTER)
                 .without_reductions(),
             Bounds::new(2, 1, 0, 0)
                 .with(OBSERVER | WIPE | LINK_FAILURE | WEIGHTS)
                 .without_reductions(),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | DISK_ERROR),
-            Bounds::new(2, 1, 1, 1).with(OUTAGE | WEIGHTS),
-            Bounds::new(2, 1, 0, 1).with(DISK_ERROR),
-            Bounds::new(2, 2, 0, 0)
-                .with(OUTAGE | PENDING)
+            Bounds::new(1, 2, 0, 0)
+                .with(SNAPSHOT | DISK_ERROR | WEIGHTS | RECONFIG)
                 .without_reductions(),
-            Bounds::new(2, 1, 0, 0).with(OUTAGE | DISK_ERROR | WEIGHTS),
-            Bounds::new(2, 2, 0, 1).with(OBSERVER | WIPE),
-            Bounds::new(3, 1, 0, 1).without_reductions(),
-            Bounds::new(3, 2, 1, 0).without_reductions(),
-            // Together with the other configurations, these cover every triple of features.
-            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | PENDING | COUNTER | WEIGHTS),
-            Bounds::new(2, 1, 0, 0).with(LINK_FAILURE | OUTAGE | PENDING | WEIGHTS | RECONFIG),
-            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | OUTAGE | COUNTER | WEIGHTS),
-            Bounds::new(1, 1, 0, 0).with(OBSERVER | DISK_ERROR | COUNTER | RECONFIG),
-            Bounds::new(1, 1, 0, 0).with(OBSERVER | LINK_FAILURE | OUTAGE | DISK_ERROR),
-            Bounds::new(2, 2, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE | WEIGHTS),
-            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | COUNTER),
-            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | WIPE | OUTAGE),
-            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | DISK_ERROR | COUNTER),
-            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | OUTAGE | DISK_ERROR),
-            Bounds::new(2, 1, 0, 0).with(LINK_FAILURE | DISK_ERROR | COUNTER | WEIGHTS),
-            Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE | DISK_ERROR),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | OUTAGE | WEIGHTS),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | WEIGHTS | RECONFIG),
-            Bounds::new(1, 1, 0, 0).with(LINK_FAILURE | DISK_ERROR | RECONFIG),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | DISK_ERROR | WEIGHTS),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | DISK_ERROR),
-            Bounds::new(2, 1, 0, 0).with(OUTAGE | DISK_ERROR | COUNTER),
-            Bounds::new(1, 1, 0, 0).with(OUTAGE | DISK_ERROR | RECONFIG),
         ],
         invariants: &[
             SINGLE_WRITE_INVARIANTS,
             MULTI_WRITE_INVARIANTS,
             THREE_EPOCH_INVARIANTS,
+            RULE_INVARIANTS,
         ],
+    },
+    Spec {
+        setting: PHASES,
+        about: "the model zab with up to five voters that change, and a whole phase in each step",
+        bounds: &[
+            // Grow from three voters to five.
+            Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 5),
+            // Replace one of three: by a new server, by an observer, and back again.
+            Bounds::new(3, 2, 1, 0).with_voters(1, &[1, 2, 4], &[]),
+            Bounds::new(3, 1, 1, 0)
+                .with(OBSERVER)
+                .with_reconfiguration(1, 2, 4),
+            Bounds::new(3, 2, 1, 0).with_voters(1, &[1, 2, 4], &[1, 2, 3]),
+            // Shrink three voters to one, and to two after a write.
+            Bounds::new(3, 2, 2, 0).with_reconfiguration(1, 1, 1),
+            Bounds::new(3, 2, 1, 0)
+                .with(SNAPSHOT)
+                .with_reconfiguration(2, 1, 2),
+        ],
+        invariants: &[QUORUM_INVARIANTS],
     },
     Spec {
         setting: ENSEMBLE,
@@ -295,7 +333,6 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 0, 0, 1),
             Bounds::new(3, 2, 1, 0),
             Bounds::new(3, 1, 0, 1),
-            Bounds::new(3, 1, 1, 1),
             Bounds::new(2, 2, 1, 1),
             Bounds::new(2, 2, 1, 1).with(PENDING),
             Bounds::new(2, 1, 0, 0).with(OBSERVER),
@@ -327,18 +364,11 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 0, 0).with(WIPE | DISK_ERROR | RECONFIG),
             Bounds::new(3, 2, 0, 0).with(WIPE | COUNTER),
             Bounds::new(3, 1, 0, 0).with(WIPE | OUTAGE),
-            // These configurations cover every triple of features that includes a disk wipe.
             Bounds::new(3, 1, 0, 0).with(WIPE | COUNTER | WEIGHTS | RECONFIG),
-            Bounds::new(2, 1, 0, 0).with(WIPE | OUTAGE | PENDING | COUNTER),
-            Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | OUTAGE | RECONFIG),
+            Bounds::new(3, 1, 0, 0).with(WIPE | PENDING | WEIGHTS),
+            Bounds::new(3, 1, 0, 0).with(SNAPSHOT | WIPE | WEIGHTS),
             Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
             Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | RECONFIG),
-            Bounds::new(3, 1, 0, 0).with(WIPE | PENDING | WEIGHTS),
-            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WIPE | DISK_ERROR),
-            Bounds::new(2, 1, 0, 0).with(WIPE | OUTAGE | DISK_ERROR),
-            Bounds::new(3, 1, 0, 0).with(SNAPSHOT | WIPE | WEIGHTS),
-            Bounds::new(3, 0, 0, 0).with(WIPE | OUTAGE | WEIGHTS),
-            Bounds::new(3, 0, 0, 0).with(WIPE | DISK_ERROR | WEIGHTS),
         ],
         invariants: &[
             DISK_FAULT_INVARIANTS,
@@ -388,7 +418,7 @@ pub const ALL: &[Spec] = &[
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
             Bounds::new(3, 2, 0, 0).with(WIPE),
-            Bounds::new(3, 1, 1, 0).with(WIPE),
+            Bounds::new(3, 0, 1, 0).with(WIPE),
         ],
         invariants: &[DISK_FAULT_INVARIANTS, STANDALONE_INVARIANTS],
     },
@@ -445,6 +475,16 @@ impl Spec {
         let is_zab = self.setting.name == ZAB.name;
         if bounds.por && !is_zab {
             return Err(BoundsError::PorModel);
+        }
+        let of_phases = Bounds {
+            observers: bounds.observers,
+            snapshots: bounds.snapshots,
+            weights: bounds.weights,
+            reconfigure: bounds.reconfigure,
+            ..Bounds::new(bounds.servers, bounds.writes, bounds.timeouts, 0)
+        };
+        if self.setting.whole_phases && bounds != of_phases {
+            return Err(BoundsError::PhaseBounds);
         }
         Bounds { wipes, ..bounds }.validate()?;
         Ok(bounds)

@@ -169,6 +169,13 @@ fn saved(action: &Action) -> Value {
         }
         Action::Wipe(server) => json!({ "wipe": { "server": server } }),
         Action::Alone(server) => json!({ "alone": { "server": server } }),
+        Action::Discover { server, peers } => {
+            let peers: Vec<_> = peers.servers().iter().collect();
+            json!({ "discover": { "server": server, "with": peers } })
+        }
+        Action::Replicate { server, peer } => {
+            json!({ "replicate": { "server": server, "peer": peer } })
+        }
         Action::Restart(server) => json!({ "restart": { "server": server } }),
         Action::Snapshot(server) => json!({ "snapshot": { "server": server } }),
         Action::Heartbeat(server) => json!({ "heartbeat": { "server": server } }),

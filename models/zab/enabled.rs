@@ -16,7 +16,7 @@ use types::{Epoch, Round, ServerId, Zxid};
 use verification::Mutant;
 use verification::invariants::Record;
 use verification::prelude::*;
-use zab::{Elections, Message, Notification, PeerState, Role, Storage, Vote};
+use zab::{Elections, Message, Notification, PeerState, Role, State, Storage, Vote};
 
 impl Environment {
     fn init_state(&self, disks: &[Storage<Writes>]) -> World {
@@ -90,6 +90,9 @@ impl Environment {
 
     /// Appends all enabled actions except outages.
     pub fn actions_of_servers(&self, world: &World, actions: &mut Vec<Action>) {
+        if self.setting.whole_phases {
+            return self.phase_actions(world, actions);
+        }
         faults::replacements(self, world, actions);
         for envelope in world.network() {
             if world.server(envelope.dst).state.is_some() {
@@ -118,7 +121,7 @@ impl Environment {
         }
         match state.role() {
             Role::Looking(_) if self.setting.elections == Elections::External => {
-                let joining = self.bounds.reconfigure.map(Reconfiguration::voters);
+                let joining = self.bounds.reconfigure.map(Reconfiguration::all_voters);
                 let voters = self.zab.config.membership.voters;
                 for leader in voters.union(&joining.unwrap_or_default()).iter() {
                     actions.push(Action::Elect { server, leader });
@@ -143,16 +146,26 @@ impl Environment {
             let timeout = |peer| Action::PeerTimeout { server, peer };
             actions.extend(leader.active.iter().map(timeout));
         }
-        if budget.writes > 0 && state.next_zxid().is_some() {
-            actions.push(Action::Write(server));
-        }
-        if budget.snapshots > 0 && state.committed() > state.storage().history.snapshot().zxid {
-            actions.push(Action::Snapshot(server));
-        }
+        service_actions(server, state, budget, actions);
         faults::of_server(self, process, budget, server, actions);
         if self.setting.heartbeats && !bootstrap::is_timed(state) {
             actions.push(Action::Heartbeat(server));
         }
+    }
+}
+
+/// Appends the writes and snapshots that the service of a running server can request.
+pub(super) fn service_actions(
+    server: ServerId,
+    state: &State<Writes>,
+    budget: &Budget,
+    actions: &mut Vec<Action>,
+) {
+    if budget.writes > 0 && state.next_zxid().is_some() {
+        actions.push(Action::Write(server));
+    }
+    if budget.snapshots > 0 && state.committed() > state.storage().history.snapshot().zxid {
+        actions.push(Action::Snapshot(server));
     }
 }
 

@@ -67,6 +67,20 @@ pub fn describe_action(action: &Action) -> String {
         Action::Alone(server) => format!(
             "server {server} stops, runs standalone, acknowledges a write to a client, and stops again"
         ),
+        Action::Discover { server, peers } => {
+            let ids: Vec<_> = peers.servers().iter().map(|id| id.to_string()).collect();
+            match &ids[..] {
+                [] => format!("server {server} is elected and runs discovery alone"),
+                [id] => format!("server {server} is elected and runs discovery with server {id}"),
+                _ => format!(
+                    "server {server} is elected and runs discovery with servers {}",
+                    ids.join(", ")
+                ),
+            }
+        }
+        Action::Replicate { server, peer } => {
+            format!("leader {server} replicates to server {peer}")
+        }
         Action::Restart(server) => format!("server {server} starts"),
         Action::Snapshot(server) => format!("server {server} takes a snapshot"),
         Action::Heartbeat(server) => format!("server {server} sends a heartbeat"),

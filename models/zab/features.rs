@@ -1,5 +1,4 @@
-//! Feature flags, which are a short notation for bounds. A test in `events.rs` checks that the
-//! catalogue covers every triple of features.
+//! Feature flags, which are a short notation for bounds.
 
 use super::bounds::{Bounds, Weights};
 

@@ -61,6 +61,9 @@ pub struct Setting {
     pub flow_control: bool,
     /// Whether a leader proposes a membership only if its servers are ready, as in a real server.
     pub strict_reconfig: bool,
+    /// Whether one action runs a whole phase between a leader and its learners, and no message
+    /// outlives it. See `phases.rs`.
+    pub whole_phases: bool,
 }
 
 impl Setting {
@@ -216,6 +219,11 @@ impl Environment {
         } else {
             0
         };
+        let renamings = if setting.whole_phases && setting.symmetry {
+            Renamings::of_memberships(&bounds)
+        } else {
+            Renamings::of_voters(permuted, bounds.size())
+        };
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -228,7 +236,7 @@ impl Environment {
             invariants,
             properties,
             witnesses,
-            renamings: Renamings::of_voters(permuted, bounds.size()),
+            renamings,
             processes: Interner::default(),
             envelopes: Interner::default(),
             nodes: Interner::default(),

@@ -383,10 +383,15 @@ pub struct LocalStep {
     pub after_number: u32,
     /// The effects on other servers.
     pub remote_effects: SmallVec<[RemoteEffect; 2]>,
+    /// The messages in the order of sending, in a model of whole phases. Other models put them into
+    /// `remote_effects`.
+    pub sent: Box<[Interned<Envelope>]>,
     /// Whether the step can change which messages to this server are obsolete.
     pub view_changes: bool,
     /// See [`Step::sent_before_durable`].
     pub sent_before_durable: bool,
+    /// See [`Step::broke_promise`].
+    pub broke_promise: bool,
     /// See [`Step::left_behind`].
     pub left_behind: bool,
     /// See [`Step::alone`].

@@ -51,6 +51,8 @@ impl Environment {
                 next.budget = next.budget.without(action.spends());
                 next
             }
+            Action::Discover { server, peers } => self.discover(memory, world, server, peers)?,
+            Action::Replicate { server, peer } => self.replicate(memory, world, server, peer)?,
             _ => {
                 let step = self.step_of(world, action)?;
                 self.after_one(memory, world, step, world.budget.without(step.spends))?
@@ -162,6 +164,7 @@ impl Environment {
                 return self.intern_record(record);
             };
             record.sent_before_durable |= step.sent_before_durable;
+            record.broke_promise |= step.broke_promise;
             record.left_behind |= step.left_behind;
             let others = |id| server(id).get().state.as_ref();
             let before = server(step.server).get().state.as_ref();
@@ -216,6 +219,9 @@ impl Expand for Environment {
         let nodes = || worlds.iter().flat_map(|world| &world.nodes);
         touch(nodes().map(|node| node.number().into()));
         touch(nodes().map(|node| self.deliveries(*node).len() as u64));
+        if self.setting.whole_phases {
+            return self.phase_successors(memory, worlds, found);
+        }
         if self.bounds.por {
             for (parent, world) in worlds.iter().enumerate() {
                 self.each_macro_step(memory, world, |path| {

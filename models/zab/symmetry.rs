@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::state::{Envelope, World};
 use search::intern::{Images, fingerprint};
 use search::memo::Memo;
@@ -36,11 +37,33 @@ impl Renamings {
         for names in &mut all {
             names.extend(voters + 1..=size);
         }
+        Self::of(all)
+    }
+
+    /// Wraps permutations that are sorted and closed under composition.
+    fn of(all: Vec<Vec<u8>>) -> Self {
         Self {
             products: all.iter().map(|_| OnceLock::new()).collect(),
             orbits: Memo::default(),
             all,
         }
+    }
+
+    /// Returns the permutations that map each membership within `bounds` to itself, and therefore
+    /// change no transaction. With weights or snapshots, the only permutation is the identity.
+    pub fn of_memberships(bounds: &Bounds) -> Self {
+        let (size, initial) = (bounds.size(), bounds.membership());
+        let is_symmetric = bounds.weights == Weights::EQUAL && bounds.snapshots == 0;
+        let mut all = Self::of_voters(if is_symmetric { size } else { 0 }, size).all;
+        let later = bounds
+            .reconfigure
+            .into_iter()
+            .flat_map(Reconfiguration::memberships);
+        for set in later.chain([initial.voters, initial.observers]) {
+            let name = |names: &[u8], id: ServerId| ServerId(names[usize::from(id.0) - 1]);
+            all.retain(|names| set.iter().all(|id| set.contains(name(names, id))));
+        }
+        Self::of(all)
     }
 
     /// Returns the number of permutations.

@@ -4,6 +4,7 @@
 //! be cached and reused in every global state that contains this server.
 
 use super::action::{Action, CrashOutcome};
+use super::bounds::Reconfiguration;
 use super::coverage;
 use super::faults;
 use super::model::Environment;
@@ -151,7 +152,9 @@ impl Environment {
     fn next_write(&self, state: &State<Writes>, budget: &Budget) -> u8 {
         let number = self.bounds.writes - budget.writes + 1;
         let Some(change) = self.bounds.reconfigure.filter(|r| r.write == number) else {
-            return number;
+            let previous = self.bounds.reconfigure.filter(|r| r.write == number - 1);
+            let second = previous.and_then(Reconfiguration::second);
+            return second.map_or(number, transaction::proposing);
         };
         // The unbounded model reconfigures repeatedly and alternates between the two sets of
         // voters.
@@ -177,7 +180,8 @@ impl Environment {
     pub fn interned(&self, action: Action, before: &CachedProcess, step: Step) -> LocalStep {
         let server = action.server();
         let (old, new) = (before.state.as_ref(), step.process.state.as_ref());
-        let is_recorded = step.sent_before_durable || step.left_behind || changes_record(old, new);
+        let is_flagged = step.sent_before_durable || step.broke_promise || step.left_behind;
+        let is_recorded = is_flagged || changes_record(old, new);
         let updates_record = is_recorded && new.is_some() || step.alone.is_some();
         let has_supporters = matches!(before.role(), Some(Role::Looking(election))
             if election.supporters.iter().any(|id| id != server));
@@ -190,8 +194,14 @@ impl Environment {
         if self.setting.election_alone {
             sent.retain(|envelope| matches!(envelope.message, Message::Notification(_)));
         }
+        // A model of whole phases has no network. It passes the messages on by itself.
+        let (in_order, recipients) = if self.setting.whole_phases {
+            (sent.to_vec(), 0)
+        } else {
+            (Vec::new(), self.size())
+        };
         sort_inbox(&mut sent);
-        let remote_effects = (1..=self.size()).map(ServerId).filter_map(|to| {
+        let remote_effects = (1..=recipients).map(ServerId).filter_map(|to| {
             let for_it = sent.iter().copied().filter(|envelope| envelope.dst == to);
             let effect = Effect {
                 from: sender(server, after.get()),
@@ -217,8 +227,10 @@ impl Environment {
             after,
             after_number: after.number(),
             remote_effects: remote_effects.collect(),
+            sent: in_order.into(),
             view_changes,
             sent_before_durable: step.sent_before_durable,
+            broke_promise: step.broke_promise,
             left_behind: step.left_behind,
             alone: step.alone,
             is_elected,

@@ -282,6 +282,10 @@ impl<P: Payload> Step<'_, '_, P> {
         let durable = self.state.durable;
         let breaks_promise =
             epoch < self.state.storage.accepted_epoch && self.may_vote_at(durable.last_zxid);
+        mutant!(
+            self.hooks,
+            breaks_promise = ack_breaks_promise(self.is_voter(self.me))
+        );
         let may_send = durable.current_epoch == epoch && !breaks_promise;
         let zxid = may_send.then_some(durable.last_zxid);
         mutant!(self.hooks, zxid = acknowledged_zxid(self.state));
@@ -331,10 +335,18 @@ impl<P: Payload> Step<'_, '_, P> {
             committed = delivered_zxid(self.state, commit.zxid)
         );
         let was_serving = self.state.serving();
-        if was_serving && committed <= self.state.committed {
-            return StepOutcome::Handled; // This Commit is only a heartbeat.
+        let is_heartbeat = was_serving && committed <= self.state.committed;
+        mutant!(
+            self.hooks,
+            is_heartbeat = commit_is_heartbeat(self.state, committed)
+        );
+        if is_heartbeat {
+            return StepOutcome::Handled;
         }
-        self.state.to_mut().committed = self.state.committed.max(committed);
+        // A learner that has rejoined its leader may receive an older Commit again.
+        let highest = self.state.committed.max(committed);
+        mutant!(self.hooks, highest = learner_commit_point(committed));
+        self.state.to_mut().committed = highest;
         self.begin_serving();
         mutant!(self.hooks, commit_received(self, was_serving));
         StepOutcome::Handled

@@ -457,17 +457,18 @@ impl<P: Payload> Step<'_, '_, P> {
             None => (&self.state.storage.history, &self.state.storage.lineage),
             Some((history, lineage)) => (history, lineage),
         };
-        // The selected history defines the membership, and therefore the quorum.
-        let servers = supporters.iter().map(|(peer, _)| **peer).chain([self.me]);
+        let disks = self.group_by_disk_state(supporters.iter().copied());
+        let counted = self.zab.counted_disks(history, lineage, disks);
+        // The selected history defines the membership, and therefore the quorum. The leader's own
+        // history may lack a reconfiguration, whose voters may have committed more since.
         let voters = self.zab.voter_config_of(history);
-        if !self.zab.is_quorum(voters, &servers.collect()) {
+        mutant!(self.hooks, voters = promise_voters(self.voter_config()));
+        if !self.zab.is_quorum(voters, &counted) {
             return None;
         }
-        let disks = self.group_by_disk_state(supporters.iter().copied());
-        let recovering = self.zab.recovering_voters(history, lineage, disks)?;
         Some(EpochStart {
             adopted,
-            recovering,
+            recovering: disks.empty().difference(&counted),
         })
     }
 

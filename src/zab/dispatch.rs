@@ -89,6 +89,7 @@ impl<P: Payload> Zab<P> {
         timer: &Timer,
         out: &mut Out<P>,
     ) -> StepOutcome {
+        mutant!(self.hooks, return skip_timeout(state, *timer));
         let mut step = Step::new(self, server_id(id), state, out);
         match *timer {
             Timer::Heartbeat => step.on_heartbeat_timeout(),

@@ -7,6 +7,7 @@
 //!
 //! You do not need this module to understand the protocol.
 
+use crate::actor::Timer;
 use crate::message::Proposal;
 use crate::outcome::StepOutcome;
 use crate::state::{Broadcast, State};
@@ -38,6 +39,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn saved_storage(&self, real: Storage<P>, state: &State<P>) -> Storage<P>;
     /// Decides what a server considers durable after a save.
     fn durable_mark(&self, real: DurableMark, state: &State<P>) -> DurableMark;
+    /// May handle an expired timer in place of the server.
+    fn skip_timeout(&self, state: &State<P>, timer: Timer) -> Option<StepOutcome>;
     /// Decides whether `servers` are a quorum.
     fn is_quorum(&self, real: bool, voters: VoterConfig<'_>, servers: &ServerSet) -> bool;
 
@@ -55,6 +58,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn joins_in_any_round(&self, real: bool) -> bool;
     /// Decides whether a vote may influence its receiver, which may be a voter or not.
     fn vote_is_valid(&self, real: bool, is_voter: bool) -> bool;
+    /// Decides whether a vote may stem from a reconfiguration that its receiver has missed.
+    fn missed_reconfiguration(&self, real: bool) -> bool;
     /// Runs when a server ignores a vote from or for a non-voter.
     fn invalid_vote_received(&self, step: &mut Step<'_, '_, P>);
     /// Decides whether `vote` beats `other`.
@@ -86,11 +91,15 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn adopts_newer_history(&self, real: bool) -> bool;
     /// Decides whether a learner may be synchronized to the leader's own history.
     fn accepts_leader_history(&self, real: bool) -> bool;
+    /// Decides which memberships must promise an epoch. `own` is that of the leader's own history.
+    fn promise_voters<'a>(&self, real: VoterConfig<'a>, own: VoterConfig<'a>) -> VoterConfig<'a>;
     /// Runs when a learner reports after discovery that its history ends at `last`.
     fn late_report_received(&self, step: &mut Step<'_, '_, P>, peer: ServerId, last: Zxid);
 
     // Synchronization
 
+    /// May skip the response to a report of the learner `peer`.
+    fn skip_synchronization(&self, step: &mut Step<'_, '_, P>, peer: ServerId) -> Option<()>;
     /// Decides whether the leader finds a learner's last zxid in its own history.
     fn leader_has_zxid(&self, real: bool, history: &History<P>, zxid: Zxid) -> bool;
     /// Decides which step the leader sends to bring a history from `last` to `end`.
@@ -129,12 +138,16 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn proposal_logged(&self, step: &mut Step<'_, '_, P>);
     /// Decides which zxid a learner acknowledges, if any.
     fn acknowledged_zxid(&self, real: Option<Zxid>, state: &State<P>) -> Option<Zxid>;
+    /// Decides whether a learner withholds an Ack. `is_voter` refers to its history in memory.
+    fn ack_breaks_promise(&self, real: bool, is_voter: bool) -> bool;
     /// Decides whether the leader ignores an Ack from `epoch`.
     fn ack_is_stale(&self, real: bool, epoch: Epoch, leader_epoch: Epoch) -> bool;
     /// Decides whether the leader finds an acknowledged zxid in its own history.
     fn ack_is_in_history(&self, real: bool, history: &History<P>, zxid: Zxid) -> bool;
     /// May skip sending a late learner the proposals that it missed.
     fn skip_missed_proposals(&self) -> Option<()>;
+    /// May skip sending the snapshot to a follower that the log no longer reaches.
+    fn skip_snapshot(&self) -> Option<()>;
     /// Decides which commit point the leader sends to a late learner.
     fn first_commit(&self, real: Zxid, broadcast: &Broadcast) -> Zxid;
     /// Decides up to which zxid the leader commits.
@@ -146,6 +159,10 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     ) -> Option<Zxid>;
     /// Decides up to which zxid a learner delivers when the leader reports `committed`.
     fn delivered_zxid(&self, real: Zxid, state: &State<P>, committed: Zxid) -> Zxid;
+    /// Decides whether a Commit up to `committed` has nothing new for a learner.
+    fn commit_is_heartbeat(&self, real: bool, state: &State<P>, committed: Zxid) -> bool;
+    /// Decides which commit point a learner keeps after a Commit up to `committed`.
+    fn learner_commit_point(&self, real: Zxid, committed: Zxid) -> Zxid;
     /// Runs after a Commit has changed a learner's state.
     fn commit_received(&self, step: &mut Step<'_, '_, P>, was_serving: bool);
     /// Decides how many bytes of transactions before a snapshot a leader keeps for its learners.
@@ -162,8 +179,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage;
     /// Decides whether the bootstrap rule forbids a server to start an ensemble.
     fn must_not_bootstrap(&self, real: bool) -> bool;
-    /// Decides whether an epoch may start, and which voters do not count at first.
-    fn recovering_voters(&self, real: Option<ServerSet>) -> Option<ServerSet>;
+    /// Decides which of `all` the servers in a discovery count toward its quorum.
+    fn counted_disks(&self, real: ServerSet, all: ServerSet) -> ServerSet;
     /// Decides whether the servers with intact disks share a member with every quorum.
     fn trusted_in_every_quorum(&self, real: bool) -> bool;
     /// Decides whether the leader trusts the disk of a late learner.
@@ -178,6 +195,12 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
         real: VoterConfig<'a>,
         configured: &'a Membership,
     ) -> VoterConfig<'a>;
+    /// Decides whether the leader rejects a membership because another one is in flight.
+    fn membership_is_changing(&self, real: bool) -> bool;
+    /// Decides whether the leader activates the membership that was proposed at `proposed`.
+    fn activates(&self, real: bool, state: &State<P>, proposed: Zxid) -> bool;
+    /// Decides which memberships a server sees at the zxid of a new snapshot.
+    fn snapshot_voters<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a>;
     /// Decides which servers a reconfiguration may have to wait for.
     fn catching_up_servers(&self, real: ServerSet) -> ServerSet;
     /// Decides up to which zxid the service may apply transactions.

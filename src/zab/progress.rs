@@ -173,6 +173,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let (config, history) = (&self.zab.config, &self.state.storage.history);
         // A snapshot records one membership, so it cannot be taken during a reconfiguration.
         let voters = history.voter_config_at(&config.membership, snapshot.zxid);
+        mutant!(self.hooks, voters = snapshot_voters());
         let is_usable = snapshot.zxid > history.snapshot().zxid
             && snapshot.zxid <= self.state.committed
             && voters.next.is_none()

@@ -300,6 +300,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Leader: sends its snapshot to a synchronized learner, and keeps the later transactions for
     /// it.
     fn send_snapshot(&mut self, peer: ServerId) {
+        mutant!(self.hooks, return skip_snapshot());
         let history = &self.state.storage.history;
         let target = history.snapshot().zxid;
         let sync = SyncStep {

@@ -83,6 +83,7 @@ impl<P: Payload> Step<'_, '_, P> {
     ///
     /// Departs from ZooKeeper: D07, D08 in `spec/deviations.toml`.
     pub(crate) fn synchronize(&mut self, peer: ServerId, last: Zxid) {
+        mutant!(self.hooks, return skip_synchronization(self, peer));
         let Broadcast { epoch, initial, .. } = *self.broadcast();
         let history = &self.state.storage.history;
         let lineage = self.state.storage.lineage.clone();

@@ -325,7 +325,7 @@ fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// The mutants that a walk cannot detect. A walk has no disk faults and no spoofed messages. It
 /// does not check liveness, and it does not record the messages that a leader omits.
-const UNDETECTABLE: [Mutant; 36] = [
+const UNDETECTABLE: &[Mutant] = &[
     Mutant::Unmodified,
     Mutant::DiskErrorIgnored,
     Mutant::DirectoryNotFlushed,
@@ -352,7 +352,22 @@ const UNDETECTABLE: [Mutant; 36] = [
     Mutant::LaterPromiseIgnored,
     Mutant::LateJoinerNotCaughtUp,
     Mutant::LateJoinerStaleCommit,
+    Mutant::InheritedChangeStalls,
+    Mutant::UnknownVotersIgnored,
+    Mutant::IdleLearnerWaits,
+    Mutant::CommitPointLowered,
+    Mutant::CommitWaitsForAll,
+    Mutant::SyncSentOnce,
+    Mutant::SnapshotNotSent,
+    Mutant::SnapshotKeepsLog,
+    Mutant::LearnerWaitsForever,
     // These need weighted votes or specific reconfigurations.
+    Mutant::PromisedByOwnVoters,
+    Mutant::UnionIsQuorum,
+    Mutant::OverlappingChanges,
+    Mutant::SnapshotWhileJoint,
+    Mutant::PendingRemovalReleases,
+    Mutant::RemovedDropsLog,
     Mutant::WeightsIgnored,
     Mutant::ReconfiguredByOld,
     Mutant::ReconfiguredByNew,

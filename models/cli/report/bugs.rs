@@ -79,6 +79,7 @@ pub fn explanation(bug: &Bug) -> String {
         ("The bounds", bug.bounds.as_ref()),
         ("How keepright prevents it", bug.prevention.as_ref()),
         ("Why it is not applicable", bug.not_applicable.as_ref()),
+        ("The test that guards this", bug.test.as_ref()),
     ];
     let title = wrapped(&format!("{} ({}): ", bug.name, bug.system), 2, &bug.title);
     let mut text = title + "\n\n";

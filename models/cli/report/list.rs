@@ -2,7 +2,7 @@
 
 use display::style::wrapped;
 use models::bugs::{self, Bug};
-use models::zab::{catalogue, events};
+use models::zab::catalogue;
 use models::{mutants, service, unbounded};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -199,11 +199,6 @@ pub fn text(filter: &Filter) -> String {
 
     let lines = filter.bugs().map(|bug| line(&bug.name, &bug.title));
     section("Historical bugs (check bugs NAME)", lines.collect());
-
-    if filter.0.is_empty() || filter.0 == "events" {
-        let heading = "Number of recorded configurations that combine each pair of events";
-        section(heading, events::table());
-    }
     text
 }
 

@@ -17,6 +17,7 @@ code as the server.
 const SUBJECTS: &[(&str, &str)] = &[
     ("election", "leader election"),
     ("zab", "discovery, synchronization and broadcast"),
+    ("reconfig", "growing, shrinking and replacing voters"),
     ("ensemble", "all four phases together"),
     ("replaced", "voters whose disks are replaced"),
     ("joining", "new servers that become voters"),

@@ -87,6 +87,15 @@ fn catches_mutants_that_are_not_live() {
     }
 }
 
+/// `check --all` runs the unmodified protocol within the same bounds.
+#[test]
+fn catches_a_write_that_is_never_committed() {
+    let bounds = Bounds::new(3, 1).with_epochs(1);
+    let model = Unbounded::for_liveness(bounds, Mutant::CommitWaitsForAll);
+    let failure = check(&model, LIMITS).failure;
+    assert_eq!(failure.as_deref(), Some("eventually_delivers is violated"));
+}
+
 /// Checks liveness with the real election and at most one epoch per state during the faults.
 fn with_elections(mutant: Mutant, max_states: Option<usize>) -> Outcome {
     let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), mutant);

@@ -6,7 +6,7 @@
 
 use super::record::better_supporter;
 use super::synchronization::{Omission, left_behind};
-use super::{Ensemble, Recorded, delivered, is_durable, whole};
+use super::{Ensemble, Recorded, breaks_promise, delivered, is_durable, whole};
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Entry, Message, Payload, Role, State, Storage};
@@ -31,6 +31,8 @@ impl<P: Recorded> LastStep<'_, P> {
         let now = e.server(self.server)?;
         match invariant {
             "durable_before_sent" => self.undurable(now.disk).or(self.undurable(self.disk)),
+            "promise_kept" => self.broken_promise(e, now.disk),
+            "commit_never_decreases" => self.lowered_commit(now.state?),
             "highest_vote_wins" => self.lower_vote_won(e, now.state?),
             "up_to_date" => self.served_too_early(e, now.state?),
             "late_joiner_caught_up" => self.left_behind(e, now.state?),
@@ -57,6 +59,21 @@ impl<P: Recorded> LastStep<'_, P> {
         Some(format!(
             "server {server} has sent server {to} {message}, but its disk has {epochs} and {has}"
         ))
+    }
+
+    fn broken_promise(&self, e: &Ensemble<'_, P>, disk: &Storage<P>) -> Option<String> {
+        let (id, mut sent) = (self.server, self.sent.iter());
+        let (to, ack) = sent.find(|(_, message)| breaks_promise(e.zab, id, disk, message))?;
+        let (epoch, promised, has) = (ack.epoch()?, disk.accepted_epoch, history(disk));
+        Some(format!(
+            "server {id} has sent server {to} an acknowledgement of epoch {epoch}, but it has \
+             promised epoch {promised} and is a voter in {has} on its disk"
+        ))
+    }
+
+    fn lowered_commit(&self, after: &State<P>) -> Option<String> {
+        let (id, old, new) = (self.server, self.before?.committed(), after.committed());
+        (new < old).then(|| format!("server {id} has lowered its commit point from {old} to {new}"))
     }
 
     fn lower_vote_won(&self, e: &Ensemble<'_, P>, after: &State<P>) -> Option<String> {

@@ -1,11 +1,11 @@
-//! The invariants of reconfiguration. They require nothing of an ensemble with a fixed membership.
+//! The invariants of reconfiguration, and of the promises whose quorums it changes.
 //!
 //! Spec: `spec/9-reconfiguration.md`, `spec/invariants.toml`.
 
-use super::{Ensemble, Recorded, Verdict, entry, servers, whole};
+use super::{Ensemble, Recorded, Verdict, entry, history, servers, unless_flagged, whole};
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
-use zab::{Change, DiskState, Entry};
+use zab::{Change, DiskState, Entry, Message, Storage, Zab};
 
 /// A delivered proposal of the membership `next`, while the membership `before` was active.
 struct Delivered<'a, T> {
@@ -95,6 +95,88 @@ pub fn activated_after_commit<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// Witness: a server has a transaction that activates a membership.
 pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     activations(e).next().is_some()
+}
+
+/// Returns the active membership after the transaction `end`, and the proposed one if there is any.
+///
+/// This reads the transactions themselves, so that it does not share a mistake with the protocol's
+/// index of memberships.
+fn memberships_at<P: Recorded>(zab: &Zab<P>, storage: &Storage<P>, end: Zxid) -> Vec<Membership> {
+    let (mut active, mut proposed) = (None, None);
+    for entry in whole(storage).take_while(|entry| entry.zxid <= end) {
+        match P::change(&entry.txn) {
+            Some(Change::Propose(next)) => proposed = Some(next),
+            Some(Change::Activate) => active = proposed.take().or(active),
+            None => {}
+        }
+    }
+    let active = active.unwrap_or_else(|| zab.config.membership.clone());
+    [active].into_iter().chain(proposed).collect()
+}
+
+/// Invariant: a server uses the memberships that its whole history defines.
+pub fn membership_follows_history<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        let expected = memberships_at(e.zab, state.storage(), state.summary().last_zxid);
+        let used = e.zab.voter_config(state);
+        let voters = |membership: &Membership| servers(membership.voters);
+        ensure!(
+            used.memberships().eq(&expected),
+            "server {id} has {}, but requires a quorum of {}",
+            history(state.storage()),
+            Vec::from_iter(used.memberships().map(voters)).join(", and of ")
+        );
+    }
+    Ok(())
+}
+
+/// Invariant: a leader starts to synchronize only after a quorum of each membership of the initial
+/// history has promised the epoch or a later one.
+///
+/// A wrong quorum in discovery loses a transaction only if another quorum commits one meanwhile.
+/// This invariant detects it without the servers and faults that such a run needs.
+pub fn promised_by_quorum<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state, broadcast) in e.epochs().filter(|(_, _, it)| !it.established) {
+        let (epoch, all) = (broadcast.epoch, e.servers.iter());
+        let promised = all.filter(|s| s.disk.accepted_epoch >= epoch);
+        let promised: ServerSet = promised.map(|s| s.id).collect();
+        for membership in memberships_at(e.zab, state.storage(), broadcast.initial) {
+            ensure!(
+                membership.is_quorum(&promised),
+                "server {id} has started epoch {epoch} with {} and the promises of {}, which are \
+                 not a quorum of {}",
+                history(state.storage()),
+                servers(promised),
+                servers(membership.voters)
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Witness: a leader has started an epoch in the middle of a reconfiguration.
+pub fn epoch_started_while_joint<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    let mut all = e.epochs();
+    all.any(|(_, state, it)| memberships_at(e.zab, state.storage(), it.initial).len() > 1)
+}
+
+/// Returns whether `message` is an Ack of an earlier epoch than `sender` has promised on its `disk`,
+/// for a history in which the sender votes. The checker evaluates this at the moment of sending.
+pub fn breaks_promise<P: Recorded>(
+    zab: &Zab<P>,
+    sender: ServerId,
+    disk: &Storage<P>,
+    message: &Message<P>,
+) -> bool {
+    let votes = |membership: &Membership| membership.voters.contains(sender);
+    matches!(message, Message::Ack(ack) if ack.epoch < disk.accepted_epoch
+        && memberships_at(zab, disk, ack.zxid).iter().any(votes))
+}
+
+/// Invariant: no voter acknowledges an epoch after it has promised a later one; see
+/// [`breaks_promise`].
+pub fn promise_kept<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.broke_promise)
 }
 
 /// Invariant: once a reconfiguration is acknowledged, the new voters do not need its leader.

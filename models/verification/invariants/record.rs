@@ -20,6 +20,10 @@ pub struct Record<T> {
     pub delivered: Vec<Entry<T>>,
     /// Whether a server has sent a promise or an acknowledgement that was not durable.
     pub sent_before_durable: bool,
+    /// Whether a voter has acknowledged an epoch after it promised a later one.
+    pub broke_promise: bool,
+    /// Whether a running server has lowered its commit point.
+    pub commit_decreased: bool,
     /// Whether a server has served clients before it delivered the initial history of its epoch.
     pub served_too_early: bool,
     /// Whether a leader has omitted a message that a follower needs; see
@@ -48,6 +52,8 @@ impl<T> Default for Record<T> {
             proposed: Vec::new(),
             delivered: Vec::new(),
             sent_before_durable: false,
+            broke_promise: false,
+            commit_decreased: false,
             served_too_early: false,
             left_behind: false,
             steps_differ: false,
@@ -88,6 +94,7 @@ impl<T: Clone + PartialEq> Record<T> {
         {
             self.lower_vote_won |= better_supporter(id, after, election, others).is_some();
         }
+        self.commit_decreased |= before.is_some_and(|it| after.committed() < it.committed());
         self.served_too_early |= serves_too_early(&self.initial, before, after);
         let delivered = delivered(after);
         if delivered.len() > self.delivered.len() {

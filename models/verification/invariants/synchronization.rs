@@ -162,6 +162,11 @@ pub fn commit_held<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     Ok(())
 }
 
+/// Invariant: the commit point of a running server never decreases.
+pub fn commit_never_decreases<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.commit_decreased)
+}
+
 /// Invariant: a server delivers the initial history of its epoch before it serves clients.
 pub fn up_to_date<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     unless_flagged(e.record.served_too_early)

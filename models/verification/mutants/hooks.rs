@@ -10,7 +10,7 @@ use zab::hooks::Hooks;
 use zab::{
     Ack, Broadcast, Difference, DiskState, Divergence, DurableMark, ElectionReason, History,
     Lineage, Message, Payload, Proposal, Role, Snapshot, State, StateSummary, Step, StepOutcome,
-    Storage, Vote, VoterConfig,
+    Storage, Timer, Vote, VoterConfig,
 };
 
 impl<P: Payload> Hooks<P> for Mutant {
@@ -54,6 +54,14 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
+    fn skip_timeout(&self, state: &State<P>, timer: Timer) -> Option<StepOutcome> {
+        let is_synchronizing = state
+            .follower()
+            .is_some_and(|own| own.epoch.is_some() && !own.serving);
+        let waits = *self == Self::LearnerWaitsForever && is_synchronizing;
+        (waits && timer != Timer::Heartbeat).then_some(StepOutcome::Handled)
+    }
+
     fn is_quorum(&self, real: bool, voters: VoterConfig<'_>, servers: &ServerSet) -> bool {
         let mut memberships = voters.memberships();
         match self {
@@ -62,6 +70,9 @@ impl<P: Payload> Hooks<P> for Mutant {
                 let absent = membership.voters.iter().find(|id| !servers.contains(*id));
                 membership.is_quorum(&servers.iter().chain(absent).collect())
             }),
+            Self::UnionIsQuorum if voters.next.is_some() => {
+                servers.is_majority_of(&voters.voters())
+            }
             Self::WeightsIgnored => {
                 memberships.all(|membership| servers.is_majority_of(&membership.voters))
             }
@@ -74,7 +85,10 @@ impl<P: Payload> Hooks<P> for Mutant {
     fn stepping_down(&self, step: &mut Step<'_, '_, P>) {
         let history = &step.state.storage.history;
         let committed = step.state.committed.max(history.snapshot().zxid);
-        if *self == Self::TruncateToCommitted && committed < history.last_zxid() {
+        if *self == Self::RemovedDropsLog && !step.voter_config().votes(step.me) {
+            step.state.to_mut().storage.history = History::default();
+            step.save();
+        } else if *self == Self::TruncateToCommitted && committed < history.last_zxid() {
             step.state.to_mut().storage.history.truncate(committed);
             step.save();
         }
@@ -104,6 +118,10 @@ impl<P: Payload> Hooks<P> for Mutant {
 
     fn vote_is_valid(&self, real: bool, is_voter: bool) -> bool {
         real && (is_voter || *self != Self::RemovedGivesNoSupport)
+    }
+
+    fn missed_reconfiguration(&self, real: bool) -> bool {
+        real && *self != Self::UnknownVotersIgnored
     }
 
     fn invalid_vote_received(&self, step: &mut Step<'_, '_, P>) {
@@ -195,6 +213,13 @@ impl<P: Payload> Hooks<P> for Mutant {
         real || *self == Self::KeepOwnHistory
     }
 
+    fn promise_voters<'a>(&self, real: VoterConfig<'a>, own: VoterConfig<'a>) -> VoterConfig<'a> {
+        match self {
+            Self::PromisedByOwnVoters => own,
+            _ => real,
+        }
+    }
+
     fn late_report_received(&self, step: &mut Step<'_, '_, P>, peer: ServerId, last: Zxid) {
         if *self == Self::ReportCountsAsAck
             && let Some(broadcast) = step.state.to_mut().broadcast_mut()
@@ -205,6 +230,15 @@ impl<P: Payload> Hooks<P> for Mutant {
     }
 
     // Synchronization
+
+    fn skip_synchronization(&self, step: &mut Step<'_, '_, P>, peer: ServerId) -> Option<()> {
+        if *self != Self::SyncSentOnce {
+            return None;
+        }
+        // The entry marks the learner. The map has no other use while all disks are intact.
+        let broadcast = step.state.to_mut().broadcast_mut()?;
+        broadcast.incarnations.insert(peer, 0).map(|_| ())
+    }
 
     fn leader_has_zxid(&self, real: bool, history: &History<P>, zxid: Zxid) -> bool {
         let is_in_range = (history.start()..=history.last_zxid()).contains(&zxid);
@@ -247,6 +281,12 @@ impl<P: Payload> Hooks<P> for Mutant {
     fn history_replaced(&self, step: &mut Step<'_, '_, P>, old: History<P>, epoch: Epoch) {
         let state = step.state.to_mut();
         let has_new_snapshot = state.storage.history.snapshot().zxid > old.snapshot().zxid;
+        if *self == Self::SnapshotKeepsLog
+            && let Some(entry) = old.entries().last()
+            && entry.zxid < state.storage.history.snapshot().zxid
+        {
+            state.storage.history.append_unchecked(entry.clone());
+        }
         // These mutants insert an additional save, which a crash can leave on the disk.
         let (mark, early) = match self {
             Self::EpochBeforeHistory if state.following().is_some() => {
@@ -366,6 +406,10 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
+    fn ack_breaks_promise(&self, real: bool, is_voter: bool) -> bool {
+        real && (is_voter || *self != Self::PendingRemovalReleases)
+    }
+
     fn ack_is_stale(&self, real: bool, epoch: Epoch, leader_epoch: Epoch) -> bool {
         real && !(*self == Self::StaleAckCounts && epoch < leader_epoch)
     }
@@ -376,6 +420,10 @@ impl<P: Payload> Hooks<P> for Mutant {
 
     fn skip_missed_proposals(&self) -> Option<()> {
         (*self == Self::LateJoinerNotCaughtUp).then_some(())
+    }
+
+    fn skip_snapshot(&self) -> Option<()> {
+        (*self == Self::SnapshotNotSent).then_some(())
     }
 
     fn first_commit(&self, real: Zxid, broadcast: &Broadcast) -> Zxid {
@@ -395,6 +443,9 @@ impl<P: Payload> Hooks<P> for Mutant {
             Self::CommitWithoutQuorum if broadcast.established => {
                 Some(state.storage.history.last_zxid())
             }
+            Self::CommitWaitsForAll => {
+                real.map(|zxid| broadcast.acked.values().copied().fold(zxid, Zxid::min))
+            }
             Self::ServeBeforeQuorum if !broadcast.established => Some(broadcast.initial),
             _ => real,
         }
@@ -404,6 +455,17 @@ impl<P: Payload> Hooks<P> for Mutant {
         match self {
             Self::CommitUnheld => committed,
             Self::ServeUndelivered if !state.serving() => state.committed,
+            _ => real,
+        }
+    }
+
+    fn commit_is_heartbeat(&self, real: bool, state: &State<P>, committed: Zxid) -> bool {
+        real || (*self == Self::IdleLearnerWaits && committed <= state.committed)
+    }
+
+    fn learner_commit_point(&self, real: Zxid, committed: Zxid) -> Zxid {
+        match self {
+            Self::CommitPointLowered => committed,
             _ => real,
         }
     }
@@ -449,9 +511,9 @@ impl<P: Payload> Hooks<P> for Mutant {
         real && *self != Self::IntactQuorumRequired
     }
 
-    fn recovering_voters(&self, real: Option<ServerSet>) -> Option<ServerSet> {
+    fn counted_disks(&self, real: ServerSet, all: ServerSet) -> ServerSet {
         match self {
-            Self::EmptyDisksVote => Some(ServerSet::EMPTY),
+            Self::EmptyDisksVote => all,
             _ => real,
         }
     }
@@ -483,6 +545,22 @@ impl<P: Payload> Hooks<P> for Mutant {
             (Self::ReconfiguredByOld, Some(_)) => VoterConfig::single(real.now),
             (Self::ReconfiguredByNew, Some((_, next))) => VoterConfig::single(next),
             (Self::AcknowledgedByOld, None) => VoterConfig::single(configured),
+            _ => real,
+        }
+    }
+
+    fn membership_is_changing(&self, real: bool) -> bool {
+        real && *self != Self::OverlappingChanges
+    }
+
+    fn activates(&self, real: bool, state: &State<P>, proposed: Zxid) -> bool {
+        let is_inherited = proposed.epoch() < state.storage.current_epoch;
+        real && !(*self == Self::InheritedChangeStalls && is_inherited)
+    }
+
+    fn snapshot_voters<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a> {
+        match self {
+            Self::SnapshotWhileJoint => VoterConfig::single(real.now),
             _ => real,
         }
     }

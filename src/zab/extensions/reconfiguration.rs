@@ -82,7 +82,11 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Returns the reason if the service must not submit `txn` now. Only one reconfiguration may be
     /// in flight, and only the leader itself activates it.
     pub(crate) fn check_membership_change(&self, txn: &P::Txn) -> Result<(), Ignored> {
-        let is_changing = || self.voter_config().next.is_some();
+        let is_changing = || {
+            let is_changing = self.voter_config().next.is_some();
+            mutant!(self.hooks, is_changing = membership_is_changing());
+            is_changing
+        };
         match P::change(txn) {
             Some(Change::Activate) => Err(Ignored::MembershipChanging),
             Some(Change::Propose(_)) if is_changing() => Err(Ignored::MembershipChanging),
@@ -99,9 +103,9 @@ impl<P: Payload> Step<'_, '_, P> {
         let (history, committed) = (&self.state.storage.history, self.state.committed);
         let voters = history.voter_config(&self.zab.config.membership);
         if let Some((proposed, _)) = voters.next {
-            if proposed <= committed
-                && let Some(activation) = P::activation()
-            {
+            let is_committed = proposed <= committed;
+            mutant!(self.hooks, is_committed = activates(self.state, proposed));
+            if is_committed && let Some(activation) = P::activation() {
                 self.propose(activation);
             }
             return StepOutcome::Handled;

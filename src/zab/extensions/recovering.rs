@@ -42,21 +42,26 @@ pub(crate) struct DiskGroups {
     wiped: ServerSet,
 }
 
+impl DiskGroups {
+    /// Returns the servers that may have lost promises.
+    pub(crate) fn empty(&self) -> ServerSet {
+        self.new.union(&self.wiped)
+    }
+}
+
 impl<P: Payload> Zab<P> {
-    /// Decides whether the servers in `disks` may start an epoch with this history. Returns the
-    /// servers that do not count toward a quorum at first, or `None` if the servers that do count
-    /// are not a quorum.
-    pub(crate) fn recovering_voters(
+    /// Returns the servers in `disks` whose promises count for an epoch that starts with this
+    /// history. The epoch starts only if they are a quorum. The others are recovering voters.
+    pub(crate) fn counted_disks(
         &self,
         history: &History<P>,
         lineage: &Lineage,
         disks: DiskGroups,
-    ) -> Option<ServerSet> {
+    ) -> ServerSet {
         let voter_config = self.voter_config_of(history);
         let voters = voter_config.voters();
         let trusted = disks.intact.union(&disks.bootstrapping);
-        let empty = disks.new.union(&disks.wiped);
-        let all = trusted.union(&empty);
+        let all = trusted.union(&disks.empty());
 
         // When an ensemble starts for the first time, all disks are new, so they must count.
         let is_bootstrap = history.last_zxid() == Zxid::ZERO && disks.intact.is_empty();
@@ -95,10 +100,8 @@ impl<P: Payload> Zab<P> {
         if is_in_every_quorum && !self.is_quorum(voter_config, &counted) {
             counted = all;
         }
-        let is_quorum = self.is_quorum(voter_config, &counted);
-        let recovering = is_quorum.then(|| empty.difference(&counted));
-        mutant!(self.hooks, recovering = recovering_voters());
-        recovering
+        mutant!(self.hooks, counted = counted_disks(all));
+        counted
     }
 
     /// Returns the leader `me` and its synchronized learners, without recovering voters.
@@ -164,7 +167,7 @@ impl<P: Payload> Step<'_, '_, P> {
         };
         let disks = self.group_by_disk_state(reports.iter());
         let trusted = disks.intact.union(&disks.bootstrapping);
-        let empty = disks.new.union(&disks.wiped);
+        let empty = disks.empty();
         (!self.is_quorum(&trusted) && self.is_quorum(&trusted.union(&empty))).then_some(empty)
     }
 

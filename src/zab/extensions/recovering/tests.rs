@@ -18,10 +18,22 @@ fn disks(intact: &[u8], bootstrapping: &[u8], new: &[u8], wiped: &[u8]) -> DiskG
     }
 }
 
+/// Returns the recovering voters of an epoch, or `None` if the counted servers are not a quorum.
+fn recovering_voters(
+    zab: &Zab<Numbers>,
+    history: &History<Numbers>,
+    lineage: &Lineage,
+    disks: DiskGroups,
+) -> Option<ServerSet> {
+    let counted = zab.counted_disks(history, lineage, disks);
+    let is_quorum = zab.is_quorum(zab.voter_config_of(history), &counted);
+    is_quorum.then(|| disks.empty().difference(&counted))
+}
+
 /// Returns the recovering voters of an epoch with three voters, or `None` if it cannot start.
 fn recovering(txns: &[u8], records: &[EpochRecord], disks: DiskGroups) -> Option<ServerSet> {
     let (zab, lineage) = (TestServer::new().zab, Lineage::of(records.to_vec()));
-    zab.recovering_voters(&history(txns), &lineage, disks)
+    recovering_voters(&zab, &history(txns), &lineage, disks)
 }
 
 fn report(disk_state: DiskState, epoch: u32) -> Report<Numbers> {
@@ -142,7 +154,7 @@ fn new_disks_count_when_the_configured_voters_change() {
 fn wiped_disks_count_in_the_first_epoch_after_a_forced_recovery() {
     let lineage = Lineage::new_ensemble(record(1, Zxid(5), &[1]));
     let (zab, disks) = (TestServer::new().zab, disks(&[1], &[], &[], &[2]));
-    let recovering = zab.recovering_voters(&history(&[1]), &lineage, disks);
+    let recovering = recovering_voters(&zab, &history(&[1]), &lineage, disks);
     assert_eq!(recovering, Some(set(&[])));
 }
 
@@ -151,7 +163,7 @@ fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
     let start = |previous: &[u8], voters: &[u8], disks| {
         let zab = Zab::new(Config::new(Membership::majority(set(voters))));
         let lineage = Lineage::of(vec![record(1, Zxid::ZERO, previous)]);
-        zab.recovering_voters(&history(&[1]), &lineage, disks)
+        recovering_voters(&zab, &history(&[1]), &lineage, disks)
     };
     let (two, four, all_count) = (&[1, 2], &[1, 2, 3, 4], Some(set(&[])));
     assert_eq!(start(two, two, disks(&[1], &[], &[], &[2])), all_count);
