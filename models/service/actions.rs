@@ -6,153 +6,184 @@
 //! Spec: `spec/5-service.md`.
 
 use super::oracle::{BelievedRole, Transaction};
+use super::script::{Op, Ticks};
 use super::state::{Connection, World};
 use super::{Action, Model};
+use search::intern::Interned;
 use service::{PeerMsg, Service};
 use types::ServerId;
-use znode::SessionId;
 
 impl Model {
-    /// Returns every candidate action for a state. [`Self::is_possible`] selects the enabled ones.
-    pub(super) fn candidate_actions(&self, world: &World) -> Vec<Action> {
-        let mut all = Vec::new();
+    /// Appends the actions that are enabled once the scripts have been chosen.
+    pub(super) fn enabled(&self, world: &World, all: &mut Vec<Action>) {
+        let (budget, log) = (world.budget, world.log.get());
+        let leader = log.leader.filter(|leader| world.leads(*leader));
         for client in 0..world.clients.len() {
-            let state = world.clients[client].get();
-            if let Some(connection) = &state.connection {
-                let (server, number) = (connection.server, state.sent);
-                all.push(Action::Send {
-                    client,
-                    server,
-                    number,
-                });
-                let outputs = connection.unread.first().copied();
-                all.extend(outputs.map(|output| Action::Receive { client, output }));
+            self.enabled_for_client(world, client, leader, all);
+        }
+        for &envelope in &world.network {
+            // Reduction: the proposals of a superseded leader are never committed or observed.
+            let is_superseded =
+                matches!(envelope.message, PeerMsg::Forward(_)) && leader != Some(envelope.dst);
+            if world.service(envelope.dst).is_some() && (self.bounds.unreduced || !is_superseded) {
+                all.push(Action::Deliver(envelope));
             }
-            all.extend([Action::DetectCrash(client), Action::Expire(client)]);
-            all.extend(world.ids().map(|server| Action::Connect { client, server }));
-            let window = self.scenario().clients[client].window;
-            all.extend((0..=window).map(|late| Action::Disconnect { client, late }));
-            let late = 0..world.clients[client].late.len();
-            all.extend(late.map(|index| Action::DeliverLate { client, index }));
+            let is_lossy = world.scenario.ticks == Some(Ticks::Lossy) && !world.clock.has_lost;
+            if is_lossy && matches!(envelope.message, PeerMsg::Touch { .. }) {
+                all.push(Action::Lose(envelope));
+            }
         }
-        all.extend(world.network.iter().map(|e| Action::Deliver(*e)));
-        all.push(Action::Sweep);
-        let oldest = world.log.in_flight.front();
-        all.extend(oldest.map(|entry| Action::Commit(entry.zxid)));
+        if budget.sweeps > 0 && !world.scenario.expiring.is_empty() && leader.is_some() {
+            all.push(Action::Sweep);
+        }
+        if let Some(server) = self.next_tick(world) {
+            all.push(Action::Tick(server));
+        }
+        let (mut up, mut in_epoch, half) = (0, 0, world.servers.len() / 2);
+        for server in &world.servers {
+            up += usize::from(server.service.is_some());
+            in_epoch += usize::from(server.service.is_some() && server.copy.epoch == log.epoch);
+        }
+        if let (Some(oldest), Some(_), true) = (log.in_flight.first(), leader, in_epoch > half) {
+            all.push(Action::Commit(oldest.zxid));
+        }
+        let may_elect = up > half && (log.leader.is_none() || budget.elections > 0);
         for server in world.ids() {
-            let next = self.next_commit(world, server).map(|entry| entry.zxid);
-            all.extend(next.map(|zxid| Action::LearnCommit { server, zxid }));
-            all.push(Action::Follow(server));
-            all.extend([Action::LoseLeader(server), Action::InstallSnapshot(server)]);
-            all.extend([Action::Crash(server), Action::Restart(server)]);
-            all.push(Action::Retransmit(server));
-            let kept = 0..=world.log.in_flight.len();
-            all.extend(kept.map(|kept| Action::Elect { server, kept }));
+            self.enabled_for_server(world, server, may_elect, all);
         }
-        all
     }
 
-    pub(super) fn is_possible(&self, world: &World, action: &Action) -> bool {
-        let (budget, log) = (&world.budget, &world.log);
-        let up = |id| world.service(id).is_some();
-        let leader = log.leader.filter(|leader| self.leads(world, *leader));
-        match *action {
-            Action::Connect { client, server } => {
-                self.may_connect(world, client)
-                    && world.service(server).is_some_and(Service::is_serving)
+    fn enabled_for_client(
+        &self,
+        world: &World,
+        client: usize,
+        leader: Option<ServerId>,
+        all: &mut Vec<Action>,
+    ) {
+        let state = world.clients[client].get();
+        if let Some(connection) = &state.connection {
+            if let Some(op) = self.next_op(world, client) {
+                let server = connection.server;
+                all.push(Action::Send { client, server, op });
             }
-            Action::Send { client, .. } => {
-                let ops = self.ops(client).len();
-                let client_state = world.clients[client].get();
-                client_state.connection.as_ref().is_some_and(|connection| {
-                    connection.opened
-                        && !connection.severed
-                        && !client_state.ended
-                        && usize::from(client_state.sent) < ops
-                        && self.free_window(client, connection) > 0
-                })
+            if let Some(&output) = connection.unread.first() {
+                all.push(Action::Receive { client, output });
             }
-            Action::Receive { .. } | Action::DeliverLate { .. } => true,
-            Action::DetectCrash(client) => {
-                let connection = world.clients[client].get().connection.as_ref();
-                connection.is_some_and(|connection| connection.severed)
+            if connection.severed {
+                all.push(Action::DetectCrash(client));
             }
-            Action::Disconnect { client, late } => {
-                let left = self.ops(client).len() - usize::from(world.clients[client].sent);
-                let connection = world.clients[client].get().connection.as_ref();
-                connection.is_some_and(|connection| {
-                    let may_send = connection.opened
-                        && !connection.severed
-                        && usize::from(late) <= left
-                        && late <= self.free_window(client, connection);
-                    self.may_return(world, client) && (late == 0 || may_send)
-                })
-            }
-            Action::Deliver(envelope) => {
-                let to_leader = matches!(envelope.message, PeerMsg::Forward(_));
-                let superseded = to_leader && !self.leads(world, envelope.dst);
-                // Reduction: the proposals of a superseded leader are never committed or observed.
-                up(envelope.dst) && (self.bounds.unreduced || !superseded)
-            }
-            Action::Commit(_) => {
-                let in_epoch = |id: &ServerId| world.server(*id).copy.epoch == log.epoch && up(*id);
-                let has_quorum = world.ids().filter(in_epoch).count() > world.servers.len() / 2;
-                has_quorum && leader.is_some()
-            }
-            Action::LearnCommit { server, .. } => {
-                // Reduction: commits at a server without clients can wait, because no client sees
-                // it lag.
-                let mut clients = world.clients.iter().enumerate();
-                self.bounds.unreduced
-                    || clients.any(|(number, client)| {
-                        let late = client.late.iter().any(|late| late.server == server);
-                        match &client.get().connection {
-                            Some(connection) => connection.server == server || late,
-                            None => self.may_connect(world, number) || late,
-                        }
-                    })
-            }
-            Action::Elect { server, kept } => {
-                let all_up = world.ids().filter(|id| up(*id)).count();
-                let deposed = log.leader.is_none() || budget.elections > 0;
-                let own = log.leader != Some(server) || kept == log.in_flight.len();
-                up(server) && deposed && own && all_up > world.servers.len() / 2
-            }
-            Action::Follow(server) => {
-                let copy = &world.server(server).get().copy;
-                let other = leader.is_some_and(|leader| leader != server);
-                let behind = copy.role == BelievedRole::Looking || copy.epoch < log.epoch;
-                up(server) && other && behind
-            }
-            Action::LoseLeader(server) => self.follows(world, server) && budget.elections > 0,
-            Action::InstallSnapshot(server) => {
-                let behind = world.server(server).copy.committed < log.last();
-                self.follows(world, server) && behind && budget.snapshots > 0
-            }
-            Action::Crash(server) => up(server) && budget.crashes > 0,
-            Action::Restart(server) => !up(server),
-            Action::Expire(client) => {
-                let session = world.clients[client].session;
-                let open = |leader| world.sessions(leader).any(|open| open == session);
-                let is_open = leader.is_some_and(open) || host(world, session).is_some();
-                budget.expirations > 0 && is_open
-            }
-            Action::Sweep => {
-                let has_expiring = !self.scenario().expiring.is_empty();
-                has_expiring && budget.sweeps > 0 && leader.is_some_and(up)
-            }
-            Action::Retransmit(server) => self.has_streams() && up(server),
         }
+        if world.budget.expirations > 0 {
+            let is_open = |leader| world.sessions(leader).any(|open| open == state.session);
+            if leader.is_some_and(is_open) || world.host(state.session).is_some() {
+                all.push(Action::Expire(client));
+            }
+        }
+        if self.may_connect(world, client) {
+            let serving = world
+                .ids()
+                .filter(|id| world.service(*id).is_some_and(Service::is_serving));
+            all.extend(serving.map(|server| Action::Connect { client, server }));
+        }
+        if let Some(connection) = state
+            .connection
+            .as_ref()
+            .filter(|_| self.may_return(world, client))
+        {
+            // The timers of the scenarios with ticks do not follow late requests.
+            let most = world
+                .scenario
+                .ticks
+                .map_or(self.sendable(world, client, connection), |_| 0);
+            for late in 0..most + 1 {
+                all.push(Action::Disconnect { client, late });
+            }
+        }
+        for index in 0..state.late.len() {
+            all.push(Action::DeliverLate { client, index });
+        }
+    }
+
+    fn enabled_for_server(
+        &self,
+        world: &World,
+        server: ServerId,
+        may_elect: bool,
+        all: &mut Vec<Action>,
+    ) {
+        let (budget, log, state) = (world.budget, world.log.get(), world.server(server).get());
+        if state.service.is_none() {
+            return all.push(Action::Restart(server));
+        }
+        if let Some(next) = self
+            .next_commit(world, server)
+            .filter(|_| self.is_observed(world, server))
+        {
+            all.push(Action::LearnCommit {
+                server,
+                zxid: next.zxid,
+            });
+        }
+        if self.may_follow(world, server) {
+            all.push(Action::Follow(server));
+        }
+        let follows =
+            matches!(state.copy.role, BelievedRole::Following(_)) && state.copy.epoch == log.epoch;
+        if follows && budget.elections > 0 {
+            all.push(Action::LoseLeader(server));
+        }
+        if follows && budget.snapshots > 0 && state.copy.committed < log.last() {
+            all.push(Action::InstallSnapshot(server));
+        }
+        if budget.crashes > 0 {
+            all.push(Action::Crash(server));
+        }
+        if world.scenario.streams || self.bounds.unreduced {
+            all.push(Action::Retransmit(server));
+        }
+        if may_elect {
+            // A leader that is elected again keeps all its proposals.
+            let most = log.in_flight.len();
+            for kept in if log.leader == Some(server) { most } else { 0 }..most + 1 {
+                all.push(Action::Elect { server, kept });
+            }
+        }
+    }
+
+    /// Reduction: commits at a server without clients can wait, because no client sees it lag.
+    fn is_observed(&self, world: &World, server: ServerId) -> bool {
+        let mut clients = world.clients.iter().enumerate();
+        self.bounds.unreduced
+            || world.scenario.ticks.is_some()
+            || clients.any(|(number, client)| {
+                let late = client.late.iter().any(|late| late.server == server);
+                match &client.get().connection {
+                    Some(connection) => connection.server == server || late,
+                    None => self.may_connect(world, number) || late,
+                }
+            })
+    }
+
+    /// Returns whether a running server can synchronize with the current leader.
+    pub(super) fn may_follow(&self, world: &World, server: ServerId) -> bool {
+        let (copy, log) = (&world.server(server).get().copy, world.log.get());
+        let is_behind = copy.role == BelievedRole::Looking || copy.epoch < log.epoch;
+        is_behind
+            && log
+                .leader
+                .is_some_and(|leader| leader != server && world.leads(leader))
+    }
+
+    /// Returns the operation that the client can send now, if any.
+    pub(super) fn next_op(&self, world: &World, client: usize) -> Option<&'static Op> {
+        let state = world.clients[client].get();
+        let may_send = !state.ended && self.sendable(world, client, state.connection.as_ref()?) > 0;
+        may_send.then(|| &self.ops(world, client)[usize::from(state.sent)])
     }
 
     /// Returns whether the client may reconnect.
     pub(super) fn may_return(&self, world: &World, client: usize) -> bool {
-        self.scenario().clients[client].returns && world.budget.reconnects > 0
-    }
-
-    /// Returns whether retransmissions and acknowledgements of forwarded writes are explored.
-    pub(super) fn has_streams(&self) -> bool {
-        self.scenario().streams || self.bounds.unreduced
+        world.budget.reconnects > 0 && world.scenario.clients[client].returns
     }
 
     /// Returns whether the client has no connection and may open one.
@@ -162,23 +193,22 @@ impl Model {
         state.connection.is_none() && !state.ended && may
     }
 
-    /// Returns how many more requests the client may have in flight.
-    fn free_window(&self, client: usize, connection: &Connection) -> u8 {
-        let window = self.scenario().clients[client].window;
-        window.saturating_sub(connection.waiting.len() as u8)
-    }
-
-    /// Returns whether the server is up and follows the leader of the latest epoch.
-    fn follows(&self, world: &World, id: ServerId) -> bool {
-        let server = world.server(id).get();
-        matches!(server.copy.role, BelievedRole::Following(_))
-            && server.copy.epoch == world.log.epoch
-            && server.service.is_some()
+    /// Returns how many more requests the client can send without waiting for a response.
+    fn sendable(&self, world: &World, client: usize, connection: &Connection) -> u8 {
+        let left = self.ops(world, client).len() as u8 - world.clients[client].sent;
+        let free = world.scenario.clients[client]
+            .window
+            .saturating_sub(connection.waiting.len() as u8);
+        if connection.opened && !connection.severed {
+            left.min(free)
+        } else {
+            0
+        }
     }
 
     /// Returns the next transaction whose commit the server can learn about. A server in an old
     /// epoch learns only about transactions of that epoch or earlier ones.
-    pub(super) fn next_commit(&self, world: &World, id: ServerId) -> Option<&'static Transaction> {
+    pub(super) fn next_commit(&self, world: &World, id: ServerId) -> Option<Interned<Transaction>> {
         let server = world.server(id).get();
         let copy = &server.copy;
         let is_up = server.service.is_some();
@@ -190,12 +220,4 @@ impl Model {
         };
         (is_up && may_learn).then_some(next)
     }
-}
-
-/// Returns the server to which `session` is local.
-pub(super) fn host(world: &World, session: SessionId) -> Option<ServerId> {
-    world.ids().find(|id| {
-        let service = world.service(*id);
-        service.is_some_and(|service| service.local_sessions().contains(session))
-    })
 }

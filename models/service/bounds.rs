@@ -104,6 +104,16 @@ impl Bounds {
         bounds
     }
 
+    /// Returns these bounds with the given number of servers.
+    pub(super) const fn on(self, servers: u8) -> Self {
+        Self { servers, ..self }
+    }
+
+    /// Returns these bounds with at most `operations` operations for each client.
+    pub(super) const fn sending(self, operations: u8) -> Self {
+        Self { operations, ..self }
+    }
+
     const fn budget_mut(&mut self, fault: Fault) -> &mut u8 {
         match fault {
             Fault::Election => &mut self.elections,

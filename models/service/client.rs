@@ -1,35 +1,47 @@
 //! The model of a client library, and the checks on each message that it receives.
 //!
 //! A client expects responses in request order. It keeps its watches until they fire and restores
-//! them after reconnecting. It treats a lost connection as an unknown outcome. Its behaviour
-//! depends only on what a real client knows. Only the checks read the ghost state and the committed
-//! history.
+//! them after reconnecting. It treats a lost connection as an unknown outcome. It compares every
+//! response and every watch event with the sequential specification.
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::committed::{CommittedHistory, covers};
-use super::explain::{describe_change, describe_result, name};
-use super::invariants;
-use super::record::{RequestLog, slot};
-use super::reference::Ret;
-use super::script::{Op, Scenario, Script, WatchKind};
-use super::state::{Client, Connection, Waiting, Watch};
-use super::{ADDRESS, CONNECTIONS};
-use jute::{ConnectRequest, EventType, Reply, Request, Response, SetWatches, WatchEvent};
-use service::sessions::secret;
+use super::committed::{CommittedHistory, CommittedTxn, Position};
+use super::explain::{describe_change, describe_op, describe_result, name};
+use super::record::{RequestLog, Ret, data, slot};
+use super::reference::{Caller, Change, Watch};
+use super::script::{Feature, Op, Scenario, Script, Sessions, WatchKind, privileged_id};
+use super::state::{Client, Connection, Waiting};
+use jute::{
+    ConnectRequest, ConnectResponse, EventType, Reply, Request, Response, SetWatches, WatchEvent,
+};
 use service::watches::NO_ZXID;
 use service::{ClientInput, ClientOutput};
 use smallvec::SmallVec;
 use stateright::actor::Id;
+use std::net::{IpAddr, Ipv4Addr};
 use types::{ServerId, Zxid};
-use znode::{ErrorCode, Identities, SessionId};
+use znode::{ErrorCode, SessionId};
 
 /// The xid of setWatches.
-pub const SET_WATCHES: i32 = -8;
+const SET_WATCHES: i32 = -8;
+/// The xid of an authentication request.
+const AUTH: i32 = -4;
+
+/// The first actor id for connections. Lower ids belong to servers.
+const CONNECTIONS: usize = 1 << 8;
+
+/// The address of every client.
+pub const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// Returns the xid of the script operation with the given index.
 pub fn xid(number: u8) -> i32 {
     i32::from(number) + 1
+}
+
+/// Returns the index of the script operation that has this xid, if one can have it.
+pub fn number_of(xid: i32) -> Option<u8> {
+    u8::try_from(xid).ok()?.checked_sub(1)
 }
 
 /// Returns whether the request log records the operation with the given index. It records writes,
@@ -43,57 +55,102 @@ pub fn is_logged(ops: &[Op], number: u8) -> bool {
     }
 }
 
+/// Returns the input with which the runtime reports a successful authentication.
+fn authentication() -> ClientInput {
+    ClientInput::Auth {
+        xid: AUTH,
+        auth_ids: vec![privileged_id()],
+        result: Ok(Response::Empty),
+    }
+}
+
 impl Client {
-    /// Opens a connection to `server` for the client with the index `number`. Returns the id of the
-    /// connection, its handshake, and the setWatches request if the client has watches.
+    /// Opens a connection to `server` for the client with the index `number`. Returns the inputs
+    /// that the client sends on it: the handshake, its credentials and its watches.
     pub fn connect(
         &mut self,
         number: usize,
         script: &Script,
         server: ServerId,
-    ) -> (Id, ClientInput, Option<Request>) {
+    ) -> Vec<ClientInput> {
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: self.seen,
+            timeout_ms: script.timeouts_ms[usize::from(self.connects > 0)],
+            session: self.session,
+            password: self.password.to_vec().into(),
+            read_only: None,
+        };
+        let mut inputs = vec![ClientInput::Connect {
+            request,
+            from: ADDRESS,
+            auth_ids: Vec::from_iter(script.is_privileged.then(privileged_id)),
+        }];
+        let mut waiting = SmallVec::new();
+        if script.authenticates_before(self.sent) {
+            inputs.push(authentication());
+            waiting.push(Waiting::Auth);
+        }
+        if !self.watches.is_empty() {
+            let (xid, request) = (SET_WATCHES, self.restore_watches());
+            inputs.push(ClientInput::Request { xid, request });
+            waiting.push(Waiting::SetWatches);
+        }
         self.connects += 1;
-        let id = Id::from(CONNECTIONS * (number + 1) + usize::from(self.connects));
-        let sets_watches = !self.watches.is_empty();
         self.connection = Some(Connection {
-            id,
+            id: Id::from(CONNECTIONS * (number + 1) + usize::from(self.connects)),
             server,
             opened: false,
             unread: SmallVec::new(),
-            waiting: SmallVec::from_iter(sets_watches.then_some(Waiting::SetWatches)),
+            waiting,
+            fired: Vec::new(),
             severed: false,
         });
-        let (session, seen) = (self.session, self.seen);
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: seen,
-            timeout_ms: 1,
-            session,
-            password: if session == SessionId::default() {
-                vec![0; 16].into()
-            } else {
-                secret::password(&[0; secret::SECRET_BYTES], session)
-            },
-            read_only: None,
+        inputs
+    }
+
+    /// Returns the setWatches request. It can restore a watch on contents only as a child watch.
+    fn restore_watches(&mut self) -> Request {
+        let restored = |mut watch: Watch| {
+            if watch.kind == WatchKind::Contents {
+                watch.kind = WatchKind::Child;
+            }
+            watch
         };
+        self.watches = self.watches.iter().cloned().map(restored).collect();
         let of_kind = |kind| {
             let watches = self.watches.iter().filter(|watch| watch.kind == kind);
-            watches.map(|watch| watch.path.to_owned()).collect()
+            watches.map(|watch| watch.path.clone()).collect()
         };
-        let set_watches = Request::SetWatches(SetWatches {
-            relative_zxid: seen,
+        Request::SetWatches(SetWatches {
+            relative_zxid: self.seen,
             data: of_kind(WatchKind::Data),
             exists: of_kind(WatchKind::Exist),
             children: of_kind(WatchKind::Child),
             persistent: of_kind(WatchKind::Persistent),
             recursive: of_kind(WatchKind::Recursive),
-        });
-        let handshake = ClientInput::Connect {
-            request,
-            from: ADDRESS,
-            auth_ids: script.identities().iter().cloned().collect(),
+        })
+    }
+
+    /// Sends the next operation of `ops` for the client with the index `client`. `behind` is the
+    /// field of [`Waiting::Op`].
+    pub fn send(&mut self, client: usize, ops: &[Op], behind: bool) -> ClientInput {
+        let number = self.sent;
+        self.sent += 1;
+        let (waiting, input) = match ops[usize::from(number)] {
+            Op::Authenticate => (Waiting::Auth, authentication()),
+            op => {
+                let (xid, request) = (xid(number), op.request(data(client, number)));
+                (
+                    Waiting::Op { number, behind },
+                    ClientInput::Request { xid, request },
+                )
+            }
         };
-        (id, handshake, sets_watches.then_some(set_watches))
+        if let Some(connection) = &mut self.connection {
+            connection.waiting.push(waiting);
+        }
+        input
     }
 }
 
@@ -107,13 +164,12 @@ pub struct Receiver<'a> {
     pub violations: &'a mut Violations,
 }
 
-/// The id and a description of each invariant that a received message has violated.
+/// The id and a description of each invariant that a step has violated.
 pub type Violations = Vec<(&'static str, String)>;
 
-impl Receiver<'_> {
+impl<'a> Receiver<'a> {
     /// Records a violation of `invariant`. `how` describes what the client has experienced.
     fn violate(&mut self, invariant: &'static str, how: String) {
-        self.record.broken |= 1 << invariants::number(invariant);
         let description = format!("{} {how}", name(self.number));
         self.violations.push((invariant, description));
     }
@@ -121,26 +177,47 @@ impl Receiver<'_> {
     /// Processes and checks the next message from the server.
     pub fn receive(&mut self, output: &ClientOutput) {
         match output {
-            ClientOutput::Connected(response) if response.timeout_ms == 0 => {
-                self.on_end();
-                self.lose_connection();
-            }
-            ClientOutput::Connected(response) => {
-                self.client.session = response.session;
-                if let Some(connection) = &mut self.client.connection {
-                    connection.opened = true;
-                }
-            }
+            ClientOutput::Connected(response) => self.on_connected(response),
             ClientOutput::Reply { reply, .. } => self.on_reply(reply),
             ClientOutput::LongRead(read) => self.on_reply(&read.respond()),
+            ClientOutput::Event(event) if event.zxid == NO_ZXID => self.on_missed_event(event),
             ClientOutput::Event(event) => self.on_event(event),
-            ClientOutput::Close => self.lose_connection(),
+            ClientOutput::Close => self.client.connection = None,
         }
     }
 
-    /// Drops the connection. The outcome of its pending requests is unknown.
-    pub fn lose_connection(&mut self) {
-        self.client.connection = None;
+    fn script(&self) -> &'a Script {
+        &self.scenario.clients[self.number]
+    }
+
+    fn on_connected(&mut self, response: &ConnectResponse) {
+        let (session, is_new) = (
+            response.session,
+            self.client.session == SessionId::default(),
+        );
+        if response.timeout_ms == 0 && !is_new {
+            self.on_end();
+            self.client.connection = None;
+            return;
+        }
+        let (shortest, longest) = self.scenario.settings().timeouts_ms;
+        let requested = self.script().timeouts_ms[usize::from(self.client.connects > 1)];
+        let (granted, correct) = (response.timeout_ms, requested.clamp(shortest, longest));
+        if granted == 0 || self.scenario.ticks.is_some() && granted != correct {
+            let how = format!("gets a session timeout of {granted} ms instead of {correct} ms");
+            self.violate("handshakes_checked", how);
+        }
+        let has = |txn: &CommittedTxn| txn.tree.sessions().contains_key(&session);
+        let exists = self.scenario.sessions != Sessions::Global || self.history.txns().any(has);
+        if !exists || !is_new && session != self.client.session {
+            let how = format!("gets the session {session}, which it has not opened");
+            self.violate("handshakes_checked", how);
+        }
+        self.client.session = session;
+        self.client.password = response.password[..].try_into().unwrap_or_default();
+        if let Some(connection) = &mut self.client.connection {
+            connection.opened = true;
+        }
     }
 
     /// Marks the client's session as ended and drops its watches. Checks that the committed history
@@ -158,39 +235,33 @@ impl Receiver<'_> {
     }
 
     fn on_reply(&mut self, reply: &Reply) {
-        let Some(connection) = &mut self.client.connection else {
+        let Some(waiting) = self.take_request(reply.xid) else {
+            self.client.connection = None;
             return;
         };
-        let waiting = (!connection.waiting.is_empty()).then(|| connection.waiting.remove(0));
-        let asked = waiting.map(|waiting| match waiting {
-            Waiting::SetWatches => SET_WATCHES,
-            Waiting::Op { number, .. } => xid(number),
-        });
-        if asked != Some(reply.xid) {
-            let waits = match asked {
-                Some(xid) => format!("expects the response to request {xid}"),
-                None => "expects no response".to_owned(),
-            };
-            let received = reply.xid;
-            let how = format!("{waits}, but receives the response to request {received}");
-            self.violate("requests_in_order", how);
-            return self.lose_connection();
-        }
         if let Err(ErrorCode::SessionExpired | ErrorCode::SessionMoved) = reply.result {
             return self.on_rejection(reply, waiting);
+        }
+        if waiting == Waiting::Auth {
+            self.client.authenticated = true; // Client libraries ignore the zxid of this response.
+            return;
         }
         let (zxid, seen) = (reply.zxid, self.client.seen);
         if zxid < seen {
             let how = format!("has seen zxid {seen}, but receives a response from zxid {zxid}");
             self.violate("session_reads_monotonic", how);
         }
+        match waiting {
+            Waiting::SetWatches => self.check_restored(zxid),
+            _ => self.check_events_arrived((zxid, usize::MAX)),
+        }
         self.client.seen = seen.max(zxid);
-        let set_again = waiting == Some(Waiting::SetWatches);
-        self.check_events_arrived(zxid, set_again);
-        self.advance_watches(zxid, set_again);
-        if let Some(Waiting::Op { number, .. }) = waiting {
+        self.client
+            .notified
+            .take_if(|(notified, _)| *notified <= zxid);
+        if let Waiting::Op { number, .. } = waiting {
             self.client.completed |= 1 << number;
-            let op = self.scenario.clients[self.number].ops[usize::from(number)];
+            let op = self.script().ops[usize::from(number)];
             if op.is_read() {
                 self.on_read(number, op, reply)
             } else {
@@ -199,14 +270,44 @@ impl Receiver<'_> {
         }
     }
 
+    /// Removes the request that a response is for. Only an authentication may overtake others.
+    fn take_request(&mut self, received: i32) -> Option<Waiting> {
+        let connection = self.client.connection.as_mut()?;
+        let xid_of = |waiting: &Waiting| match *waiting {
+            Waiting::SetWatches => SET_WATCHES,
+            Waiting::Auth => AUTH,
+            Waiting::Op { number, .. } => xid(number),
+        };
+        let index = connection
+            .waiting
+            .iter()
+            .position(|one| xid_of(one) == received);
+        let index = index.filter(|index| connection.opened && (*index == 0 || received == AUTH));
+        if let Some(index) = index {
+            return Some(connection.waiting.remove(index));
+        }
+        let waits = match connection.waiting.first().map(xid_of) {
+            _ if !connection.opened => "expects the handshake response".to_owned(),
+            Some(xid) => format!("expects the response to request {xid}"),
+            None => "expects no response".to_owned(),
+        };
+        let how = format!("{waits}, but receives the response to request {received}");
+        self.violate("requests_in_order", how);
+        None
+    }
+
     /// Handles an error that means that the connection has lost its session, and that the request
     /// had no effect.
-    fn on_rejection(&mut self, reply: &Reply, waiting: Option<Waiting>) {
+    fn on_rejection(&mut self, reply: &Reply, waiting: Waiting) {
+        let closes = |txn: &CommittedTxn| txn.reference.closed.contains(&self.client.session);
         if reply.result == Err(ErrorCode::SessionExpired) {
             self.on_end();
+        } else if self.client.connects == 1 && self.history.at(reply.zxid).is_some_and(closes) {
+            let how = "is informed that its session has moved, but it has ended".to_owned();
+            self.violate("results_match_reference", how);
         }
-        if let Some(Waiting::Op { number, .. }) = waiting {
-            if let Some(zxid) = self.zxid_of(number) {
+        if let Waiting::Op { number, .. } = waiting {
+            if let Some(CommittedTxn { zxid, .. }) = self.txn_of(number) {
                 let xid = xid(number);
                 let how = format!(
                     "is informed that its request {xid} had no effect, but it is committed as {zxid}"
@@ -217,25 +318,37 @@ impl Receiver<'_> {
         }
     }
 
-    fn zxid_of(&self, number: u8) -> Option<Zxid> {
-        self.history.zxid_of(self.client.session, xid(number))
+    fn txn_of(&self, number: u8) -> Option<&'a CommittedTxn> {
+        self.history.of_request(self.client.session, xid(number))
     }
 
     fn on_read(&mut self, number: u8, op: Op, reply: &Reply) {
         let (zxid, own) = (reply.zxid, self.client.ghost.own);
-        let shown = self.history.expected_result(op, zxid, self.identities());
-        let of_tree = !matches!(op, Op::Unwatch(..));
-        if of_tree && shown.as_ref() != Some(&reply.result) {
-            let invariant = match shown {
-                Some(Err(ErrorCode::NoAuth)) => "watch_respects_acl",
-                _ => "session_reads_monotonic",
-            };
-            let shown = match &shown {
-                Some(shown) => format!("the correct result is {}", describe_result(shown)),
-                None => "no such state was ever committed".to_owned(),
-            };
-            let read = describe_result(&reply.result);
-            self.violate(invariant, format!("reads {read} at zxid {zxid}; {shown}"));
+        let caller = Caller::of(self.scenario, self.number, number, self.client.session);
+        let (request, watches) = (op.request(0), &mut self.client.watches);
+        match self
+            .history
+            .at(zxid)
+            .map(|txn| txn.reference.read(caller, &request, watches))
+        {
+            Some(Err(ErrorCode::NoAuth)) if reply.result.is_ok() => {
+                let how = format!(
+                    "may not {} at zxid {zxid}, but the read succeeds",
+                    describe_op(&op)
+                );
+                self.violate("watch_respects_acl", how);
+            }
+            Some(correct) => self.check_result(op, reply, &correct),
+            None => {
+                let how = format!("reads at zxid {zxid}, but no such state was ever committed");
+                self.violate("session_reads_monotonic", how);
+            }
+        }
+        let is_of_connection = matches!(request, Request::Ping | Request::AddWatch { .. });
+        let needs_sync = self.scenario.feature == Some(Feature::QuorumReads) && !is_of_connection;
+        if needs_sync && self.txn_of(number).is_none_or(|sync| sync.zxid > zxid) {
+            let how = format!("reads at zxid {zxid} without the sync that each read must wait for");
+            self.violate("results_match_reference", how);
         }
         if zxid < own {
             let write = match own {
@@ -249,9 +362,8 @@ impl Receiver<'_> {
         }
         self.client.ghost.read = Some((xid(number), zxid));
         self.client.ghost.read_after_reconnect |= self.client.connects > 1;
-        self.arm(op, reply);
         if let Some(before) = number.checked_sub(1)
-            && let Op::Sync(_) = self.scenario.clients[self.number].ops[usize::from(before)]
+            && let Op::Sync(_) = self.script().ops[usize::from(before)]
             && self.client.completed & 1 << before != 0
         {
             let ret = Ret::of(&reply.result);
@@ -260,9 +372,26 @@ impl Receiver<'_> {
     }
 
     fn on_written(&mut self, number: u8, op: Op, reply: &Reply) {
+        let txn = self.txn_of(number);
+        let is_local_close = op == Op::Close && self.scenario.sessions != Sessions::Global;
+        match txn {
+            Some(CommittedTxn { zxid, result, .. }) if *zxid == reply.zxid => {
+                result
+                    .iter()
+                    .for_each(|correct| self.check_result(op, reply, correct));
+            }
+            None if is_local_close => self.check_result(op, reply, &Ok(Response::Empty)),
+            _ => {
+                let (op, zxid) = (describe_op(&op), reply.zxid);
+                let how = format!(
+                    "receives the response to {op} at {zxid}, which is not its transaction"
+                );
+                self.violate("results_match_reference", how);
+            }
+        }
         if reply.result.is_ok() {
             // An uncommitted write counts as later than every zxid.
-            self.client.ghost.own = self.zxid_of(number).unwrap_or(Zxid(u64::MAX));
+            self.client.ghost.own = txn.map_or(Zxid(u64::MAX), |txn| txn.zxid);
         }
         let index = slot(self.number, number);
         if reply.result == Err(ErrorCode::EphemeralOnLocalSession) {
@@ -277,138 +406,165 @@ impl Receiver<'_> {
         }
     }
 
-    /// Checks that all watch events up to `zxid` have arrived before a message that shows that
-    /// zxid. `set_again` is true if the message is the response to setWatches.
-    fn check_events_arrived(&mut self, zxid: Zxid, set_again: bool) {
-        let (history, identities) = (self.history, self.identities());
-        let missed = self.client.watches.iter().find(|watch| {
-            if set_again {
-                history.found(watch, zxid, identities).is_some()
-            } else {
-                history.fires(watch, zxid, identities)
+    fn check_result(&mut self, op: Op, reply: &Reply, correct: &Result<Response, ErrorCode>) {
+        if reply.result == *correct {
+            return;
+        }
+        let both = [&reply.result, correct];
+        let [found, correct] = match both.map(describe_result) {
+            [one, two] if one == two => both.map(|result| format!("{result:?}")),
+            summaries => summaries,
+        };
+        let (op, zxid) = (describe_op(&op), reply.zxid);
+        let how = format!("sends {op}, and the result at {zxid} is {found} instead of {correct}");
+        self.violate("results_match_reference", how);
+    }
+
+    fn is_privileged(&self) -> bool {
+        self.script().is_privileged || self.client.authenticated
+    }
+
+    /// Returns the changes after the client's last response and last event.
+    fn unreported(&self) -> impl Iterator<Item = (Position, &'a Change)> + use<'a> {
+        let seen = (self.client.seen, usize::MAX);
+        self.history
+            .changes(self.client.notified.map_or(seen, |last| last.max(seen)))
+    }
+
+    fn watch_for(&self, change: &Change) -> Option<&Watch> {
+        self.client
+            .watches
+            .iter()
+            .find(|watch| watch.matches(change))
+    }
+
+    /// Checks that the events for all changes before `until` have arrived.
+    fn check_events_arrived(&mut self, until: Position) {
+        for ((zxid, _), change) in self.unreported().take_while(|(at, _)| *at < until) {
+            let Some(Watch { kind, path }) = self.watch_for(change) else {
+                continue;
+            };
+            if !change.is_visible(self.is_privileged()) {
+                self.client.ghost.change_hidden = true;
+                continue;
             }
-        });
-        if let Some(&Watch { path, since, kind }) = missed {
             let invariant = if kind.stays() {
                 "persistent_watch_kept"
             } else {
                 "watch_event_before_data"
             };
+            let (changed, what, until) = (&change.path, describe_change(change.kind), until.0);
             let how = format!(
-                "has watched {path} since {since}, but sees zxid {zxid} before receiving the event for a change to it"
+                "watches {path}, but sees zxid {until} without the event that {changed} {what} at {zxid}"
             );
-            self.violate(invariant, how);
-        }
-    }
-
-    /// Sets `since` to `zxid` for each watch that setWatches has just restored (`set_again`) or
-    /// that has a change hidden by an ACL. The client expects no more events for changes up to
-    /// `since`.
-    fn advance_watches(&mut self, zxid: Zxid, set_again: bool) {
-        let (history, identities) = (self.history, self.identities());
-        for watch in &mut self.client.watches {
-            let hidden = history.hides(watch, zxid, identities);
-            self.client.ghost.change_hidden |= hidden;
-            if set_again || hidden {
-                watch.since = zxid;
-            }
-        }
-    }
-
-    /// Returns the client's authenticated identities.
-    fn identities(&self) -> &'static Identities {
-        self.scenario.clients[self.number].identities()
-    }
-
-    /// Returns the zxid of the next queued response. Events from setWatches immediately precede its
-    /// response, so this is the zxid at which they were generated.
-    fn shown_next(&self) -> Option<Zxid> {
-        let mut unread = self.client.connection.as_ref()?.unread.iter();
-        unread.find_map(|output| match output.get() {
-            ClientOutput::Reply { reply, .. } => Some(reply.zxid),
-            ClientOutput::LongRead(read) => Some(read.zxid),
-            ClientOutput::Connected(_) | ClientOutput::Event(_) | ClientOutput::Close => None,
-        })
-    }
-
-    /// Registers the watch that a read has set, or removes the one that it has removed.
-    fn arm(&mut self, op: Op, reply: &Reply) {
-        let (kind, path) = match (op, &reply.result) {
-            (Op::Get(path, true) | Op::Exists(path, true), Ok(_)) => (WatchKind::Data, path),
-            (Op::Exists(path, true), Err(ErrorCode::NoNode)) => (WatchKind::Exist, path),
-            (Op::Children(path, true), Ok(Response::Children(_))) => (WatchKind::Child, path),
-            (Op::Watch(path, kind) | Op::Unwatch(path, kind), Ok(_)) => (kind, path),
-            _ => return,
-        };
-        let (watches, since) = (&mut self.client.watches, reply.zxid);
-        watches.retain(|watch| (watch.kind, watch.path) != (kind, path));
-        if !matches!(op, Op::Unwatch(..)) {
-            watches.push(Watch { kind, path, since });
-            watches.sort();
+            return self.violate(invariant, how);
         }
     }
 
     fn on_event(&mut self, event: &WatchEvent) {
-        let found = event.zxid == NO_ZXID;
-        let concerns = |watch: &Watch| {
-            covers(watch, &event.path)
-                && match (watch.kind, event.kind) {
-                    // setWatches generates events only for one-time watches.
-                    (WatchKind::Persistent, _) => !found,
-                    (WatchKind::Recursive, kind) => !found && kind != EventType::ChildrenChanged,
-                    (_, EventType::Created | EventType::DataChanged) => {
-                        watch.kind != WatchKind::Child
-                    }
-                    (_, EventType::Deleted) => true,
-                    (_, EventType::ChildrenChanged) => watch.kind == WatchKind::Child,
+        let WatchEvent { kind, path, zxid } = event;
+        let is_same = |((at, _), change): &(Position, &Change)| {
+            (at, &change.kind, &change.path) == (zxid, kind, path)
+                && self.watch_for(change).is_some()
+        };
+        let same: Vec<_> = self.unreported().filter(is_same).collect();
+        let visible = same
+            .iter()
+            .find(|(_, change)| change.is_visible(self.is_privileged()));
+        let received = || {
+            format!(
+                "receives the event that {path} {}, at {zxid}",
+                describe_change(*kind)
+            )
+        };
+        let Some(&(position, change)) = visible else {
+            let stays = |watch: &Watch| watch.kind.stays() && watch.covers(path);
+            let unexpected = "no watch of the client is waiting for such a change";
+            let (invariant, why) = match same[..] {
+                [] if self.client.watches.iter().any(stays) => {
+                    ("persistent_watch_kept", unexpected)
                 }
+                [] => ("watch_fires_once", unexpected),
+                _ => ("watch_respects_acl", "it may not read that znode"),
+            };
+            return self.violate(invariant, format!("{}; {why}", received()));
         };
-        let (path, kind) = (&event.path, describe_change(event.kind));
-        let (history, identities) = (self.history, self.identities());
-        let found_at = found.then(|| self.shown_next()).flatten();
-        if history.is_forbidden(event, found_at, identities) {
-            let how = format!("receives the event that {path} {kind}, but may not read that znode");
-            self.violate("watch_respects_acl", how);
-        }
-        let waited = |watch: &Watch| match found_at {
-            Some(at) => {
-                watch.path == event.path && history.found(watch, at, identities) == Some(event.kind)
+        self.check_events_arrived(position);
+        let client = &mut *self.client;
+        client.notified = Some(position);
+        client
+            .watches
+            .retain(|watch| watch.kind.stays() || !watch.matches(change));
+        client.ghost.event = true;
+        let is_kept = client.watches.iter().any(|watch| watch.matches(change));
+        client.ghost.persistent_after_reconnect |= is_kept && client.connects > 1;
+    }
+
+    /// Handles an event that setWatches has generated. It is checked with the response.
+    fn on_missed_event(&mut self, event: &WatchEvent) {
+        let kinds: &[WatchKind] = match event.kind {
+            EventType::Created => &[WatchKind::Exist],
+            EventType::DataChanged => &[WatchKind::Data],
+            EventType::ChildrenChanged => &[WatchKind::Child],
+            EventType::Deleted => &[WatchKind::Data, WatchKind::Child],
+        };
+        let (client, path) = (&mut *self.client, || event.path.clone());
+        let watch = kinds
+            .iter()
+            .find_map(|&kind| client.watches.take(&Watch { kind, path: path() }));
+        match (watch, &mut client.connection) {
+            (Some(watch), Some(connection))
+                if connection.waiting.first() == Some(&Waiting::SetWatches) =>
+            {
+                connection.fired.push((watch, event.kind));
+                (client.ghost.event, client.ghost.event_caught_up) = (true, true);
             }
-            // `NO_ZXID` is larger than every zxid, so it includes all changes.
-            None => concerns(watch) && history.fires(watch, event.zxid, identities),
+            _ => {
+                let (path, what) = (path(), describe_change(event.kind));
+                let how = format!(
+                    "receives the event that {path} {what}, but is restoring no such watch"
+                );
+                self.violate("watch_fires_once", how);
+            }
+        }
+    }
+
+    /// Checks the events that setWatches has generated at `zxid`.
+    fn check_restored(&mut self, zxid: Zxid) {
+        let (Some(txn), Some(connection)) = (self.history.at(zxid), &mut self.client.connection)
+        else {
+            return;
         };
-        let is_true = found || history.has_happened(event);
-        if !is_true || !self.client.watches.iter().any(waited) {
-            let stays = |watch: &Watch| watch.kind.stays() && concerns(watch);
-            let invariant = if self.client.watches.iter().any(stays) {
-                "persistent_watch_kept"
-            } else {
-                "watch_fires_once"
+        let fired = connection
+            .fired
+            .drain(..)
+            .map(|(watch, kind)| (watch, Some(kind)));
+        let kept = self
+            .client
+            .watches
+            .iter()
+            .map(|watch| (watch.clone(), None));
+        let all: Vec<_> = fired.chain(kept).collect();
+        let caller = Caller {
+            is_privileged: self.is_privileged(),
+            ..Caller::of(self.scenario, self.number, 0, self.client.session)
+        };
+        let seen = self.client.seen;
+        for (watch, event) in all {
+            let (invariant, what, kind) = match (event, txn.reference.missed(caller, &watch, seen))
+            {
+                (None, Ok(Some(kind))) => ("watch_event_before_data", "no event", kind),
+                (Some(kind), Err(_)) => ("watch_respects_acl", "the forbidden event", kind),
+                (Some(kind), Ok(correct)) if correct != event => {
+                    ("watch_fires_once", "the wrong event", kind)
+                }
+                _ => continue,
             };
-            let why = if self.client.watches.iter().any(concerns) {
-                "no change has occurred that would fire its watch"
-            } else {
-                "it has no such watch, or the watch has already fired"
-            };
-            let how = match event.zxid {
-                NO_ZXID => format!("receives the event that {path} {kind}; {why}"),
-                at => format!("receives the event that {path} {kind}, at {at}; {why}"),
-            };
+            let (path, kind) = (watch.path, describe_change(kind));
+            let how = format!(
+                "has seen {seen} and restores its watches at {zxid}, but gets {what} that {path} {kind}"
+            );
             self.violate(invariant, how);
         }
-        if !found {
-            // The events for all earlier transactions must have arrived already.
-            self.check_events_arrived(Zxid(event.zxid.0 - 1), false);
-        }
-        self.client.watches.retain_mut(|watch| {
-            let concerned = concerns(watch);
-            if concerned && watch.kind.stays() {
-                watch.since = event.zxid;
-                self.client.ghost.persistent_after_reconnect |= self.client.connects > 1;
-            }
-            !concerned || watch.kind.stays()
-        });
-        self.client.ghost.event = true;
-        self.client.ghost.event_caught_up |= found;
     }
 }

@@ -1,188 +1,197 @@
-//! The tree and the events after each committed transaction. Reads and watch events are checked
-//! against them.
+//! Replays the committed transactions on the sequential specification. Responses, watch events and
+//! trees are checked against the result.
+//!
+//! The specification executes the request that caused a transaction, and not the transaction
+//! itself. A wrong decision of the leader therefore shows as a difference.
 
-use super::oracle::{Log, Transaction};
-use super::script::{Op, WatchKind};
-use super::state::Watch;
-use jute::{EventType, Response, WatchEvent};
+use super::client::number_of;
+use super::oracle::Transaction;
+use super::record::data;
+use super::reference::{CONFIG, Caller, Change, PRIVATE, ReferenceTree};
+use super::script::{Op, Scenario};
+use jute::Response;
 use service::leader::NO_CXID;
+use std::sync::Arc;
 use types::Zxid;
-use znode::{
-    ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, TreeEvent, TreeEventKind,
-    TxnBody, acl,
-};
+use znode::{ErrorCode, Lifetime, SessionId, Tree, TxnBody};
 
-/// One committed transaction, with its events and the resulting tree.
+/// The zxid of a transaction, and the index of one of its changes.
+pub type Position = (Zxid, usize);
+
+/// One committed transaction, with the state after it.
 pub struct CommittedTxn {
     pub zxid: Zxid,
-    pub session: SessionId,
-    pub cxid: i32,
-    pub closes: bool,
+    session: SessionId,
+    cxid: i32,
+    closes: bool,
     /// Whether the leader rejected the resumption of an unknown session.
-    pub rejects: bool,
-    pub events: Vec<TreeEvent>,
+    rejects: bool,
+    /// The correct result, if the transaction is for a write that the specification covers.
+    pub result: Option<Result<Response, ErrorCode>>,
+    /// The state of the specification.
+    pub reference: ReferenceTree,
+    /// The tree that the production code computes from the transactions.
     pub tree: Tree,
+    /// A description of a difference between the two.
+    pub difference: Option<String>,
     /// `Some` if the leader deleted a znode as unused. An error explains why the znode was in use.
     pub deletion: Option<Result<(), String>>,
 }
 
+/// The write of a script that has caused a transaction.
+#[derive(Clone, Copy, Hash)]
+pub struct Cause {
+    op: Op,
+    data: u8,
+    caller: Caller,
+}
+
+impl Cause {
+    /// Finds the cause of `entry`. `sessions` has the session of each client.
+    pub fn of(scenario: &Scenario, sessions: &[SessionId], entry: &Transaction) -> Option<Self> {
+        let (session, number) = (entry.txn.session, number_of(entry.txn.cxid)?);
+        let client = sessions
+            .iter()
+            .position(|own| *own == session && own.0 != 0)?;
+        let op = *scenario.clients[client].ops.get(usize::from(number))?;
+        let is_specified = !op.is_read() && !matches!(op, Op::Reconfigure(_) | Op::MoveLeader(_));
+        is_specified.then(|| Self {
+            op,
+            data: data(client, number),
+            caller: Caller::of(scenario, client, number, session),
+        })
+    }
+}
+
 /// All committed transactions, in order.
-pub struct CommittedHistory(Vec<CommittedTxn>);
+#[derive(Default)]
+pub struct CommittedHistory(Vec<Arc<CommittedTxn>>);
 
 impl CommittedHistory {
-    pub fn of(log: &Log) -> Self {
-        let mut tree = Tree::default();
-        let txns = log.committed.iter().map(|entry| {
-            let deleted = deletes_unused(entry);
-            let deletion = deleted.map(|path| {
-                let unused = was_unused(&tree, path, entry.txn.time);
-                unused.map_err(|why| {
-                    let (epoch, zxid) = (entry.zxid.epoch(), entry.zxid);
-                    format!("the leader of epoch {epoch} has deleted {path} in transaction {zxid}, though {why}")
-                })
-            });
-            let before = tree.clone();
-            let mut events = tree.apply(entry.zxid, &entry.txn).events;
-            for event in &mut events {
-                // The service takes the ACL from the event. The check looks it up independently.
-                let node = tree.node(&event.path).or(before.node(&event.path));
-                if let Some(node) = node {
-                    event.acl = node.acl.clone();
-                }
-            }
-            CommittedTxn {
-                deletion,
-                zxid: entry.zxid,
-                session: entry.txn.session,
-                cxid: entry.txn.cxid,
-                closes: matches!(entry.txn.body, TxnBody::CloseSession { .. }),
-                rejects: entry.txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
-                events: events.into_vec(),
-                tree: tree.clone(),
-            }
+    /// Returns this history followed by `entry`.
+    pub fn then(&self, entry: &Transaction, cause: Option<Cause>) -> Self {
+        let (zxid, txn) = (entry.zxid, &*entry.txn);
+        let last = self
+            .0
+            .last()
+            .map(|last| (last.tree.clone(), last.reference.clone()));
+        let (mut tree, mut reference) = last.unwrap_or_default();
+        let deletion = deletes_unused(entry).map(|path| {
+            was_unused(&tree, path, txn.time).map_err(|why| {
+                let epoch = zxid.epoch();
+                format!("the leader of epoch {epoch} has deleted {path} in transaction {zxid}, though {why}")
+            })
         });
-        Self(txns.collect())
+        let _ = tree.apply(zxid, txn); // The specification determines the result and the events.
+        reference.begin(zxid, txn.time);
+        let result =
+            cause.map(|cause| reference.write(cause.caller, &cause.op.request(cause.data)));
+        if cause.is_none() {
+            apply_internal(&mut reference, txn.session, &txn.body);
+        }
+        let mut all = self.0.clone();
+        all.push(Arc::new(CommittedTxn {
+            zxid,
+            session: txn.session,
+            cxid: txn.cxid,
+            closes: matches!(txn.body, TxnBody::CloseSession { .. }),
+            rejects: txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
+            result,
+            difference: difference(&tree, &reference),
+            reference,
+            tree,
+            deletion,
+        }));
+        Self(all)
     }
 
-    /// Returns the tree at `zxid`, or `None` if that zxid is not committed.
-    pub fn tree(&self, zxid: Zxid) -> Option<&Tree> {
-        let txn = self.0.iter().find(|txn| txn.zxid == zxid);
-        txn.map(|txn| &txn.tree)
+    pub fn txns(&self) -> impl Iterator<Item = &CommittedTxn> {
+        self.0.iter().map(|txn| &**txn)
     }
 
-    /// Returns the zxid of a client's request, if it is committed.
-    pub fn zxid_of(&self, session: SessionId, cxid: i32) -> Option<Zxid> {
-        let own = |txn: &&CommittedTxn| txn.session == session && txn.cxid == cxid;
-        self.0.iter().find(own).map(|txn| txn.zxid)
+    /// Returns the transaction `zxid`, if it is committed.
+    pub fn at(&self, zxid: Zxid) -> Option<&CommittedTxn> {
+        self.txns().find(|txn| txn.zxid == zxid)
+    }
+
+    /// Returns the transaction of a client's request, if it is committed.
+    pub fn of_request(&self, session: SessionId, cxid: i32) -> Option<&CommittedTxn> {
+        self.txns()
+            .find(|txn| txn.session == session && txn.cxid == cxid)
     }
 
     /// Returns whether the service may report a session as ended: it was closed, was rejected while
     /// it did not exist, or was never a global session.
     pub fn is_over(&self, session: SessionId) -> bool {
-        let has = |txn: &&CommittedTxn| txn.tree.sessions().contains_key(&session);
-        let ends = |txn: &CommittedTxn| txn.closes || txn.rejects && !has(&txn);
-        let mut own = self.0.iter().filter(|txn| txn.session == session);
-        own.any(ends) || !self.0.iter().any(|txn| has(&txn))
+        let has = |txn: &CommittedTxn| txn.tree.sessions().contains_key(&session);
+        let ends = |txn: &CommittedTxn| txn.closes || txn.rejects && !has(txn);
+        let mut own = self.txns().filter(|txn| txn.session == session);
+        own.any(ends) || !self.txns().any(has)
     }
 
-    /// Returns the changes after `watch.since`, up to `until`, that match the watch.
-    fn changes<'a>(&'a self, watch: &'a Watch, until: Zxid) -> impl Iterator<Item = &'a TreeEvent> {
-        let since = watch.since;
-        let later = move |txn: &&CommittedTxn| txn.zxid > since && txn.zxid <= until;
-        let events = self.0.iter().filter(later).flat_map(|m| &m.events);
-        events.filter(|event| covers(watch, &event.path) && concerns(event.kind, watch.kind))
-    }
-
-    /// Returns whether a change up to `until` matches the watch and is visible to the client.
-    pub fn fires(&self, watch: &Watch, until: Zxid, client: &Identities) -> bool {
-        let mut changes = self.changes(watch, until);
-        changes.any(|event| acl::permits(&event.acl, Perms::READ, client))
-    }
-
-    /// Returns whether a change up to `until` matches the watch but is hidden from the client by an
-    /// ACL.
-    pub fn hides(&self, watch: &Watch, until: Zxid, client: &Identities) -> bool {
-        let mut changes = self.changes(watch, until);
-        changes.any(|event| !acl::permits(&event.acl, Perms::READ, client))
-    }
-
-    /// Returns the event that setWatches must generate for a watch at the zxid `at`.
-    pub fn found(&self, watch: &Watch, at: Zxid, client: &Identities) -> Option<EventType> {
-        let node = self.tree(at)?.node(watch.path);
-        let has_changed = || self.changes(watch, at).next().is_some();
-        match (watch.kind, node) {
-            // A persistent watch does not report changes made while its client was disconnected.
-            (WatchKind::Persistent | WatchKind::Recursive, _) => None,
-            // As in ZooKeeper, an exists watch misses a znode that was created and deleted while
-            // its client was disconnected.
-            (WatchKind::Exist, None) => None,
-            (WatchKind::Data | WatchKind::Child, None) => Some(EventType::Deleted),
-            (_, Some(node)) if !may_read(&node, client) => None,
-            (WatchKind::Exist, Some(_)) => Some(EventType::Created),
-            (WatchKind::Data, Some(_)) => has_changed().then_some(EventType::DataChanged),
-            (WatchKind::Child, Some(_)) => has_changed().then_some(EventType::ChildrenChanged),
-        }
-    }
-
-    /// Returns the committed changes with the same kind, path and zxid as `event`.
-    fn same<'a>(&'a self, event: &'a WatchEvent) -> impl Iterator<Item = &'a TreeEvent> {
-        let at = |txn: &&CommittedTxn| txn.zxid == event.zxid;
-        let events = self.0.iter().filter(at).flat_map(|m| &m.events);
-        events.filter(|other| other.path == event.path && type_of(other.kind) == event.kind)
-    }
-
-    /// Returns whether `event` reports a committed change.
-    pub fn has_happened(&self, event: &WatchEvent) -> bool {
-        self.same(event).next().is_some()
-    }
-
-    /// Returns whether `event` is about a znode that the client may not read. For an event from
-    /// setWatches, `at` is the zxid at which it was generated.
-    pub fn is_forbidden(&self, event: &WatchEvent, at: Option<Zxid>, client: &Identities) -> bool {
-        let found = at.and_then(|at| self.tree(at)?.node(&event.path));
-        let mut same = self.same(event);
-        found.is_some_and(|node| !may_read(&node, client))
-            || same.any(|event| !acl::permits(&event.acl, Perms::READ, client))
-    }
-
-    /// Returns one result for each znode that the leader deleted as unused. An error explains why
-    /// the znode was in use.
-    pub fn deletions(&self) -> impl Iterator<Item = &Result<(), String>> {
-        self.0.iter().filter_map(|txn| txn.deletion.as_ref())
-    }
-
-    /// Returns the correct result of a read at `zxid`. Returns `None` if the zxid is not committed
-    /// or the tree does not determine the result.
-    pub fn expected_result(
-        &self,
-        op: Op,
-        zxid: Zxid,
-        client: &Identities,
-    ) -> Option<Result<Response, ErrorCode>> {
-        let tree = self.tree(zxid)?;
-        let readable = |path| match tree.node(path) {
-            Some(node) if may_read(&node, client) => Ok(node),
-            Some(_) => Err(ErrorCode::NoAuth),
-            None => Err(ErrorCode::NoNode),
-        };
-        Some(match op {
-            Op::Get(path, _) => {
-                readable(path).map(|node| Response::Data(node.data.into(), node.stat()))
-            }
-            Op::Exists(path, _) => readable(path).map(|node| Response::Stat(node.stat())),
-            Op::Children(path, _) => {
-                readable(path).map(|_| Response::Children(tree.children(path).unwrap_or_default()))
-            }
-            Op::Watch(..) => Ok(Response::WatchAdded),
-            // The result of removeWatches depends on the connection's watches, and the remaining
-            // operations are writes.
-            _ => return None,
-        })
+    /// Returns the changes after the position `after`, in order.
+    pub fn changes(&self, after: Position) -> impl Iterator<Item = (Position, &Change)> {
+        let all = self.txns().flat_map(|txn| {
+            let changes = txn.reference.changes.iter().enumerate();
+            changes.map(|(index, change)| ((txn.zxid, index), change))
+        });
+        all.filter(move |(position, _)| *position > after)
     }
 }
 
-fn may_read(node: &Node<'_>, client: &Identities) -> bool {
-    acl::permits(node.acl, Perms::READ, client)
+/// Applies a transaction that no write of a script has caused: the creation of the initial znodes,
+/// the expiry of a session, the deletion of an unused znode, or a change to the member list.
+fn apply_internal(reference: &mut ReferenceTree, session: SessionId, body: &TxnBody) {
+    match body {
+        TxnBody::CloseSession { .. } => reference.close(session),
+        TxnBody::Reconfigure { data } => _ = reference.set_data(CONFIG, data, -1),
+        _ if session != SessionId::default() => {}
+        TxnBody::Create {
+            path,
+            data,
+            acl,
+            lifetime,
+            ..
+        } if !path.starts_with(PRIVATE) => {
+            reference.insert(path, data, acl, *lifetime, session);
+        }
+        TxnBody::Delete { path } => reference.remove(path),
+        TxnBody::SetData { path, data, .. } if path == CONFIG => {
+            reference.set_data(path, data, -1);
+        }
+        _ => {}
+    }
+}
+
+/// Describes a difference between the production tree and the specification. The subtree
+/// `/zookeeper` holds private data, so only reads compare it.
+fn difference(tree: &Tree, reference: &ReferenceTree) -> Option<String> {
+    if let Some(session) = reference
+        .closed
+        .iter()
+        .find(|id| tree.sessions().contains_key(*id))
+    {
+        return Some(format!("session {session} is open, but it has ended"));
+    }
+    let is_compared = |path: &str| !path.starts_with("/zookeeper");
+    // An extra znode changes the stat of its parent.
+    let mut znodes = reference
+        .znodes
+        .iter()
+        .filter(|(path, _)| is_compared(path));
+    znodes.find_map(|(path, expected)| {
+        let Some(node) = tree.node(path) else {
+            return Some(format!("{path} is missing"));
+        };
+        let found = (node.stat(), node.lifetime(), node.data, &**node.acl);
+        let correct = (
+            expected.stat,
+            expected.lifetime,
+            (&expected.data).into(),
+            &*expected.acl,
+        );
+        (found != correct).then(|| format!("{path} is {found:?} instead of {correct:?}"))
+    })
 }
 
 /// Returns the path that a transaction deletes, if it is the leader's deletion of an unused znode.
@@ -208,34 +217,5 @@ fn was_unused(tree: &Tree, path: &str, time: i64) -> Result<(), String> {
         Lifetime::Persistent | Lifetime::Ephemeral => {
             Err("it was not a container or TTL znode".to_owned())
         }
-    }
-}
-
-/// Returns whether a watch covers `path`.
-pub fn covers(watch: &Watch, path: &str) -> bool {
-    let below = path.strip_prefix(watch.path);
-    path == watch.path
-        || watch.kind == WatchKind::Recursive && below.is_some_and(|rest| rest.starts_with('/'))
-}
-
-fn type_of(change: TreeEventKind) -> EventType {
-    match change {
-        TreeEventKind::Created => EventType::Created,
-        TreeEventKind::Deleted => EventType::Deleted,
-        TreeEventKind::DataChanged => EventType::DataChanged,
-        TreeEventKind::ChildrenChanged | TreeEventKind::ChildSet => EventType::ChildrenChanged,
-    }
-}
-
-/// Returns whether this kind of change fires this kind of watch.
-fn concerns(change: TreeEventKind, watch: WatchKind) -> bool {
-    use TreeEventKind::{ChildrenChanged, Created, DataChanged, Deleted};
-    match watch {
-        // An exists watch normally fires on creation. If an ACL hides the creation, a later change
-        // fires it.
-        WatchKind::Data | WatchKind::Exist => matches!(change, DataChanged | Deleted | Created),
-        WatchKind::Persistent => true,
-        WatchKind::Recursive => change != ChildrenChanged,
-        WatchKind::Child => matches!(change, ChildrenChanged | Deleted),
     }
 }

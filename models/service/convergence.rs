@@ -8,14 +8,14 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::actions::host;
+use super::Model;
 use super::explain::name;
-use super::record::RequestLog;
-use super::state::{Client, Ghost, Waiting, World};
+use super::state::{Client, Waiting, World};
+use super::successors::{ClientAction, has_unread};
 use super::transition::Input;
-use super::{Action, Model};
-use search::intern::fingerprint;
+use search::memo::Key;
 use search::schedule;
+use smallvec::{SmallVec, smallvec};
 use std::collections::BTreeSet;
 use types::ServerId;
 use znode::SessionId;
@@ -26,37 +26,36 @@ pub const IDS: [&str; 2] = ["requests_complete", "no_session_leaks"];
 /// The number of rounds after which a suffix must be quiescent.
 const MAX_ROUNDS: usize = 50;
 
-/// The result of the fault-free suffixes from one state.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct SuffixResult {
-    /// Whether every request on an open connection has a response.
-    pub completed: bool,
-    /// Whether the sessions of disconnected clients have expired and left no state behind.
-    pub cleared: bool,
-}
+/// The maximum number of datagrams that one round delivers.
+const MAX_DELIVERIES: usize = 64;
 
 impl Model {
-    /// Runs the fault-free suffixes from `world` and combines their results.
-    pub(super) fn suffix_result(&self, world: &World) -> SuffixResult {
-        let mut suffix_result = SuffixResult {
-            completed: true,
-            cleared: true,
+    /// Returns whether the fault-free suffixes from `world` satisfy both invariants.
+    pub(super) fn converges(&self, world: &World) -> bool {
+        self.suffix_starts(world)
+            .all(|state| self.converges_from(state))
+    }
+
+    /// Runs a suffix until it reaches a state with a known result. Suffixes merge within a few
+    /// rounds, so the result is stored for the start of every round.
+    fn converges_from(&self, mut state: World) -> bool {
+        let key_of = |state: &World| (state.hash_of_servers(), state.hash_of_clients());
+        let mut passed: SmallVec<[Key; 8]> = SmallVec::new();
+        let result = loop {
+            let key = key_of(&state);
+            if passed.last() == Some(&key) || passed.len() == MAX_ROUNDS {
+                break self.leftovers(state) == (None, None);
+            }
+            if let Some(result) = self.suffix_results.find(key) {
+                break result;
+            }
+            passed.push(key);
+            self.round(&mut state);
         };
-        for state in self.suffix_starts(world) {
-            let servers = fingerprint(&(&state.servers, state.log));
-            let clients = fingerprint(&(&state.clients, state.budget));
-            let key = (servers, clients ^ self.id.rotate_right(8));
-            let one = self.suffix_results.get(key, || {
-                let (waits, stays) = self.leftovers(state);
-                SuffixResult {
-                    completed: waits.is_none(),
-                    cleared: stays.is_none(),
-                }
-            });
-            suffix_result.completed &= one.completed;
-            suffix_result.cleared &= one.cleared;
-        }
-        suffix_result
+        passed
+            .iter()
+            .for_each(|key| self.suffix_results.insert(*key, result));
+        result
     }
 
     /// Describes a client that waits forever for a response, if there is one.
@@ -76,34 +75,34 @@ impl Model {
     fn suffix_starts(&self, world: &World) -> impl Iterator<Item = World> {
         let mut state = world.clone();
         state.network.clear();
-        state.record = self.records.intern(RequestLog::new(self.bounds.clients()));
         let sweeps = state.budget.sweeps;
         state.budget = Default::default();
         state.budget.sweeps = sweeps;
-        for client in 0..state.clients.len() {
-            if state.clients[client].ghost != Ghost::default() {
-                self.change(&mut state, client, |client| client.ghost = Ghost::default());
-            }
-        }
+        self.clear_ghosts(&mut state);
         for server in world.ids() {
             if world.server(server).get().service.is_none() {
                 self.restart(&mut state, server);
             }
         }
-        let leads = state.log.leader.is_some_and(|id| self.leads(&state, id));
-        let in_flight = state.log.in_flight.len();
-        let ends = match (leads, in_flight) {
-            (true, _) => vec![None],
-            (false, 0) => vec![Some(0)],
-            (false, all) => vec![Some(0), Some(all)],
-        };
-        ends.into_iter().map(move |kept| {
-            let mut state = state.clone();
-            if let Some(kept) = kept {
-                self.elect(&mut state, ServerId(1), kept);
+        let mut starts: SmallVec<[World; 2]> = smallvec![];
+        if !state.log.leader.is_some_and(|id| state.leads(id)) {
+            let in_flight = state.log.in_flight.len();
+            if in_flight > 0 {
+                starts.push(state.clone());
+                self.elect(&mut starts[0], ServerId(1), 0);
             }
-            state
-        })
+            self.elect(&mut state, ServerId(1), in_flight);
+        }
+        starts.push(state);
+        starts.into_iter()
+    }
+
+    /// Removes the ghost state, which does not affect a suffix.
+    fn clear_ghosts(&self, state: &mut World) {
+        (state.record, state.clock) = (self.blank.record, self.blank.clock);
+        for client in 0..state.clients.len() {
+            self.change(state, client, ClientAction::ClearGhost);
+        }
     }
 
     /// Runs a suffix to quiescence and describes a request without a response, if any. Then expires
@@ -133,57 +132,54 @@ impl Model {
     }
 
     fn round(&self, state: &mut World) {
-        let servers: Vec<ServerId> = state.ids().collect();
-        for &server in &servers {
-            if self.is_possible(state, &Action::Follow(server)) {
-                self.follow(state, server);
+        for server in state.ids() {
+            if self.may_follow(state, server) {
+                self.input(state, server, Input::Follows(state.log));
             }
             if state.server(server).retransmit_timer {
-                self.input(state, server, &Input::Retransmits);
+                self.input(state, server, Input::Retransmits);
             }
         }
-        while let Some(envelope) = state.network.pop() {
-            let (src, message) = (envelope.src, envelope.message.clone());
-            self.input(state, envelope.dst, &Input::Peer(src, message));
+        for _ in 0..MAX_DELIVERIES {
+            let Some(envelope) = state.network.pop() else {
+                break;
+            };
+            self.input(state, envelope.dst, Input::Peer(envelope));
         }
         while !state.log.in_flight.is_empty() {
             self.commit(state);
         }
-        for &server in &servers {
+        for server in state.ids() {
             while self.notify_commit(state, server) {}
         }
         for client in 0..state.clients.len() {
             self.run_client(state, client);
         }
+        self.clear_ghosts(state);
     }
 
     /// Lets a client receive its messages and send its next request. A disconnected client
     /// reconnects if its script allows that.
     fn run_client(&self, state: &mut World, number: usize) {
         while !state.clients[number].late.is_empty() {
-            self.deliver_late(state, number, 0);
+            self.change(state, number, ClientAction::DeliverLate(0));
         }
         let client = state.clients[number].get();
         if client.connection.as_ref().is_some_and(|c| c.severed) {
-            self.change(state, number, |client| client.connection = None);
+            self.change(state, number, ClientAction::DetectCrash);
         }
-        while super::successors::has_unread(state.clients[number].get()) {
-            self.receive(state, number, &mut Vec::new());
+        while has_unread(&state.clients[number]) {
+            self.receive(state, number);
         }
         let client = state.clients[number].get();
-        let (server, sent) = (ServerId(state.servers.len() as u8), client.sent);
-        let next = Action::Send {
-            client: number,
-            server,
-            number: sent,
-        };
-        if self.is_possible(state, &next) {
-            self.send(state, number);
+        if self.next_op(state, number).is_some() {
+            self.change(state, number, ClientAction::Send);
         } else if client.connection.is_none()
             && !client.ended
-            && self.scenario().clients[number].returns
+            && state.scenario.clients[number].returns
         {
-            self.connect(state, number, server);
+            let server = ServerId(state.servers.len() as u8);
+            self.change(state, number, ClientAction::Connect(server));
         }
     }
 
@@ -196,6 +192,7 @@ impl Model {
             let what = match connection.waiting.first() {
                 _ if !connection.opened => "its session".to_owned(),
                 Some(Waiting::SetWatches) => "the response to its setWatches".to_owned(),
+                Some(Waiting::Auth) => "the response to its authentication".to_owned(),
                 Some(Waiting::Op { number, .. }) => {
                     format!("the response to request {}", number + 1)
                 }
@@ -214,16 +211,15 @@ impl Model {
         let Some(leader) = state.log.leader else {
             return;
         };
-        let open: Vec<SessionId> = sessions(state, leader).collect();
+        let open: Vec<SessionId> = state.sessions(leader).collect();
         for session in open.into_iter().filter(|session| !live.contains(session)) {
-            let others = live.iter().copied().collect();
-            self.input(state, leader, &Input::SessionTimeout(session, others));
+            self.input(state, leader, Input::SessionTimeout(session));
         }
         let gone = state.clients.iter().map(|client| client.session);
         let gone: Vec<SessionId> = gone.filter(|session| !live.contains(session)).collect();
         for session in gone {
-            if let Some(server) = host(state, session) {
-                self.input(state, server, &Input::LocalSessionTimeout(session));
+            if let Some(server) = state.host(session) {
+                self.input(state, server, Input::LocalSessionTimeout(session));
             }
         }
     }
@@ -232,14 +228,14 @@ impl Model {
     fn remains(&self, state: &World) -> Option<String> {
         let live = live(state);
         state.ids().find_map(|id| {
-            if let Some(session) = sessions(state, id).find(|session| !live.contains(session)) {
+            if let Some(session) = state.sessions(id).find(|session| !live.contains(session)) {
                 return Some(format!(
                     "session {session} never expires on server {id}, although its client is disconnected"
                 ));
             }
             let service = state.server(id).get().service.as_ref()?;
             let here = |client: &&Client| client.connection.as_ref().is_some_and(|c| c.server == id);
-            let clients = || state.clients.iter().map(|client| client.get()).filter(here);
+            let clients = || state.clients.iter().map(|client| &client.value).filter(here);
             let (kept, there) = (service.connections().count(), clients().count());
             if kept > there {
                 return Some(format!(
@@ -261,13 +257,6 @@ impl Model {
             })
         })
     }
-}
-
-/// Returns the sessions that are open in a server's tree.
-fn sessions(state: &World, id: ServerId) -> impl Iterator<Item = SessionId> {
-    let service = state.server(id).get().service.as_ref();
-    let open = service.map(|service| service.tree().sessions().keys().copied());
-    open.into_iter().flatten()
 }
 
 /// Returns the sessions of the connected clients.

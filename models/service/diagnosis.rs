@@ -6,12 +6,11 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use super::Model;
 use super::explain::{describe_entry, describe_op, name};
-use super::record::{Request, deletion, of_slot, slot};
-use super::reference::Ret;
+use super::record::{Request, Ret, deletion, of_slot, slot};
 use super::script::Op;
 use super::state::World;
+use super::{Model, handshakes};
 use std::collections::BTreeMap;
 use types::{ServerId, Zxid};
 use znode::{SessionId, Tree};
@@ -61,7 +60,7 @@ pub fn conditional(
     let requests = world.record.get().sent_requests();
     requests.filter_map(|(slot, request)| {
         let (client, number) = of_slot(slot);
-        match *model.ops(client).get(number)? {
+        match *model.ops(world, client).get(number)? {
             Op::Set(path, version) | Op::Delete(path, version) if version >= 0 => {
                 Some((slot, (path, version), request.ret.as_ref()?))
             }
@@ -70,25 +69,24 @@ pub fn conditional(
     })
 }
 
-/// Stands for the invariants that only a received message can violate. The state alone shows
-/// nothing.
-pub fn detected_on_receipt(_: &Model, _: &World) -> Option<String> {
+/// Stands for the invariants that only a step can violate. The state alone shows nothing.
+pub fn detected_by_step(_: &Model, _: &World) -> Option<String> {
     None
 }
 
 pub fn writes_linearizable(model: &Model, world: &World) -> Option<String> {
     let record = world.record.get();
-    if record.is_linearizable(model.scenario()) {
+    if record.is_linearizable(world.scenario) {
         return None;
     }
     let reported = record
         .sent_requests()
         .map(|(index, Request { after, ret })| {
             let (client, number) = of_slot(index);
-            let what = match model.ops(client).get(number) {
+            let what = match model.ops(world, client).get(number) {
                 Some(op) => format!("{}'s {}", name(client), describe_op(op)),
                 None if index == deletion(client) => {
-                    let (path, _) = model.scenario().expiring[client];
+                    let (path, _) = world.scenario.expiring[client];
                     format!("the leader's deletion of the unused {path}")
                 }
                 None => format!("{}'s expiry", name(client)),
@@ -149,6 +147,7 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
             }
             last = cxid;
             if let Some((xid, seen)) = client.ghost.read
+                && cxid != xid // With `readsThroughQuorum`, the read has a transaction.
                 && (cxid < xid) != (entry.zxid <= seen)
             {
                 let (name, entry) = (name(index), describe_entry(entry));
@@ -192,8 +191,33 @@ pub fn local_owns_nothing(_: &Model, world: &World) -> Option<String> {
 }
 
 pub fn unused_deleted(model: &Model, world: &World) -> Option<String> {
-    let mut deletions = model.history(world.log).deletions();
-    deletions.find_map(|deletion| deletion.clone().err())
+    let mut txns = model.history(world).txns();
+    txns.find_map(|txn| txn.deletion.clone()?.err())
+}
+
+pub fn tree_matches_reference(model: &Model, world: &World) -> Option<String> {
+    let history = model.history(world);
+    if let Some((zxid, difference)) = history
+        .txns()
+        .find_map(|txn| Some((txn.zxid, txn.difference.as_ref()?)))
+    {
+        return Some(format!("after transaction {zxid}, {difference}"));
+    }
+    let differs = |(_, zxid, tree): &At| history.at(*zxid).is_some_and(|txn| txn.tree != **tree);
+    let (id, zxid, _) = trees(world).find(differs)?;
+    Some(format!(
+        "the tree of server {id} is not the result of the transactions up to {zxid}"
+    ))
+}
+
+pub fn handshakes_checked(model: &Model, world: &World) -> Option<String> {
+    if !world.scenario.tests_handshakes {
+        return None;
+    }
+    world.servers.iter().find_map(|server| {
+        let test = || handshakes::find_error(server, &model.config(server));
+        server.cache.handshake_error.get_or_init(test).clone()
+    })
 }
 
 pub fn sequence_unique(_: &Model, world: &World) -> Option<String> {
@@ -222,8 +246,8 @@ pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
     })
 }
 
-pub fn multi_atomic(model: &Model, world: &World) -> Option<String> {
-    let atomic = model.scenario().atomic;
+pub fn multi_atomic(_: &Model, world: &World) -> Option<String> {
+    let atomic = world.scenario.atomic;
     let (id, zxid, tree) = trees(world).find(|(.., tree)| {
         let count = atomic.iter().filter(|path| tree.contains(path)).count();
         count != 0 && count != atomic.len()
@@ -256,14 +280,10 @@ pub fn same_tree(_: &Model, world: &World) -> Option<String> {
     ))
 }
 
-// The verdict of a fault-free suffix is cached, and its description is not.
-
 pub fn requests_complete(model: &Model, world: &World) -> Option<String> {
-    let is_stuck = !model.suffix_result(world).completed;
-    is_stuck.then(|| model.find_stuck_request(world))?
+    model.find_stuck_request(world)
 }
 
 pub fn no_session_leaks(model: &Model, world: &World) -> Option<String> {
-    let has_leak = !model.suffix_result(world).cleared;
-    has_leak.then(|| model.find_leaked_state(world))?
+    model.find_leaked_state(world)
 }

@@ -1,7 +1,7 @@
 //! Draws a trace of the service model as a sequence diagram, with a lane for each server and
 //! client.
 
-use super::explain::{describe_action, describe_message, describe_op, describe_output, name};
+use super::explain::{describe_message, describe_op, describe_output, name};
 use super::oracle::BelievedRole;
 use super::state::{Client, Server, World};
 use super::{Action, Model};
@@ -25,13 +25,13 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             clock: None,
             text: match &taken {
                 None => "initial state".to_owned(),
-                Some((_, action)) => describe_action(model, action),
+                Some((_, action)) => format!("{action:?}"),
             },
             states: servers.chain(clients).collect(),
             marks: Vec::from_iter(taken.and_then(|(world, action)| mark(world, action))),
             arrow: taken.and_then(|(world, action)| match action {
                 Action::Deliver(envelope) => messages.arrive(&envelope.address()),
-                action => arrow(model, world, action, row),
+                action => arrow(world, action, row),
             }),
         });
         for envelope in &world.network {
@@ -56,17 +56,12 @@ fn lane(id: ServerId) -> usize {
 }
 
 /// Returns the arrow for a message between a client and its server, which arrives in the same step.
-fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arrow> {
+fn arrow(world: &World, action: Action, row: usize) -> Option<Arrow> {
     let lane_of = |client| world.servers.len() + client;
     let (from, to, label) = match action {
         Action::Connect { client, server } => (lane_of(client), lane(server), "connect".to_owned()),
-        Action::Send {
-            client,
-            server,
-            number,
-        } => {
-            let op = describe_op(model.ops(client).get(usize::from(number))?);
-            (lane_of(client), lane(server), short(&op))
+        Action::Send { client, server, op } => {
+            (lane_of(client), lane(server), short(&describe_op(op)))
         }
         Action::Receive { client, output } => {
             let server = world.clients[client].get().connection.as_ref()?.server;
@@ -91,6 +86,8 @@ fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arr
 fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
     let lane_of = |client| world.servers.len() + client;
     Some(match action {
+        Action::Start { .. } => return None,
+        Action::Lose(envelope) => (lane(envelope.dst), Mark::Fault),
         Action::Connect { client, .. }
         | Action::Send { client, .. }
         | Action::Receive { client, .. } => (lane_of(client), Mark::Step),
@@ -110,7 +107,7 @@ fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
         | Action::InstallSnapshot(server)
         | Action::Restart(server)
         | Action::Retransmit(server) => (lane(server), Mark::Step),
-        Action::LoseLeader(server) => (lane(server), Mark::Timeout),
+        Action::LoseLeader(server) | Action::Tick(server) => (lane(server), Mark::Timeout),
         Action::Crash(server) => (lane(server), Mark::Fault),
     })
 }

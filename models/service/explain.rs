@@ -1,32 +1,18 @@
 //! Describes the states and actions of the service model in English.
 
+use super::Action;
 use super::oracle::{BelievedRole, Log, Transaction};
-use super::script::{Access, Op, WatchKind};
+use super::script::{Access, Op, Scenario, Sessions};
 use super::state::{Client, Envelope, Server, Waiting, World};
-use super::{Action, Model};
 use explore::checked::StateLine;
-use jute::{CreateMode, EventType, MultiResult, Response};
+use jute::{CreateMode, EventType, MultiResult, Request, Response};
+use search::intern::Interned;
 use service::requests::classify::Write;
 use service::watches::NO_ZXID;
 use service::{ClientOutput, PeerMsg};
 use std::fmt::{self, Write as _};
 use types::ServerId;
-use znode::ErrorCode;
-
-/// Describes an action, including the operation that a client sends.
-pub fn describe_action(model: &Model, action: &Action) -> String {
-    let Action::Send {
-        client,
-        server,
-        number,
-    } = *action
-    else {
-        return format!("{action:?}");
-    };
-    let op = model.ops(client).get(usize::from(number));
-    let op = op.map_or_else(|| "nothing".to_owned(), describe_op);
-    format!("{} sends {op} to server {server}", name(client))
-}
+use znode::{Acl, ErrorCode};
 
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,13 +20,18 @@ impl fmt::Debug for Action {
             Self::Connect { client, server } => {
                 write!(f, "{} connects to server {server}", name(*client))
             }
-            Self::Send {
-                client,
-                server,
-                number,
-            } => {
-                let (client, number) = (name(*client), number + 1);
-                write!(f, "{client} sends request {number} to server {server}")
+            Self::Start { variant, scenario } => write!(
+                f,
+                "variant {variant} starts: {}",
+                describe_scenario(scenario)
+            ),
+            Self::Send { client, server, op } => {
+                write!(
+                    f,
+                    "{} sends {} to server {server}",
+                    name(*client),
+                    describe_op(op)
+                )
             }
             Self::Receive { client, output } => {
                 let output = describe_output(output.get());
@@ -67,6 +58,8 @@ impl fmt::Debug for Action {
                 let message = describe_message(message);
                 write!(f, "server {dst} receives {message} from server {src}")
             }
+            Self::Lose(envelope) => write!(f, "the network loses {}", describe_envelope(envelope)),
+            Self::Tick(server) => write!(f, "a session tick passes on server {server}"),
             Self::Commit(zxid) => write!(f, "{zxid} is committed"),
             Self::LearnCommit { server, zxid } => {
                 write!(f, "server {server} learns that {zxid} is committed")
@@ -91,19 +84,62 @@ pub fn name(client: usize) -> String {
     format!("client {}", client + 1)
 }
 
+/// Describes the scripts and the settings of a variant.
+fn describe_scenario(scenario: &Scenario) -> String {
+    let scripts = scenario.clients.iter().enumerate().map(|(client, script)| {
+        let ops: Vec<_> = script.ops.iter().map(describe_op).collect();
+        let mut text = format!("{} sends [{}]", name(client), ops.join("; "));
+        if script.is_privileged {
+            text.push_str(" and is privileged");
+        }
+        if let Some(ticks) = scenario.ticks {
+            let _ = write!(
+                text,
+                ", requests the timeouts {:?}, ticks: {ticks:?}",
+                script.timeouts_ms
+            );
+        }
+        text
+    });
+    let sessions = (scenario.sessions != Sessions::Global)
+        .then(|| format!("sessions: {:?}", scenario.sessions));
+    let feature = scenario
+        .feature
+        .map(|feature| format!("option: {feature:?}"));
+    scripts
+        .chain(sessions)
+        .chain(feature)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
 /// Describes an operation of a script.
 pub fn describe_op(op: &Op) -> String {
+    match op {
+        Op::Reconfigure(change) => format!("reconfig {}", change.name),
+        op => describe_request(&op.request(0))
+            .replace('\0', "\\0")
+            .replace('\n', "\\n"),
+    }
+}
+
+fn describe_request(request: &Request) -> String {
     let expecting = |version: &i32| match version {
         -1 => String::new(),
         version => format!(" expecting version {version}"),
     };
     let watching = |watch: &bool| if *watch { " with a watch" } else { "" };
-    let reach = |kind: &WatchKind| match kind {
-        WatchKind::Recursive => " and its descendants",
-        _ => "",
+    let all = |parts: &[Request]| {
+        parts
+            .iter()
+            .map(describe_request)
+            .collect::<Vec<_>>()
+            .join("; ")
     };
-    match op {
-        Op::Create(path, mode) => {
+    match request {
+        Request::Create {
+            path, mode, acl, ..
+        } => {
             let mode = match mode {
                 CreateMode::Persistent => "",
                 CreateMode::Ephemeral => ", ephemeral",
@@ -115,31 +151,46 @@ pub fn describe_op(op: &Op) -> String {
                 CreateMode::SequentialTtl(_) => ", sequential and with a TTL",
                 CreateMode::Other(_) => ", with an unsupported mode",
             };
-            format!("create {path}{mode}")
+            if **acl == *Access::Public.acl() {
+                format!("create {path}{mode}")
+            } else {
+                format!("create {path}{mode}, with the ACL {}", describe_acl(acl))
+            }
         }
-        Op::Set(path, version) => format!("set {path}{}", expecting(version)),
-        Op::Delete(path, version) => format!("delete {path}{}", expecting(version)),
-        Op::Permit(path, Access::Public) => format!("set a public ACL on {path}"),
-        Op::Permit(path, Access::Restricted) => format!("set a restricted ACL on {path}"),
-        Op::Check(path, version) => format!("check {path}{}", expecting(version)),
-        Op::Get(path, watch) => format!("get {path}{}", watching(watch)),
-        Op::Exists(path, watch) => format!("exists {path}{}", watching(watch)),
-        Op::Children(path, watch) => format!("children of {path}{}", watching(watch)),
-        Op::Watch(path, kind) => format!("add a watch to {path}{}", reach(kind)),
-        Op::Unwatch(path, kind) => format!("remove the watch from {path}{}", reach(kind)),
-        Op::Sync(path) => format!("sync {path}"),
-        Op::Multi(ops) => {
-            let ops: Vec<_> = ops.iter().map(describe_op).collect();
-            format!("multi({})", ops.join("; "))
+        Request::SetData { path, version, .. } => format!("set {path}{}", expecting(version)),
+        Request::Delete { path, version } => format!("delete {path}{}", expecting(version)),
+        Request::SetAcl { path, acl, version } => {
+            format!(
+                "set the ACL {} on {path}{}",
+                describe_acl(acl),
+                expecting(version)
+            )
         }
-        Op::CreateMissing(path) => format!("create {path} if it does not exist"),
-        Op::TryDelete(path, version) => format!("try to delete {path}{}", expecting(version)),
-        Op::DeleteAll(path, limit) => format!("delete {path} recursively, at most {limit} znodes"),
-        Op::Close => "close".to_owned(),
-        Op::Reconfigure(change) => format!("reconfig {}", change.name),
-        Op::MoveLeader(Some(to)) => format!("move the leader to server {to}"),
-        Op::MoveLeader(None) => "move the leader".to_owned(),
+        Request::Check { path, version } => format!("check {path}{}", expecting(version)),
+        Request::GetData { path, watch } => format!("get {path}{}", watching(watch)),
+        Request::Exists { path, watch } => format!("exists {path}{}", watching(watch)),
+        Request::GetChildren { path, watch, .. } => {
+            format!("children of {path}{}", watching(watch))
+        }
+        Request::AddWatch { path, mode: 0 } => format!("add a watch to {path}"),
+        Request::AddWatch { path, mode: 1 } => format!("add a watch to {path} and its descendants"),
+        Request::Sync { path: Some(path) } => format!("sync {path}"),
+        Request::Multi(parts) => format!("multi({})", all(parts)),
+        Request::MultiRead(parts) => format!("multiRead({})", all(parts)),
+        Request::Auth { .. } => "its credentials".to_owned(),
+        Request::Ping => "ping".to_owned(),
+        Request::CloseSession => "close".to_owned(),
+        Request::MoveLeader { to: Some(to) } => format!("move the leader to server {to}"),
+        Request::MoveLeader { to: None } => "move the leader".to_owned(),
+        Request::KeeperWrite(write) => format!("{write:?}"),
+        Request::KeeperRead(read) => format!("{read:?}"),
+        request => format!("{request:?}"),
     }
+}
+
+fn describe_acl(acl: &[Acl]) -> String {
+    let entry = |Acl { perms, who }: &Acl| format!("{}:{}:{}", who.scheme, who.id, perms.letters());
+    format!("[{}]", acl.iter().map(entry).collect::<Vec<_>>().join(" "))
 }
 
 /// Describes a message from a server to a client.
@@ -228,6 +279,7 @@ pub fn describe_message(message: &PeerMsg) -> String {
             format!("Accepted(stream {}, through {through})", stream.period)
         }
         PeerMsg::StreamRejected { stream } => format!("StreamRejected(stream {})", stream.period),
+        PeerMsg::Touch { ticks_ago: 1.., .. } => format!("the repeated {message}"),
         message => message.to_string(),
     }
 }
@@ -236,8 +288,11 @@ pub fn describe_entry(entry: &Transaction) -> String {
     format!("{}={}", entry.zxid, entry.txn.body)
 }
 
-fn describe_entries<'a>(entries: impl IntoIterator<Item = &'a Transaction>) -> String {
-    let all: Vec<_> = entries.into_iter().map(describe_entry).collect();
+fn describe_entries<'a>(entries: impl IntoIterator<Item = &'a Interned<Transaction>>) -> String {
+    let all: Vec<_> = entries
+        .into_iter()
+        .map(|entry| describe_entry(entry))
+        .collect();
     all.join(", ")
 }
 
@@ -272,6 +327,7 @@ pub fn client_line(number: usize, client: &Client) -> String {
             for waiting in &connection.waiting {
                 let _ = match waiting {
                     Waiting::SetWatches => write!(line, ", waits for setWatches"),
+                    Waiting::Auth => write!(line, ", waits for its authentication"),
                     Waiting::Op { number, .. } => write!(line, ", waits for {}", number + 1),
                 };
             }

@@ -15,7 +15,10 @@ use stateright::actor::Id;
 use std::sync::LazyLock;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
-use znode::{Applied, AuthId, ErrorCode, Identities, Node, Outcome, SessionId, Tree, Txn, TxnBody};
+use znode::{
+    Applied, AuthId, ErrorCode, Identities, Node, Outcome, SessionId, Tree, TreeEvent,
+    TreeEventKind, Txn, TxnBody, acl,
+};
 
 /// A deliberate bug in the service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -91,6 +94,26 @@ pub enum Mutant {
     RemovalIgnoresAcl,
     /// removeRecursive deletes the leaves found so far when it exceeds its limit.
     PartialRemoval,
+    /// A learner does not report the requests and pings of its clients to the leader.
+    TouchNotSent,
+    /// The repetition of a Touch counts as new activity.
+    RepeatedTouchExtends,
+    /// A new leader counts the time before its election against the existing sessions.
+    NewLeaderKeepsDeadlines,
+    /// Only the first change of a transaction fires watches.
+    OnlyFirstChangeFires,
+    /// A failed multi fires watches.
+    FailedMultiFires,
+    /// The watch of a listing with data ignores changes to the data of the children.
+    ContentsWatchIgnoresData,
+    /// An Accepted for an earlier stream counts for the current stream.
+    StaleAcceptedCounts,
+    /// A StreamRejected for an earlier stream ends the current stream.
+    StaleRejectionCounts,
+    /// A client can resume a session without its password.
+    PasswordIgnored,
+    /// Session ids lack the bit that distinguishes them from the owners of TTL znodes.
+    SessionIdLooksLikeTtl,
 }
 
 impl Hooks for Mutant {
@@ -101,11 +124,13 @@ impl Hooks for Mutant {
             | (Self::StaleConnectionAccepted, Condition::ConnectionOwnsSession)
             | (Self::LocalOwnsEphemerals, Condition::MayOwnEphemerals)
             | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
+            | (Self::PasswordIgnored, Condition::PasswordIsValid)
             | (Self::NewContainerDeleted, Condition::ContainerWasUsed) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
             | (Self::NoForwardRetransmit, Condition::OutboxIsEmpty)
             | (Self::StaleStreamAccepted, Condition::StreamIsStale)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
+            | (Self::ContentsWatchIgnoresData, Condition::ContentsAreWatched)
             | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
             _ => value,
         }
@@ -116,6 +141,14 @@ impl Hooks for Mutant {
             0
         } else {
             first
+        }
+    }
+
+    fn session_generated(&self, session: SessionId) -> SessionId {
+        if *self == Self::SessionIdLooksLikeTtl {
+            SessionId(session.0 & !(1 << 55))
+        } else {
+            session
         }
     }
 
@@ -133,6 +166,23 @@ impl Hooks for Mutant {
 
     fn before_removing_watches(&self) -> Option<()> {
         (*self == Self::WatchesLeaked).then_some(())
+    }
+
+    fn before_touch(&self, service: &Service) -> Option<()> {
+        let is_learner = service.forwarded_in_flight().is_some();
+        (*self == Self::TouchNotSent && is_learner).then_some(())
+    }
+
+    fn peer_received(&self, mut message: PeerMsg, service: &Service) -> PeerMsg {
+        match (self, &mut message) {
+            (Self::StaleAcceptedCounts, PeerMsg::Accepted { stream, .. })
+            | (Self::StaleRejectionCounts, PeerMsg::StreamRejected { stream }) => {
+                *stream = service.stream().unwrap_or(*stream);
+            }
+            (Self::RepeatedTouchExtends, PeerMsg::Touch { ticks_ago, .. }) => *ticks_ago = 0,
+            _ => {}
+        }
+        message
     }
 
     fn classified(&self, disposition: Disposition) -> Disposition {
@@ -198,8 +248,11 @@ impl Hooks for Mutant {
     }
 
     fn leader_started(&self, leader: &mut LeaderState) {
-        if *self == Self::OldSessionsUntracked {
-            leader.expiry = Default::default();
+        match self {
+            Self::OldSessionsUntracked => leader.expiry = Default::default(),
+            // The election has taken two session ticks.
+            Self::NewLeaderKeepsDeadlines => (0..2).for_each(|_| drop(leader.expiry.tick())),
+            _ => {}
         }
     }
 
@@ -270,15 +323,29 @@ impl Hooks for Mutant {
             Self::ReplyBeforeEvents => {
                 service.complete(env, txn, applied.outcome.clone());
                 service.fire_watches(env, &applied.events);
+                return Some(());
             }
             Self::WatchKept => {
                 let kept = service.watches().clone();
                 service.fire_watches(env, &applied.events);
                 *watches_mut(service) = kept;
-                service.complete(env, txn, applied.outcome.clone());
+            }
+            Self::OnlyFirstChangeFires => {
+                service.fire_watches(env, applied.events.get(..1).unwrap_or_default());
+            }
+            Self::FailedMultiFires if matches!(txn.body, TxnBody::FailedMulti(_)) => {
+                // The transaction names no znode, so the mutant reports each watched one.
+                let changed = |(path, _): (&str, Id)| TreeEvent {
+                    kind: TreeEventKind::DataChanged,
+                    path: path.to_owned(),
+                    acl: acl::open_unsafe(),
+                };
+                let events: Vec<_> = service.watches().iter().map(changed).collect();
+                service.fire_watches(env, &events);
             }
             _ => return None,
         }
+        service.complete(env, txn, applied.outcome.clone());
         Some(())
     }
 

@@ -9,12 +9,14 @@
 
 mod actions;
 pub mod bounds;
+mod cache;
 mod client;
 mod committed;
 mod convergence;
 mod diagnosis;
 mod diagram;
 mod explain;
+mod handshakes;
 mod hooks;
 pub mod invariants;
 mod model;
@@ -28,26 +30,30 @@ pub(crate) mod state;
 mod successors;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod transition;
 
 use bounds::Bounds;
 use bounds::Fault::{Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
-use committed::CommittedHistory;
+use cache::{Cached, Store};
+use committed::{Cause, CommittedHistory};
 pub use hooks::Mutant;
-use oracle::{BelievedRole, Log};
+use invariants::Invariant;
+use oracle::{Log, Transaction};
 use record::RequestLog;
 use script::{ExpiringKind, Op, Scenario};
-use search::intern::{Images, Interned, Interner};
+use search::intern::{Interned, fingerprint, mix};
 use search::memo::Memo;
 use service::ClientOutput;
 use service::sessions::secret;
 use smallvec::SmallVec;
-use state::{Budget, Client, Envelope, Server, World};
-use std::hash::Hash;
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use transition::LocalStep;
+use state::{
+    Budget, Client, ClientCache, Envelope, LogCache, Message, RecordCache, Server, ServerCache,
+    SharedClient, SharedRecord, World,
+};
+use std::sync::{Arc, OnceLock};
+use timeouts::Clock;
+use transition::Input;
 use types::{Epoch, ServerId, Zxid};
 use zab::Entry;
 use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
@@ -56,14 +62,19 @@ use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
+    /// In a family of scenarios, the run starts with `scenario`, which has the number `variant`.
+    Start {
+        variant: u16,
+        scenario: &'static Scenario,
+    },
     /// `client` connects to `server` and restores its watches.
     Connect { client: usize, server: ServerId },
-    /// `client` sends request `number` of its script, and `server` receives it. A delayed request
-    /// is equivalent to sending it later, except after [`Self::Disconnect`].
+    /// `client` sends `op`, the next request of its script, and `server` receives it. A delayed
+    /// request is equivalent to sending it later, except after [`Self::Disconnect`].
     Send {
         client: usize,
         server: ServerId,
-        number: u8,
+        op: &'static Op,
     },
     /// `client` receives `output`, the next message from its server.
     Receive {
@@ -78,8 +89,11 @@ pub enum Action {
     /// A server receives the next late request on the dropped connection `index` of `client`. If no
     /// request is left, the server learns that the connection is closed.
     DeliverLate { client: usize, index: usize },
-    /// A datagram is delivered. It stays in the network and can be delivered again.
+    /// A datagram is delivered. It stays in the network and can be delivered again, unless it is
+    /// a Touch.
     Deliver(Interned<Envelope>),
+    /// A Touch is lost.
+    Lose(Interned<Envelope>),
     /// The leader commits its oldest proposal.
     Commit(Zxid),
     /// `server` learns that the next transaction, `zxid`, is committed.
@@ -99,6 +113,8 @@ pub enum Action {
     Restart(ServerId),
     /// The session of a client times out.
     Expire(usize),
+    /// One session tick passes on a server.
+    Tick(ServerId),
     /// Time passes, and the leader sweeps for unused container and TTL znodes.
     Sweep,
     /// A server retransmits its forwarded writes.
@@ -119,45 +135,50 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::of("conditional", &[Reconnect]),
     Bounds::of("moves", &[Election, Reconnect]),
     Bounds::of("moves", &[Crash, Reconnect, Expiration]),
-    Bounds::of("streams", &[Election, Election]),
-    Bounds::of("streams", &[Reconnect]),
-    Bounds::of("watches", &[Election, Reconnect]),
     Bounds::of("watches", &[Reconnect, Snapshot]),
-    Bounds::of("children", &[Reconnect]),
     Bounds::of("ephemerals", &[Election, Expiration]),
     Bounds::of("ephemerals", &[Reconnect, Expiration]),
-    Bounds::of("ephemerals", &[Election, Reconnect]),
+    Bounds::of("ephemerals", &[Election, Reconnect]).on(2),
     Bounds::of("locks", &[Reconnect]),
     Bounds::of("locks", &[Expiration]),
-    Bounds::of("sequential", &[Election, Crash]),
+    Bounds::of("sequential", &[Election]),
     Bounds::of("multis", &[Election]),
-    Bounds::of("multis", &[Reconnect]),
-    Bounds::of("persistent", &[Election]),
-    Bounds::of("persistent", &[Reconnect]),
-    Bounds::of("recursive", &[Reconnect]),
-    Bounds::of("containers", &[Election, Sweep]),
-    Bounds::of("ttl", &[Election, Sweep, Sweep]),
-    Bounds::of("locals", &[Reconnect]),
+    Bounds::of("containers", &[Election, Sweep]).on(2),
+    Bounds::of("ttl", &[Election, Sweep, Sweep]).on(2),
+    Bounds::of("locals", &[Reconnect]).on(2),
     Bounds::of("upgrades", &[Election]),
-    Bounds::of("upgrades", &[Reconnect]),
+    Bounds::of("upgrades", &[Reconnect]).on(2),
     Bounds::of("upgrades", &[Expiration]),
-    Bounds::of("secrets", &[Reconnect]),
-    Bounds {
-        servers: 2,
-        ..Bounds::of("reopened", &[Reconnect])
-    },
-    Bounds::of("pipelined", &[Election]),
-    Bounds::of("pipelined", &[Reconnect]),
-    Bounds::of("withdrawn", &[Election]),
-    Bounds::of("withdrawn", &[Reconnect]),
-    Bounds::of("dependent", &[Election]),
-    Bounds {
-        servers: 2,
-        ..Bounds::of("dependent", &[Reconnect])
-    },
-    Bounds::of("subtrees", &[Election]),
-    Bounds::of("subtrees", &[Reconnect]),
-    Bounds::of("idempotent", &[]),
+    Bounds::of("opening", &[Crash, Reconnect]).on(2),
+    Bounds::of("handshakes", &[Election]).on(2),
+    Bounds::of("handshakes", &[Crash]).on(2),
+    Bounds::of("streams", &[Election, Election]),
+    Bounds::of("streams", &[Reconnect]).on(2),
+    Bounds::of("streams", &[Election, Reconnect])
+        .on(2)
+        .sending(1),
+    Bounds::of("streams", &[Crash, Reconnect]).on(2).sending(1),
+    Bounds::of("windows", &[Election]).on(2),
+    Bounds::of("writes", &[]).on(1),
+    Bounds::of("reads", &[]).on(1),
+    Bounds::of("arguments", &[]).on(1),
+    Bounds::of("batches", &[]).on(1),
+    Bounds::of("pairs", &[Election]).on(2),
+    Bounds::of("pairs", &[Reconnect]).on(2),
+    Bounds::of("options", &[]).on(2),
+    Bounds::of("logins", &[Reconnect]).on(2),
+    Bounds::of("races", &[Election, Expiration]).on(2),
+    Bounds::of("watchers", &[]).on(2),
+    Bounds::of("watchers", &[Reconnect]).on(1),
+    Bounds::of("failovers", &[Election, Reconnect]).on(2),
+    Bounds::of("failovers", &[Crash, Reconnect]).on(2),
+    Bounds::of("failovers", &[Reconnect, Snapshot]).on(2),
+    Bounds::of("overlaps", &[]).on(1),
+    Bounds::of("overlaps", &[Reconnect]).on(1),
+    Bounds::of("neighbors", &[]).on(1),
+    Bounds::of("timeouts", &[]).on(2),
+    Bounds::of("renewals", &[Election]).on(2),
+    Bounds::of("renewals", &[Reconnect]).on(2),
 ];
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.
@@ -171,115 +192,142 @@ pub fn converging(bounds: Bounds) -> Model {
     Model::new(bounds, Mutant::Unmodified, &convergence::IDS, true)
 }
 
-/// An interner without symmetry reduction.
-struct PlainInterner<T: 'static>(Interner<T>);
-
-impl<T: Hash + Eq> PlainInterner<T> {
-    fn intern(&self, value: T) -> Interned<T> {
-        self.0.intern(value, |_| Images::new())
-    }
-}
-
-impl<T> Default for PlainInterner<T> {
-    fn default() -> Self {
-        Self(Interner::default())
-    }
-}
-
 /// The service model for one set of bounds.
 pub struct Model {
-    /// A process-wide unique id, which separates the cache keys of different models.
-    id: u64,
     /// The scenario and the budgets.
     pub bounds: Bounds,
     /// The bug that is injected, if any.
     pub mutant: Mutant,
-    ids: Vec<&'static str>,
+    /// The invariants that the model checks.
+    checked: Vec<&'static Invariant>,
     witnesses: bool,
-    /// Whether each cached step is recomputed and compared, to detect hash collisions.
-    verify_cache: bool,
-    first: World,
-    servers: PlainInterner<Server>,
-    logs: PlainInterner<Log>,
-    envelopes: PlainInterner<Envelope>,
-    clients: PlainInterner<Client>,
-    records: PlainInterner<RequestLog>,
-    outputs: PlainInterner<ClientOutput>,
-    steps: Memo<&'static LocalStep>,
+    masks: model::Masks,
+    /// A state without servers and clients, whose ghost state is empty.
+    blank: World,
+    servers: Store<Cached<Server, ServerCache>>,
+    logs: Store<Cached<Log, LogCache>>,
+    clients: Store<Cached<Client, ClientCache>>,
+    records: Store<Cached<RequestLog, RecordCache>>,
+    clocks: Store<Clock>,
+    entries: Store<Transaction>,
+    envelopes: Store<Envelope>,
+    messages: Store<Message>,
+    outputs: Store<ClientOutput>,
+    /// The servers and the log before any client connects, by the parts of a scenario that they
+    /// depend on.
+    ensembles: Memo<&'static World>,
+    receipts: Memo<(SharedClient, SharedRecord)>,
     histories: Memo<&'static CommittedHistory>,
-    verdicts: Memo<model::Evaluated>,
-    suffix_results: Memo<convergence::SuffixResult>,
+    /// The history after one more transaction, which variants with equal requests share.
+    extensions: Memo<&'static CommittedHistory>,
+    verdicts: Memo<u64>,
+    suffix_results: Memo<bool>,
 }
 
 /// The time that passes before each sweep.
-const SWEEP_MS: i64 = 300;
+const SWEEP_MS: u32 = 300;
 /// The TTL of the scenarios' TTL znodes.
 const TTL_MS: i64 = 400;
 
-/// The first actor id for connections. Lower ids belong to servers.
-const CONNECTIONS: usize = 1 << 8;
-
-/// The address of every client. Its value does not matter.
-const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-
 /// The leader in the initial state.
 const FIRST_LEADER: ServerId = ServerId(1);
+
+/// The maximum number of steps that open one initial session. A bug could make them endless.
+const MAX_OPENING_STEPS: usize = 64;
 
 impl Model {
     /// Creates a model that checks the invariants `ids` with `mutant` injected. If `witnesses` is
     /// set, it also searches for their witnesses.
     pub fn new(bounds: Bounds, mutant: Mutant, ids: &[&'static str], witnesses: bool) -> Self {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let records = PlainInterner::default();
-        let logs = PlainInterner::default();
-        let first = World {
+        let (logs, records, clocks) = (Store::default(), Store::default(), Store::default());
+        let blank = World {
+            scenario: bounds.scenario,
+            variant: 0,
             servers: SmallVec::new(),
-            log: logs.intern(Log::default()),
+            log: logs.share(Log::default()),
             network: SmallVec::new(),
             clients: SmallVec::new(),
-            record: records.intern(RequestLog::new(bounds.clients())),
+            record: records.share(RequestLog::new(bounds.clients())),
+            clock: clocks.intern(Clock::default()),
             budget: Budget::of(&bounds),
         };
-        let mut model = Self {
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+        let checked = invariants::ALL
+            .iter()
+            .filter(|invariant| ids.contains(&invariant.id));
+        let checked: Vec<_> = checked.collect();
+        Self {
             bounds,
-            mutant: Mutant::Unmodified,
-            ids: ids.to_vec(),
+            mutant,
+            masks: model::Masks::of(&checked, witnesses),
+            checked,
             witnesses,
-            verify_cache: false,
-            first,
-            servers: PlainInterner::default(),
+            blank,
+            servers: Store::default(),
             logs,
-            envelopes: PlainInterner::default(),
-            clients: PlainInterner::default(),
+            clients: Store::default(),
             records,
-            outputs: PlainInterner::default(),
-            steps: Memo::default(),
+            clocks,
+            entries: Store::default(),
+            envelopes: Store::default(),
+            messages: Store::default(),
+            outputs: Store::default(),
+            ensembles: Memo::default(),
+            receipts: Memo::default(),
             histories: Memo::default(),
+            extensions: Memo::default(),
             verdicts: Memo::default(),
             suffix_results: Memo::default(),
-        };
-        // Build the initial state with the unmodified service, and inject the mutant afterwards.
-        model.first = model.initial_state();
-        model.mutant = mutant;
-        model.steps = Memo::default();
-        model
-    }
-
-    /// Returns the scenario that the clients run.
-    pub(crate) fn scenario(&self) -> &'static Scenario {
-        self.bounds.scenario
+        }
     }
 
     /// Returns the operations that a client performs within the bounds.
-    pub(crate) fn ops(&self, client: usize) -> &'static [Op] {
-        let ops = self.scenario().clients[client].ops;
+    #[inline]
+    fn ops(&self, world: &World, client: usize) -> &'static [Op] {
+        let ops = world.scenario.clients[client].ops;
         &ops[..ops.len().min(usize::from(self.bounds.operations))]
     }
 
-    /// Builds the initial state. Server 1 leads, the scenario's znodes exist, and each client has
-    /// an open session on its initial server.
-    fn initial_state(&self) -> World {
+    /// Builds the initial state. Server 1 leads, the scenario's znodes exist, and each client that
+    /// has an initial server has an open session there. The mutant is injected afterwards.
+    fn initial_state(&self, variant: u16, scenario: &'static Scenario) -> World {
+        let key = (
+            fingerprint(&(scenario.znodes, scenario.expiring)),
+            fingerprint(&scenario.settings()),
+        );
+        let ensemble = self
+            .ensembles
+            .get(key, || Box::leak(Box::new(self.ensemble(scenario))));
+        let client = self.clients.share(Client::default());
+        let mut world = World {
+            scenario,
+            variant,
+            clients: SmallVec::from_elem(client, scenario.clients.len()),
+            ..ensemble.clone()
+        };
+        for (client, script) in scenario
+            .clients
+            .iter()
+            .enumerate()
+            .filter(|(_, script)| script.server > 0)
+        {
+            let server = ServerId(script.server.min(self.bounds.servers));
+            let opening = self.act(&world, Action::Connect { client, server });
+            let steps = std::iter::successors(Some(opening), |world| self.quiet_step(world));
+            world = steps.take(MAX_OPENING_STEPS).last().unwrap_or(world);
+        }
+        if self.mutant != Mutant::Unmodified {
+            for server in &mut world.servers {
+                *server = self.servers.share(Server {
+                    is_mutated: true,
+                    ..server.value.clone()
+                });
+            }
+        }
+        world
+    }
+
+    /// Returns a state without clients, in which all servers have applied the initial log.
+    fn ensemble(&self, scenario: &Scenario) -> World {
         let create = |(path, lifetime): (&str, Lifetime)| TxnBody::Create {
             path: path.into(),
             data: Data::from(vec![0]),
@@ -292,14 +340,18 @@ impl Model {
             ExpiringKind::Container => Lifetime::Container,
             ExpiringKind::Ttl => Lifetime::Ttl(ttl),
         };
-        let scenario = self.scenario();
+        let ids = (1..=self.bounds.servers).map(ServerId);
+        let servers = ids.map(|id| self.servers.share(Server::new(id, scenario.settings())));
+        let mut world = World {
+            servers: servers.collect(),
+            ..self.blank.clone()
+        };
         let (znodes, expiring) = (scenario.znodes.iter(), scenario.expiring.iter());
         let znodes = znodes.map(|path| (*path, Lifetime::Persistent));
         let expiring = expiring.map(|(path, kind)| (*path, lifetime(*kind)));
-        let secret = secret::creation(&Tree::default(), &self.config(FIRST_LEADER, 1));
+        let secret = secret::creation(&Tree::default(), &self.config(&world.server(FIRST_LEADER)));
         let bodies = secret.into_iter().chain(znodes.chain(expiring).map(create));
-        let entries = (1..).zip(bodies);
-        let entries = entries.map(|(counter, body)| Entry {
+        let entries = (1..).zip(bodies).map(|(counter, body)| Entry {
             zxid: Zxid::new(Epoch(1), counter),
             txn: Arc::new(Txn {
                 session: SessionId::default(),
@@ -310,54 +362,67 @@ impl Model {
             }),
         });
         let mut log = Log {
-            committed: entries.collect(),
+            committed: entries.map(|entry| self.entries.intern(entry)).collect(),
             epoch: Epoch(2),
             leader: Some(FIRST_LEADER),
             ..Log::default()
         };
         log.initial = log.last();
-        let ids = (1..=self.bounds.servers).map(ServerId);
-        let servers = ids.map(|id| self.servers.intern(self.initial_server(id, &log)));
-        let clients = (0..self.bounds.clients()).map(|_| self.clients.intern(Client::default()));
-        let mut world = World {
-            servers: servers.collect(),
-            log: self.logs.intern(log),
-            clients: clients.collect(),
-            ..self.first.clone()
-        };
-        for (client, script) in scenario.clients.iter().enumerate() {
-            let server = ServerId(script.server.min(self.bounds.servers));
-            world = self.act(&world, Action::Connect { client, server });
-            while let Some(next) = self.quiet_step(&world) {
-                world = next;
-            }
+        let log = self.logs.share(log);
+        world.log = log;
+        for id in world.ids() {
+            let input = if id == FIRST_LEADER {
+                Input::Leads(log)
+            } else {
+                Input::Follows(log)
+            };
+            self.input(&mut world, id, input);
         }
-        world.budget = Budget::of(&self.bounds);
         world
     }
 
     /// Takes the first enabled step that delivers a message or commits a transaction, if any.
     fn quiet_step(&self, world: &World) -> Option<World> {
         use Action::{Commit, Deliver, LearnCommit, Receive};
-        let quiet = |action: &Action| {
+        let mut all = Vec::new();
+        self.enabled(world, &mut all);
+        all.retain(|action| {
             matches!(
                 action,
                 Deliver(_) | Commit(_) | LearnCommit { .. } | Receive { .. }
-            ) && self.is_possible(world, action)
-        };
-        let all = self.candidate_actions(world).into_iter().filter(quiet);
-        all.map(|action| self.act(world, action))
+            )
+        });
+        all.into_iter()
+            .map(|action| self.act(world, action))
             .find(|next| next != world)
     }
 
-    fn history(&self, log: Interned<Log>) -> &'static CommittedHistory {
-        let key = (log.address() as u64, 0);
-        self.histories
-            .get(key, || Box::leak(Box::new(CommittedHistory::of(log.get()))))
+    /// Returns the committed transactions, replayed on the sequential specification.
+    fn history(&self, world: &World) -> &'static CommittedHistory {
+        static NONE: OnceLock<CommittedHistory> = OnceLock::new();
+        let context = u64::from(world.log.number()) << 16 | u64::from(world.variant);
+        self.histories.get((context, hash_of_sessions(world)), || {
+            let sessions: Vec<_> = world.clients.iter().map(|client| client.session).collect();
+            let mut history = NONE.get_or_init(CommittedHistory::default);
+            for entry in &world.log.committed {
+                let cause = Cause::of(world.scenario, &sessions, entry);
+                let key = (
+                    std::ptr::from_ref(history).addr() as u64,
+                    fingerprint(&(entry, cause)),
+                );
+                history = self
+                    .extensions
+                    .get(key, || Box::leak(Box::new(history.then(entry, cause))));
+            }
+            history
+        })
     }
+}
 
-    /// Returns whether the server is the leader of the latest epoch.
-    fn leads(&self, world: &World, id: ServerId) -> bool {
-        world.log.leader == Some(id) && world.server(id).copy.role == BelievedRole::Leading
-    }
+fn hash_of_sessions(world: &World) -> u64 {
+    let sessions = world
+        .clients
+        .iter()
+        .map(|client| client.session.0.cast_unsigned());
+    sessions.fold(0, |hash, session| mix(hash ^ session, 1))
 }

@@ -1,80 +1,120 @@
 //! Evaluates the invariants of the service model, and implements the checker's traits for it.
 
-use super::state::World;
-use super::{Action, Model, NAME, diagram, explain, invariants, mutants};
+use super::invariants::{Footprint, Invariant};
+use super::state::{World, chain};
+use super::{Action, Model, NAME, convergence, diagram, explain, hash_of_sessions, mutants};
 use display::svg::Diagram;
 use explore::checked::StateLine;
 use explore::checked::{Checked, InvariantIds, ModelInfo};
 use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
-use search::intern::fingerprint;
-use search::memo::Key;
+use search::intern::{fingerprint, mix};
 use serde_json::{Value, json};
 use stateright::Property;
-use std::cell::Cell;
 
-/// The invariants that hold and the witnesses that are found in a state, as bit sets indexed like
-/// the list of invariants.
-#[derive(Clone, Copy)]
-pub struct Evaluated {
-    holds: u32,
-    witnessed: u32,
+/// Bit sets of properties. The invariants come first, in the order of [`Model::checked`], and their
+/// witnesses follow in the same order.
+#[derive(Clone, Copy, Default)]
+pub struct Masks {
+    /// The properties with each footprint.
+    by_footprint: [u64; 4],
+    /// The invariants that are evaluated at the end of a fault-free suffix.
+    of_suffix: u64,
 }
 
-thread_local! {
-    /// The last verdict that this thread looked up.
-    static LAST_VERDICT: Cell<Option<(Key, Evaluated)>> = const { Cell::new(None) };
+impl Masks {
+    pub(super) fn of(checked: &[&Invariant], witnesses: bool) -> Self {
+        let mut masks = Self::default();
+        for (index, invariant) in checked.iter().enumerate() {
+            let witness = u64::from(witnesses) << (checked.len() + index);
+            masks.by_footprint[invariant.footprint as usize] |= 1 << index | witness;
+            masks.of_suffix |= u64::from(convergence::IDS.contains(&invariant.id)) << index;
+        }
+        masks
+    }
 }
 
 impl Model {
-    /// Returns the cached verdict for a state. The key omits the network and the budgets, so many
-    /// states share a verdict. The last verdict is also kept per thread, because the engine queries
-    /// each property of a state in sequence.
-    fn verdict(&self, world: &World) -> Evaluated {
-        let servers = fingerprint(&(&world.servers, world.log));
-        let clients = fingerprint(&(&world.clients, world.record));
-        let key = (servers, clients ^ self.id.rotate_right(8));
-        LAST_VERDICT.with(|last| match last.get() {
-            Some((known, verdict)) if known == key => verdict,
-            _ => {
-                let verdict = self.verdicts.get(key, || self.evaluate(world));
-                last.set(Some((key, verdict)));
-                verdict
+    /// Returns the invariants in `open` that a state violates, and the witnesses in `open` that it
+    /// satisfies. States that agree in a footprint share the cached verdict for it.
+    fn discover(&self, world: &World, open: u64) -> u64 {
+        let (
+            Masks {
+                by_footprint,
+                of_suffix,
+            },
+            mut found,
+        ) = (self.masks, 0);
+        for footprint in [Footprint::Record, Footprint::Clients, Footprint::Trees] {
+            let mask = by_footprint[footprint as usize];
+            if open & mask != 0 {
+                let key = (
+                    hash_of(footprint, world),
+                    u64::from(world.variant) << 8 | footprint as u64,
+                );
+                found |= self.verdicts.get(key, || self.evaluate(world, mask));
             }
-        })
-    }
-
-    fn evaluate(&self, world: &World) -> Evaluated {
-        let (mut holds, mut witnessed) = (!world.record.broken, 0);
-        for (i, invariant) in invariants::ALL.iter().enumerate() {
-            if !self.ids.contains(&invariant.id) {
-                continue;
-            }
-            if (invariant.violation)(self, world).is_some() {
-                holds &= !(1 << i);
-            }
-            witnessed |= u32::from((invariant.witness)(self, world)) << i;
         }
-        Evaluated { holds, witnessed }
+        let mut uncached = open & by_footprint[Footprint::World as usize];
+        if uncached & of_suffix != 0 && self.converges(world) {
+            uncached &= !of_suffix;
+        }
+        for (id, _) in &world.record.violations {
+            let index = self
+                .checked
+                .iter()
+                .position(|invariant| invariant.id == *id);
+            found |= index.map_or(0, |index| 1 << index);
+        }
+        (found | self.evaluate(world, uncached)) & open
     }
 
-    /// Returns the ids of the checked invariants that a state violates.
-    pub fn broken(&self, world: &World) -> impl Iterator<Item = &'static str> + use<'_> {
-        let holds = self.verdict(world).holds;
-        let all = invariants::ALL.iter().enumerate();
-        all.filter(move |(i, _)| holds & (1 << i) == 0)
-            .map(|(_, invariant)| invariant.id)
-            .filter(|id| self.ids.contains(id))
+    fn evaluate(&self, world: &World, mut properties: u64) -> u64 {
+        let mut found = 0;
+        while properties != 0 {
+            let index = properties.trailing_zeros() as usize;
+            properties &= properties - 1;
+            let is_found = match index.checked_sub(self.checked.len()) {
+                None => (self.checked[index].violation)(self, world).is_some(),
+                Some(index) => (self.checked[index].witness)(self, world),
+            };
+            found |= u64::from(is_found) << index;
+        }
+        found
+    }
+}
+
+/// Returns a hash of the parts of `world` that a footprint includes.
+fn hash_of(footprint: Footprint, world: &World) -> u64 {
+    let log = mix(world.log.fingerprint(), 1);
+    match footprint {
+        Footprint::Record => world.record.fingerprint(),
+        Footprint::Clients => chain(log, &world.clients),
+        Footprint::Trees => {
+            world
+                .servers
+                .iter()
+                .fold(log ^ hash_of_sessions(world), |hash, server| {
+                    let trees = server.cache.trees.get_or_init(|| {
+                        fingerprint(&server.service.as_ref().map(|service| {
+                            let local: Vec<_> = service.local_sessions().ids().collect();
+                            (service.applied(), service.tree(), local)
+                        }))
+                    });
+                    mix(hash ^ trees, 1)
+                })
+        }
+        Footprint::World => fingerprint(world),
     }
 }
 
 impl IndexedProperties for Model {
     fn holds(&self, number: usize, world: &World) -> bool {
-        self.verdict(world).holds & (1 << number) != 0
+        self.discover(world, 1 << number) == 0
     }
 
     fn is_witness(&self, number: usize, world: &World) -> bool {
-        self.verdict(world).witnessed & (1 << number) != 0
+        self.discover(world, 1 << (self.checked.len() + number)) != 0
     }
 }
 
@@ -83,12 +123,15 @@ impl stateright::Model for Model {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        vec![self.first.clone()]
+        vec![self.initial_state(0, self.bounds.scenario)]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        let candidates = self.candidate_actions(world).into_iter();
-        actions.extend(candidates.filter(|action| self.is_possible(world, action)));
+        if world.scenario.generator.is_none() {
+            return self.enabled(world, actions);
+        }
+        let variants = (1..).zip(world.scenario.variants());
+        actions.extend(variants.map(|(variant, scenario)| Action::Start { variant, scenario }));
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
@@ -97,8 +140,7 @@ impl stateright::Model for Model {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let all = invariants::ALL.iter().enumerate();
-        let checked = all.filter(|(_, invariant)| self.ids.contains(&invariant.id));
+        let checked = self.checked.iter().enumerate();
         let witnesses = checked.clone().filter(|_| self.witnesses);
         let always = checked.map(|(i, invariant)| properties::invariant(invariant.id, i));
         let sometimes =
@@ -107,23 +149,32 @@ impl stateright::Model for Model {
     }
 
     fn format_action(&self, action: &Action) -> String {
-        explain::describe_action(self, action)
+        format!("{action:?}")
     }
 }
 
 impl Expand for Model {
     type Memory = ();
+
+    fn discovered(
+        &self,
+        (): &(),
+        _: &[Property<Self>],
+        open: u64,
+        states: &[World],
+    ) -> impl Iterator<Item = u64> {
+        states.iter().map(move |world| self.discover(world, open))
+    }
 }
 
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
-        let checked = invariants::ALL.iter().filter(|i| self.ids.contains(&i.id));
-        let named = |invariant: &invariants::Invariant| InvariantIds {
+        let named = |invariant: &&Invariant| InvariantIds {
             id: invariant.id,
             witness_id: invariant.witness_id,
         };
         let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
-            .with_invariants(checked.map(named));
+            .with_invariants(self.checked.iter().map(named));
         // A mutant can have several rows, which all have the same name.
         match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
             Some(case) => about.with_mutant(case.name, format!("{:?}", self.mutant)),
@@ -144,29 +195,25 @@ impl Checked for Model {
     }
 
     fn violated(&self, world: &World) -> Vec<&'static str> {
-        self.broken(world).collect()
+        let found = self.discover(world, (1 << self.checked.len()) - 1);
+        let violated = self
+            .checked
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| found >> index & 1 == 1);
+        violated.map(|(_, invariant)| invariant.id).collect()
     }
 
     fn explain(
         &self,
         property: &str,
-        step: Option<(&World, &Action)>,
+        _: Option<(&World, &Action)>,
         world: &World,
     ) -> Option<String> {
-        let number = invariants::ALL.iter().position(|i| i.id == property)?;
-        let in_state = (invariants::ALL[number].violation)(self, world);
-        if in_state.is_some() || world.record.broken & 1 << number == 0 {
-            return in_state;
-        }
-        // A received message has violated the invariant. Repeating the step describes how.
-        let repeated = step.map(|(before, action)| self.act_and_explain(before, *action));
-        let mut violations = repeated.into_iter().flat_map(|(_, violations)| violations);
-        let received = violations.find_map(|(id, how)| (id == property).then_some(how));
-        received.or_else(|| Some("an earlier step violated it".to_owned()))
-    }
-
-    fn disable_caches(&mut self) {
-        self.verify_cache = true;
+        let invariant = super::invariants::ALL
+            .iter()
+            .find(|invariant| invariant.id == property)?;
+        (invariant.violation)(self, world).or_else(|| world.record.violation(property).cloned())
     }
 
     fn diagram(&self, path: &[(World, Option<Action>)]) -> Diagram {
@@ -178,6 +225,7 @@ impl Checked for Model {
 /// determines it.
 fn saved(action: &Action) -> Value {
     match action {
+        Action::Start { variant, .. } => json!({ "start": { "variant": variant } }),
         Action::Connect { client, server } => {
             json!({ "connect": { "client": client + 1, "server": server } })
         }
@@ -190,9 +238,14 @@ fn saved(action: &Action) -> Value {
         Action::DeliverLate { client, index } => {
             json!({ "deliver_late": { "client": client + 1, "connection": index } })
         }
-        Action::Deliver(envelope) => {
+        Action::Deliver(envelope) | Action::Lose(envelope) => {
             let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);
-            json!({ "deliver": { "from": src, "to": dst, "message": message } })
+            let name = if let Action::Lose(_) = action {
+                "lose"
+            } else {
+                "deliver"
+            };
+            json!({ name: { "from": src, "to": dst, "message": message } })
         }
         Action::Commit(zxid) => json!({ "commit": { "zxid": zxid } }),
         Action::LearnCommit { server, zxid } => {
@@ -205,6 +258,7 @@ fn saved(action: &Action) -> Value {
         Action::Crash(server) => json!({ "crash": { "server": server } }),
         Action::Restart(server) => json!({ "restart": { "server": server } }),
         Action::Expire(client) => json!({ "expire": { "client": client + 1 } }),
+        Action::Tick(server) => json!({ "tick": { "server": server } }),
         Action::Sweep => json!("sweep"),
         Action::Retransmit(server) => json!({ "retransmit": { "server": server } }),
     }

@@ -73,7 +73,8 @@ pub const ALL: &[Case] = &[
         .within("moves", &[Crash, Reconnect])
         .violates("requests_in_order"),
     Named("reply_before_events", ReplyBeforeEvents)
-        .within("children", &[])
+        .within("overlaps", &[])
+        .on(1)
         .violates("watch_event_before_data"),
     Named("set_watches_from_now", SetWatchesFromNow)
         .within("watches", &[Reconnect])
@@ -85,16 +86,20 @@ pub const ALL: &[Case] = &[
         .within("watches", &[])
         .violates("watch_fires_once"),
     Named("persistent_fires_once", PersistentFiresOnce)
-        .within("persistent", &[])
+        .within("overlaps", &[])
+        .on(1)
         .violates("persistent_watch_kept"),
     Named("persistent_not_restored", PersistentNotRestored)
-        .within("persistent", &[Reconnect])
+        .within("logins", &[Reconnect])
+        .on(2)
         .violates("persistent_watch_kept"),
     Named("cleanup_against_committed", CleanupAgainstCommitted)
         .within("ttl", &[Sweep, Sweep])
+        .on(2)
         .violates("unused_deleted"),
     Named("new_container_deleted", NewContainerDeleted)
         .within("containers", &[Sweep])
+        .on(2)
         .violates("unused_deleted"),
     Named("ended_session_writes", EndedSessionWrites)
         .within("ephemerals", &[Expiration])
@@ -115,16 +120,19 @@ pub const ALL: &[Case] = &[
         .within("streams", &[])
         .violates("requests_complete"),
     Named("watches_leaked", WatchesLeaked)
-        .within("persistent", &[Reconnect])
+        .within("failovers", &[Reconnect])
+        .on(2)
         .violates("no_session_leaks"),
     Named("old_sessions_untracked", OldSessionsUntracked)
-        .within("ephemerals", &[Election, Reconnect])
+        .within("ephemerals", &[Election])
+        .on(2)
         .violates("no_session_leaks"),
     Named("restore_keeps_zxid", RestoreKeepsZxid)
         .within("watches", &[Snapshot])
         .violates("same_tree"),
     Named("watch_ignores_acl", WatchIgnoresAcl)
-        .within("secrets", &[])
+        .within("neighbors", &[])
+        .on(1)
         .violates("watch_respects_acl"),
     Named("sync_is_local", SyncIsLocal)
         .within("registers", &[])
@@ -142,11 +150,55 @@ pub const ALL: &[Case] = &[
         .within("moves", &[])
         .violates("same_tree"),
     Named("removal_ignores_acl", RemovalIgnoresAcl)
-        .within("subtrees", &[])
-        .violates("writes_linearizable"),
+        .within("writes", &[])
+        .on(1)
+        .violates("results_match_reference"),
     Named("partial_removal", PartialRemoval)
-        .within("subtrees", &[])
-        .violates("writes_linearizable"),
+        .within("batches", &[])
+        .on(1)
+        .violates("tree_matches_reference"),
+    Named("touch_not_sent", TouchNotSent)
+        .within("timeouts", &[])
+        .on(2)
+        .violates("active_session_survives"),
+    Named("new_leader_keeps_deadlines", NewLeaderKeepsDeadlines)
+        .within("renewals", &[Election])
+        .on(2)
+        .violates("active_session_survives"),
+    Named("repeated_touch_extends", RepeatedTouchExtends)
+        .within("timeouts", &[])
+        .on(2)
+        .violates("idle_session_expires"),
+    Named("only_first_change_fires", OnlyFirstChangeFires)
+        .within("neighbors", &[])
+        .on(1)
+        .violates("watch_event_before_data"),
+    Named("failed_multi_fires", FailedMultiFires)
+        .within("watchers", &[])
+        .on(2)
+        .violates("watch_fires_once"),
+    Named("contents_watch_ignores_data", ContentsWatchIgnoresData)
+        .within("overlaps", &[])
+        .on(1)
+        .violates("watch_event_before_data"),
+    Named("stale_accepted_counts", StaleAcceptedCounts)
+        .within("streams", &[Election, Reconnect])
+        .on(2)
+        .sending(1)
+        .violates("requests_complete"),
+    Named("stale_rejection_counts", StaleRejectionCounts)
+        .within("streams", &[Election])
+        .on(2)
+        .sending(1)
+        .violates("connection_stays_open"),
+    Named("password_ignored", PasswordIgnored)
+        .within("handshakes", &[])
+        .on(2)
+        .violates("handshakes_checked"),
+    Named("session_id_looks_like_ttl", SessionIdLooksLikeTtl)
+        .within("handshakes", &[])
+        .on(2)
+        .violates("handshakes_checked"),
 ];
 
 /// Returns the name and the case of every mutant.
@@ -167,6 +219,16 @@ pub(super) fn hooks(mutant: Mutant) -> Option<&'static dyn Hooks> {
 }
 
 impl Case {
+    const fn on(mut self, servers: u8) -> Self {
+        self.bounds = self.bounds.on(servers);
+        self
+    }
+
+    const fn sending(mut self, operations: u8) -> Self {
+        self.bounds = self.bounds.sending(operations);
+        self
+    }
+
     const fn violates(self, invariant: &'static str) -> Self {
         Self { invariant, ..self }
     }

@@ -9,11 +9,11 @@
 //!
 //! Spec: `spec/5-service.md`.
 
+use search::intern::Interned;
 use service::ZooKeeper;
 use service::reconfig::EnsembleStatus;
 use service::replication::Replication;
 use std::sync::Arc;
-use types::persistent::Vector;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};
 use znode::{Tree, Txn};
@@ -22,12 +22,12 @@ use znode::{Tree, Txn};
 pub type Transaction = Entry<Arc<Txn>>;
 
 /// The global state of the replicated log.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Log {
     /// All committed transactions, in order.
-    pub committed: Vector<Transaction>,
+    pub committed: Vec<Interned<Transaction>>,
     /// The latest leader's uncommitted proposals. The next election decides how many survive.
-    pub in_flight: Vector<Transaction>,
+    pub in_flight: Vec<Interned<Transaction>>,
     /// The latest epoch.
     pub epoch: Epoch,
     /// The leader of the latest epoch, or `None` after it has crashed.
@@ -42,8 +42,23 @@ impl Log {
     }
 
     /// Returns the first committed transaction after `zxid`.
-    pub fn next_after(&self, zxid: Zxid) -> Option<&Transaction> {
-        self.committed.iter().find(|entry| entry.zxid > zxid)
+    pub fn next_after(&self, zxid: Zxid) -> Option<Interned<Transaction>> {
+        // Most servers lack few transactions, so the search starts at the end.
+        let later = self
+            .committed
+            .iter()
+            .rev()
+            .take_while(|entry| entry.zxid > zxid);
+        later.last().copied()
+    }
+
+    /// Returns the tree that results from the committed transactions.
+    pub fn tree(&self) -> Tree {
+        let mut tree = Tree::default();
+        for entry in &self.committed {
+            let _ = tree.apply(entry.zxid, &entry.txn);
+        }
+        tree
     }
 }
 
@@ -73,7 +88,7 @@ impl Copy {
         (self.epoch, self.role) = (log.epoch, role);
         let end = log.initial.max(self.committed);
         let start = self.history.start();
-        let entries = log.committed.iter();
+        let entries = log.committed.iter().map(|entry| entry.get());
         let entries = entries.filter(|entry| entry.zxid > start && entry.zxid <= end);
         let snapshot = self.history.snapshot().clone();
         self.history = History::from_parts(start, entries.cloned().collect(), snapshot)

@@ -5,9 +5,11 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use super::reference::{Event, ReferenceTree, Ret};
-use super::script::{Op, Scenario};
-use stateright::semantics::{ConsistencyTester, LinearizabilityTester};
+use super::reference::{Caller, ReferenceTree};
+use super::script::{Access, Op, Scenario};
+use jute::{MultiResult, Response};
+use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
+use znode::{ErrorCode, Lifetime, SessionId};
 
 /// The number of slots per client. The last slot is for the expiry of its session. The one before
 /// it is for the leader's deletion of the container or TTL znode with the same index as the client.
@@ -19,9 +21,8 @@ pub struct RequestLog {
     /// The requests by slot. `None` means that a request was not sent, is of a kind that is not
     /// logged, or is known to have had no effect.
     requests: Vec<Option<Request>>,
-    /// The invariants that a received message has violated, as a bit set indexed like the list of
-    /// invariants.
-    pub broken: u32,
+    /// The id of each invariant that a step has violated, with a description of that step.
+    pub violations: Vec<(&'static str, String)>,
 }
 
 /// A request that was sent.
@@ -32,6 +33,30 @@ pub struct Request {
     /// The result. It is `None` while the request is in flight, and stays so if the connection is
     /// lost.
     pub ret: Option<Ret>,
+}
+
+/// The result of an operation, without the zxids that depend on its position in the log.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Ret {
+    Done,
+    Path(String),
+    Version(i32),
+    Data(u8, i32),
+    Multi(Vec<Self>),
+    Error(ErrorCode),
+}
+
+/// An operation that takes effect atomically.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A client's write.
+    Write(Caller, jute::Request),
+    /// A sync and the read that follows it.
+    SyncedRead(Caller, jute::Request),
+    /// A session expires.
+    Expired(SessionId),
+    /// The leader deletes an unused znode.
+    Unused(&'static str),
 }
 
 /// Returns the slot of a client's request.
@@ -58,8 +83,14 @@ impl RequestLog {
     pub fn new(clients: usize) -> Self {
         Self {
             requests: vec![None; slot(clients, 0)],
-            broken: 0,
+            violations: Vec::new(),
         }
+    }
+
+    /// Describes the step that has violated `invariant`, if there is one.
+    pub fn violation(&self, invariant: &str) -> Option<&String> {
+        let found = self.violations.iter().find(|(id, _)| *id == invariant);
+        found.map(|(_, how)| how)
     }
 
     fn completed(&self) -> impl Iterator<Item = (usize, &Request)> {
@@ -108,14 +139,28 @@ impl RequestLog {
     /// flight and may never learn some results. The `after` sets only grow over time, so their
     /// sizes give the order in which the requests were sent.
     pub fn is_linearizable(&self, scenario: &Scenario) -> bool {
+        if self.completed().next().is_none() {
+            return true;
+        }
         let mut sent: Vec<(usize, &Request)> = self.sent_requests().collect();
         sent.sort_by_key(|(slot, request)| (request.after.count_ones(), *slot));
         let expiring = scenario.expiring.iter().map(|(path, _)| *path);
-        let znodes: Vec<&str> = scenario.znodes.iter().copied().chain(expiring).collect();
-        let clients = (0..).zip(scenario.clients);
-        let privileged = clients.filter(|(_, script)| script.is_privileged);
-        let privileged = privileged.map(|(client, _)| client).collect();
-        let mut tester = LinearizabilityTester::new(ReferenceTree::new(&znodes, privileged));
+        let (mut tree, data, acl) = (
+            ReferenceTree::default(),
+            vec![0].into(),
+            Access::Public.acl(),
+        );
+        for path in scenario.znodes.iter().copied().chain(expiring) {
+            tree.insert(
+                path,
+                &data,
+                &acl,
+                Lifetime::Persistent,
+                SessionId::default(),
+            );
+        }
+        tree.changes.clear();
+        let mut tester = LinearizabilityTester::new(tree);
         let mut returned = 0;
         let mut complete = |tester: &mut LinearizabilityTester<_, _>, slots: u32| {
             for (slot, request) in &sent {
@@ -146,14 +191,61 @@ fn step(scenario: &Scenario, slot: usize) -> Event {
     let (client, number) = of_slot(slot);
     if slot == deletion(client) {
         let (path, _) = scenario.expiring[client];
-        return Event::Unused { path };
+        return Event::Unused(path);
     }
-    let ops = scenario.clients[client].ops;
-    let (client, data) = (client as u8, data(client, number as u8));
+    let (ops, session) = (scenario.clients[client].ops, SessionId(client as i64 + 1));
+    let caller = || Caller::of(scenario, client, number as u8, session);
     match (ops.get(number), ops.get(number + 1)) {
-        (None, _) => Event::Expired { client },
-        (Some(Op::Sync(_)), Some(Op::Get(path, _))) => Event::SyncedGet { client, path },
-        (Some(&op), _) => Event::Request { client, op, data },
+        (None, _) => Event::Expired(session),
+        (Some(Op::Sync(_)), Some(get @ Op::Get(..))) => Event::SyncedRead(caller(), get.request(0)),
+        (Some(op), _) => Event::Write(caller(), op.request(data(client, number as u8))),
+    }
+}
+
+impl SequentialSpec for ReferenceTree {
+    type Op = Event;
+    type Ret = Ret;
+
+    fn invoke(&mut self, event: &Event) -> Ret {
+        let mut result = Ok(Response::Empty);
+        match event {
+            Event::Write(caller, request) => result = self.write(*caller, request),
+            Event::SyncedRead(caller, request) => {
+                result = self.read(*caller, request, &mut [].into())
+            }
+            Event::Expired(session) => self.close(*session),
+            // The invariant `unused_deleted` checks whether the znode was unused.
+            Event::Unused(path) => self.remove(path),
+        }
+        self.changes.clear();
+        Ret::of(&result)
+    }
+}
+
+impl Ret {
+    /// Converts a response to a result.
+    pub fn of(result: &Result<Response, ErrorCode>) -> Self {
+        match result {
+            Ok(Response::Path(path) | Response::PathAndStat(path, _)) => Self::Path(path.clone()),
+            Ok(Response::Stat(stat)) => Self::Version(stat.version),
+            Ok(Response::Data(data, stat)) => {
+                Self::Data(data.first().copied().unwrap_or_default(), stat.version)
+            }
+            Ok(Response::Multi(results)) => Self::Multi(results.iter().map(part).collect()),
+            Ok(_) => Self::Done,
+            Err(error) => Self::Error(*error),
+        }
+    }
+}
+
+fn part(result: &MultiResult) -> Ret {
+    match result {
+        MultiResult::Create(path)
+        | MultiResult::Create2(path, _)
+        | MultiResult::CreateIfNotExists(path) => Ret::Path(path.clone()),
+        MultiResult::SetData(stat) => Ret::Version(stat.version),
+        MultiResult::Error(Some(error)) | MultiResult::Failed(_, error) => Ret::Error(*error),
+        _ => Ret::Done,
     }
 }
 

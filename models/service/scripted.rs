@@ -6,16 +6,16 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::client::{Receiver, SET_WATCHES, is_logged, xid};
-use super::committed::CommittedHistory;
+use super::client::{Receiver, is_logged, xid};
+use super::committed::{Cause, CommittedHistory};
 use super::explain::client_line;
-use super::oracle::Log;
-use super::record::{RequestLog, data, expiry, slot};
+use super::record::{RequestLog, expiry, slot};
 use super::script::{Op, Scenario};
-use super::state::{Client, Waiting};
+use super::state::Client;
+use search::intern::fingerprint;
 use service::{ClientInput, ClientOutput};
 use stateright::actor::Id;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use types::{ServerId, Zxid};
 use zab::Entry;
 use znode::{SessionId, Tree, Txn};
@@ -23,20 +23,56 @@ use znode::{SessionId, Tree, Txn};
 pub use super::explain::{describe_message, describe_op, describe_output};
 
 /// The committed transactions, against which responses are checked.
-pub struct Committed(CommittedHistory);
+pub struct Committed {
+    entries: Vec<Entry<Arc<Txn>>>,
+    /// The tree after each transaction.
+    trees: Vec<Tree>,
+    /// The replays on the sequential specification, by a hash of the requests that they executed.
+    histories: Mutex<Vec<(u64, Arc<CommittedHistory>)>>,
+}
 
 impl Committed {
     /// Applies `entries` to an empty tree.
     pub fn of(entries: &[Entry<Arc<Txn>>]) -> Self {
-        Self(CommittedHistory::of(&Log {
-            committed: entries.iter().cloned().collect(),
-            ..Log::default()
-        }))
+        let trees = entries.iter().scan(Tree::default(), |tree, entry| {
+            let _ = tree.apply(entry.zxid, &entry.txn);
+            Some(tree.clone())
+        });
+        Self {
+            entries: entries.to_vec(),
+            trees: trees.collect(),
+            histories: Mutex::default(),
+        }
     }
 
     /// Returns the tree at `zxid`, or `None` if that zxid is not committed.
     pub fn tree(&self, zxid: Zxid) -> Option<&Tree> {
-        self.0.tree(zxid)
+        let index = self.entries.iter().position(|entry| entry.zxid == zxid)?;
+        Some(&self.trees[index])
+    }
+
+    fn history(&self, scenario: &Scenario, sessions: &[SessionId]) -> Arc<CommittedHistory> {
+        let causes = self
+            .entries
+            .iter()
+            .map(|entry| Cause::of(scenario, sessions, entry));
+        let causes: Vec<_> = causes.collect();
+        let key = fingerprint(&causes);
+        let mut histories = self
+            .histories
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, history)) = histories.iter().find(|(known, _)| *known == key) {
+            return history.clone();
+        }
+        let all = self.entries.iter().zip(causes);
+        let history = Arc::new(
+            all.fold(CommittedHistory::default(), |history, (entry, cause)| {
+                history.then(entry, cause)
+            }),
+        );
+        histories.push((key, history.clone()));
+        history
     }
 }
 
@@ -90,18 +126,14 @@ impl Clients {
     }
 
     /// Opens a new connection to `server` in place of any earlier one. Returns the inputs that the
-    /// client sends on it: the handshake, and setWatches if the client has watches.
+    /// client sends on it: the handshake, and its credentials and watches if it has any.
     pub fn connect(
         &mut self,
         scenario: &Scenario,
         client: usize,
         server: ServerId,
     ) -> Vec<ClientInput> {
-        let script = &scenario.clients[client];
-        let (_, handshake, set_watches) = self.clients[client].connect(client, script, server);
-        let xid = SET_WATCHES;
-        let set_watches = set_watches.map(|request| ClientInput::Request { xid, request });
-        [handshake].into_iter().chain(set_watches).collect()
+        self.clients[client].connect(client, &scenario.clients[client], server)
     }
 
     /// Returns the next request of the script, and records that `client` has sent it.
@@ -110,18 +142,10 @@ impl Clients {
     /// Panics if the client has sent its whole script.
     pub fn send(&mut self, scenario: &Scenario, client: usize) -> ClientInput {
         let (state, ops) = (&mut self.clients[client], scenario.clients[client].ops);
-        let number = state.sent;
-        state.sent += 1;
-        if is_logged(ops, number) {
-            self.record.sent(slot(client, number));
+        if is_logged(ops, state.sent) {
+            self.record.sent(slot(client, state.sent));
         }
-        if let Some(connection) = &mut state.connection {
-            let behind = false; // Only a witness of the service model reads this.
-            connection.waiting.push(Waiting::Op { number, behind });
-        }
-        let request = ops[usize::from(number)].request(data(client, number));
-        let xid = xid(number);
-        ClientInput::Request { xid, request }
+        state.send(client, ops, false) // Only a witness of the service model reads that flag.
     }
 
     /// Returns the operation of `ops` that is sent with the xid `cxid`.
@@ -139,12 +163,13 @@ impl Clients {
         committed: &Committed,
         output: &ClientOutput,
     ) -> Vec<(&'static str, String)> {
-        let mut violations = Vec::new();
+        let sessions: Vec<_> = self.clients.iter().map(|client| client.session).collect();
+        let (history, mut violations) = (committed.history(scenario, &sessions), Vec::new());
         let mut receiver = Receiver {
             scenario,
             number: client,
             client: &mut self.clients[client],
-            history: &committed.0,
+            history: &history,
             record: &mut self.record,
             violations: &mut violations,
         };

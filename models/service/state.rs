@@ -2,20 +2,80 @@
 //! the request log.
 
 use super::bounds::Bounds;
-use super::oracle::{Copy, Log};
+use super::cache::Cached;
+use super::committed::Position;
+use super::oracle::{BelievedRole, Copy, Log, Transaction};
 use super::record::RequestLog;
-use super::script::WatchKind;
-use jute::Request;
-use search::intern::Interned;
-use service::{ClientOutput, PeerMsg, Service};
+use super::reference::Watch;
+use super::script::{Scenario, Settings};
+use super::timeouts::Clock;
+use jute::EventType;
+use search::intern::{Interned, mix};
+use search::row::Row;
+use service::{ClientInput, ClientOutput, PeerMsg, Service};
 use smallvec::SmallVec;
 use stateright::actor::Id;
+use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
+use std::sync::OnceLock;
 use types::{ServerId, Zxid};
 use znode::SessionId;
+
+pub type SharedServer = Interned<Cached<Server, ServerCache>>;
+pub type SharedClient = Interned<Cached<Client, ClientCache>>;
+pub type SharedLog = Interned<Cached<Log, LogCache>>;
+pub type SharedRecord = Interned<Cached<RequestLog, RecordCache>>;
+
+/// The results that depend on only one state of a server.
+#[derive(Default)]
+pub struct ServerCache {
+    pub steps: Row<&'static LocalStep>,
+    /// The hash of the last applied zxid, the tree and the local sessions.
+    pub trees: OnceLock<u64>,
+    /// A description of a handshake that the server handles incorrectly.
+    pub handshake_error: OnceLock<Option<String>>,
+}
+
+/// The steps of a client.
+#[derive(Default)]
+pub struct ClientCache(pub Row<&'static ClientStep>);
+
+/// The successors of a log.
+#[derive(Default)]
+pub struct LogCache(pub Row<SharedLog>);
+
+/// The successors of a request log, by the slot of the request that is sent.
+#[derive(Default)]
+pub struct RecordCache(pub Row<SharedRecord>);
+
+/// The result of one step of a server.
+pub struct LocalStep {
+    pub after: SharedServer,
+    pub to_clients: Vec<(Id, Interned<ClientOutput>)>,
+    pub sent: Vec<Interned<Envelope>>,
+    pub proposed: Vec<Interned<Transaction>>,
+}
+
+/// The result of one step of a client.
+pub struct ClientStep {
+    pub after: SharedClient,
+    pub sent: Vec<(ServerId, Interned<Message>)>,
+}
+
+/// An input from the client connection `id`.
+#[derive(PartialEq, Eq, Hash)]
+pub struct Message {
+    pub id: Id,
+    pub input: ClientInput,
+}
 
 /// One server.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Server {
+    pub id: ServerId,
+    pub(super) settings: Settings,
+    /// Whether the server runs the mutant. The initial state is built without it.
+    pub is_mutated: bool,
     /// The server's copy of the replicated log.
     pub copy: Copy,
     /// The production service, or `None` while the server is down.
@@ -37,23 +97,13 @@ pub struct Envelope {
     pub message: PeerMsg,
 }
 
-/// A watch that a client has registered.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Watch {
-    /// The kind of the watch.
-    pub kind: WatchKind,
-    /// The watched path.
-    pub path: &'static str,
-    /// Ghost state: only changes after this zxid can fire the watch. It advances when setWatches
-    /// restores the watch, when an ACL hides a change, and when a persistent watch fires.
-    pub since: Zxid,
-}
-
 /// A request that has no response yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Waiting {
     /// The setWatches request after a reconnect.
     SetWatches,
+    /// An authentication request.
+    Auth,
     /// An operation of the script.
     Op {
         /// The index of the operation in the script.
@@ -76,6 +126,8 @@ pub struct Connection {
     pub unread: SmallVec<[Interned<ClientOutput>; 4]>,
     /// The requests that have no response yet, oldest first.
     pub waiting: SmallVec<[Waiting; 4]>,
+    /// The watches that the pending setWatches has fired, with their events.
+    pub fired: Vec<(Watch, EventType)>,
     /// Whether the server has crashed, so that its queued messages may be lost.
     pub severed: bool,
 }
@@ -87,8 +139,8 @@ pub struct Late {
     pub id: Id,
     /// The server at the other end.
     pub server: ServerId,
-    /// The requests that the server has not received yet, with their xids.
-    pub requests: SmallVec<[(i32, Request); 1]>,
+    /// The requests that the server has not received yet.
+    pub requests: Vec<ClientInput>,
 }
 
 /// The state of a client's library and script.
@@ -97,9 +149,13 @@ pub struct Client {
     /// The current connection, if any.
     pub connection: Option<Connection>,
     /// The dropped connections whose end the server has not seen yet.
-    pub late: SmallVec<[Late; 1]>,
+    pub late: Vec<Late>,
     /// The client's session.
     pub session: SessionId,
+    /// The password of the session.
+    pub password: [u8; 16],
+    /// Whether the client has received the response to an authentication request.
+    pub authenticated: bool,
     /// Whether the client has learned that its session has ended.
     pub ended: bool,
     /// The number of operations that the client has sent.
@@ -108,8 +164,10 @@ pub struct Client {
     pub completed: u8,
     /// The last zxid that the client has seen.
     pub seen: Zxid,
-    /// The registered watches, sorted.
-    pub watches: Vec<Watch>,
+    /// The registered watches.
+    pub watches: BTreeSet<Watch>,
+    /// The change that the last watch event reported, if it is later than `seen`.
+    pub notified: Option<Position>,
     /// The number of times that the client has connected.
     pub connects: u8,
     /// State that only the invariants and witnesses read.
@@ -147,30 +205,121 @@ pub struct Budget {
 }
 
 /// A state of the whole model. Its parts are interned, so its hash is computed from theirs.
-#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct World {
+    /// The scenario, or the variant of a family that has been chosen.
+    pub scenario: &'static Scenario,
+    /// The number of that variant, starting at 1. It is 0 while none is chosen.
+    pub variant: u16,
     /// The servers, ordered by id.
-    pub servers: SmallVec<[Interned<Server>; 3]>,
+    pub servers: SmallVec<[SharedServer; 3]>,
     /// The replicated log.
-    pub log: Interned<Log>,
+    pub log: SharedLog,
     /// The datagrams between servers, sorted by hash. Delivery does not remove a datagram, which
     /// models duplication.
-    pub network: SmallVec<[Interned<Envelope>; 12]>,
+    pub network: SmallVec<[Interned<Envelope>; 6]>,
     /// The clients, in the order of the scenario.
-    pub clients: SmallVec<[Interned<Client>; 2]>,
+    pub clients: SmallVec<[SharedClient; 2]>,
     /// The ghost log of requests and results.
-    pub record: Interned<RequestLog>,
+    pub record: SharedRecord,
+    /// The state of session ticks.
+    pub clock: Interned<Clock>,
     /// The remaining budgets.
     pub budget: Budget,
 }
 
+/// Copies the lists as a whole, which is faster than the derived implementation.
+impl Clone for World {
+    fn clone(&self) -> Self {
+        Self {
+            servers: SmallVec::from_slice(&self.servers),
+            network: SmallVec::from_slice(&self.network),
+            clients: SmallVec::from_slice(&self.clients),
+            ..*self
+        }
+    }
+}
+
+/// Compares `variant` in place of `scenario`.
+impl PartialEq for World {
+    fn eq(&self, other: &Self) -> bool {
+        let rest = |world: &Self| {
+            (
+                world.log,
+                world.record,
+                world.clock,
+                world.budget,
+                world.variant,
+            )
+        };
+        self.servers == other.servers
+            && self.clients == other.clients
+            && self.network == other.network
+            && rest(self) == rest(other)
+    }
+}
+
+impl Hash for World {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let ghost = mix(self.record.fingerprint(), self.clock.fingerprint());
+        state.write_u64(mix(self.hash_of_servers(), ghost));
+        state.write_u64(self.hash_of_clients());
+    }
+}
+
+/// Extends `hash` by the hashes of `parts`.
+#[inline]
+pub fn chain<T>(mut hash: u64, parts: &[Interned<T>]) -> u64 {
+    for part in parts {
+        hash = mix(hash ^ part.fingerprint(), 1);
+    }
+    hash
+}
+
 impl World {
+    /// Returns a hash of the servers, the log and the network.
+    pub fn hash_of_servers(&self) -> u64 {
+        chain(
+            chain(mix(self.log.fingerprint(), 1), &self.servers),
+            &self.network,
+        )
+    }
+
+    /// Returns a hash of the clients, the variant and the budgets.
+    pub fn hash_of_clients(&self) -> u64 {
+        let ([low, high], left) = (self.variant.to_le_bytes(), self.budget);
+        let bytes = [
+            low,
+            high,
+            left.elections,
+            left.crashes,
+            left.reconnects,
+            left.expirations,
+            left.snapshots,
+            left.sweeps,
+        ];
+        chain(mix(u64::from_le_bytes(bytes), 1), &self.clients)
+    }
+
+    /// Returns whether the server is the leader of the latest epoch.
+    #[inline]
+    pub fn leads(&self, id: ServerId) -> bool {
+        self.log.leader == Some(id) && self.server(id).copy.role == BelievedRole::Leading
+    }
+
+    /// Returns the server to which `session` is local.
+    pub fn host(&self, session: SessionId) -> Option<ServerId> {
+        let hosts = |service: &Service| service.local_sessions().contains(session);
+        self.ids().find(|id| self.service(*id).is_some_and(hosts))
+    }
+
     /// Returns the state of the server `id`.
-    pub fn server(&self, id: ServerId) -> Interned<Server> {
+    #[inline]
+    pub fn server(&self, id: ServerId) -> SharedServer {
         self.servers[usize::from(id.0) - 1]
     }
 
     /// Returns the service of the server `id`, or `None` while the server is down.
+    #[inline]
     pub fn service(&self, id: ServerId) -> Option<&'static Service> {
         self.server(id).get().service.as_ref()
     }
@@ -189,8 +338,9 @@ impl World {
     }
 
     /// Returns the ids of all servers.
+    #[inline]
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (1..=self.servers.len() as u8).map(ServerId)
+        (1..self.servers.len() as u8 + 1).map(ServerId)
     }
 
     /// Adds a datagram to the network, unless it is already there.

@@ -10,6 +10,7 @@ use service::PeerMsg;
 use smallvec::smallvec;
 
 kinds! {
+    step Start: "a variant of a scenario starts",
     step Connect: "a client connects",
     step Send: "a client sends a request",
     step Receive: "a client receives a message",
@@ -22,10 +23,12 @@ kinds! {
     step Commit: "a proposal is committed",
     step LearnCommit: "a server learns of a commit",
     step Follow: "a server follows the leader",
+    step Tick: "a session tick passes",
     step Restart: "a server starts",
     step Retransmit: "a server retransmits",
     step DetectCrash: "a client detects a crashed server",
     fault Disconnect: "a client drops its connection",
+    fault Lose: "a Touch is lost",
     fault Elect: "a leader is elected",
     fault LoseLeader: "a server loses its leader",
     fault InstallSnapshot: "a server is sent a snapshot",
@@ -66,8 +69,8 @@ impl Labels for ServiceSwarm {
     }
 
     fn expects(&self, kind: usize) -> bool {
-        // The model drops these messages as obsolete.
-        !matches!(EVENTS[kind], Event::Touch | Event::Zab)
+        // The model drops Zab's messages as obsolete, and only one variant loses a Touch.
+        !matches!(EVENTS[kind], Event::Zab | Event::Lose)
     }
 
     fn goals(&self) -> &'static [&'static str] {
@@ -78,6 +81,9 @@ impl Labels for ServiceSwarm {
 impl RandomWalk for Model {
     fn kind(action: &Action) -> usize {
         let name = match action {
+            Action::Start { .. } => Event::Start,
+            Action::Tick(_) => Event::Tick,
+            Action::Lose(_) => Event::Lose,
             Action::Connect { .. } => Event::Connect,
             Action::Send { .. } => Event::Send,
             Action::Receive { .. } => Event::Receive,
@@ -122,6 +128,7 @@ impl RandomWalk for Model {
             | Action::InstallSnapshot(server)
             | Action::Crash(server)
             | Action::Restart(server)
+            | Action::Tick(server)
             | Action::Retransmit(server) => [server.0, 0],
             _ => [0, 0],
         }
@@ -129,7 +136,7 @@ impl RandomWalk for Model {
 
     fn message(action: &Action) -> Option<u32> {
         match action {
-            Action::Deliver(envelope) => Some(envelope.number()),
+            Action::Deliver(envelope) | Action::Lose(envelope) => Some(envelope.number()),
             _ => None,
         }
     }

@@ -506,6 +506,7 @@ impl Service {
 
     /// Handles a message from the service on another server. Zab's messages are ignored.
     pub fn on_peer(&mut self, env: &mut Env, from: ServerId, message: PeerMsg) {
+        mutant!(env.config.hooks, message = peer_received(self));
         match &mut self.role {
             ServingRole::Leader(leading) => match message {
                 PeerMsg::Forward(message) => {

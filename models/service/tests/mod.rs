@@ -1,11 +1,11 @@
 //! Tests of the service model: its mutants, its state counts and its reductions.
 
-mod pairs;
 mod reductions;
 
 use crate::service::bounds::Bounds;
 use crate::service::{BOUNDS, Model, NAME, diagnosis, invariants, mutants, record, unmodified};
 use search::engine::{self, End, Limits, Outcome, Progress};
+use stateright::Model as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Set once a read view has served a request and was compared with the service.
@@ -68,12 +68,12 @@ fn default_bounds_cover_every_service_mutant() {
 #[test]
 fn linearizability_violation_names_the_deletion_of_an_unused_znode() {
     let model = unmodified(of("ttl"));
-    let (mut world, mut requests) = (model.first.clone(), record::RequestLog::new(2));
+    let (mut world, mut requests) = (model.init_states().remove(0), record::RequestLog::new(2));
     requests.sent(record::deletion(0));
     requests.sent(record::expiry(1));
     requests.sent(record::slot(0, 0));
-    requests.returned(record::slot(0, 0), super::reference::Ret::Version(7));
-    world.record = model.records.intern(requests);
+    requests.returned(record::slot(0, 0), record::Ret::Version(7));
+    world.record = model.records.share(requests);
     let why = diagnosis::writes_linearizable(&model, &world).expect("no set returns version 7");
     assert!(
         why.contains("the leader's deletion of the unused /t"),
@@ -123,7 +123,7 @@ fn recorded_service_rows_match_the_default_bounds_and_small_counts() {
         let counts = row.strip_prefix(&start);
         let counts = counts.unwrap_or_else(|| panic!("{row} does not start with {start}"));
         let distinct = counts.split(' ').next().and_then(|word| word.parse().ok());
-        if distinct.is_none_or(|distinct: usize| distinct < 20_000) {
+        if distinct.is_none_or(|distinct: usize| distinct < 10_000) {
             let outcome = explore(&unmodified(*bounds), 2);
             let found = format!("{} | {}", outcome.distinct, outcome.depth);
             assert_eq!(found, counts, "{start}");

@@ -37,7 +37,7 @@ fn small() -> [Bounds; 9] {
         },
         of("multis"),
         of("locks"),
-        of("secrets"),
+        of("logins").on(2),
     ]
 }
 
@@ -103,7 +103,7 @@ fn observed(world: &World) -> String {
         .collect();
     let clients = world.clients.iter().map(|client| {
         let client = client.get();
-        let kinds = client.watches.iter().map(|watch| (watch.kind, watch.path));
+        let kinds = client.watches.iter().map(|watch| (watch.kind, &watch.path));
         let watches: Vec<_> = kinds.collect();
         let ghost = &client.ghost;
         let received = (ghost.event, ghost.event_caught_up, ghost.read);

@@ -5,6 +5,8 @@
 pub enum Condition {
     /// A connecting client has seen a later zxid than this server.
     ServerIsBehind,
+    /// A client that resumes a session has presented its password.
+    PasswordIsValid,
     /// A read has no earlier request to wait for.
     ConnectionIsIdle,
     /// No forwarded write is in flight, so the retransmission timer must be started.
@@ -21,6 +23,8 @@ pub enum Condition {
     MayOwnEphemerals,
     /// A watcher may read the znode that changed.
     WatcherMayRead,
+    /// Some connection watches the data of a znode's children.
+    ContentsAreWatched,
     /// A container has had a child.
     ContainerWasUsed,
     /// A znode in a recursive removal has children, so its ACL must allow deleting them.

@@ -28,12 +28,18 @@ pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
     fn condition(&self, value: bool, condition: Condition) -> bool;
     /// Replaces the offset at which this incarnation starts to number its handshakes.
     fn first_connect_cxid(&self, first: i32) -> i32;
+    /// Replaces the id of a new session.
+    fn session_generated(&self, session: SessionId) -> SessionId;
     /// Runs after the transaction for a handshake has been submitted.
     fn handshake_submitted(&self, service: &mut Service, env: &mut Env, id: Id, is_new: bool);
     /// Runs after a handshake has bound `session` to its connection.
     fn session_bound(&self, sessions: &mut OrdMap<SessionId, Id>, session: SessionId);
     /// Runs before the watches of a closed connection are removed.
     fn before_removing_watches(&self) -> Option<()>;
+    /// Runs before activity on a session is recorded.
+    fn before_touch(&self, service: &Service) -> Option<()>;
+    /// Replaces a message from another server.
+    fn peer_received(&self, message: PeerMsg, service: &Service) -> PeerMsg;
     /// Replaces the classification of a request.
     fn classified(&self, disposition: Disposition) -> Disposition;
     /// Replaces a read just before it is served.

@@ -5,11 +5,11 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::condition::Condition::WatcherMayRead;
+use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
 use crate::requests::classify::ResponseKind;
 use crate::requests::{response, visible};
 use crate::sessions::connection::{Pending, Waiting};
-use crate::{ClientOutput, Env, Service, ServingRole, ZooKeeper};
+use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper};
 use jute::Reply;
 use stateright::actor::Id;
 use types::Zxid;
@@ -102,7 +102,7 @@ impl Service {
             .filter(|change| !visible::is_hidden(&change.path))
         {
             self.send_events(env, change, None);
-            if let Some(event) = self.child_set(change) {
+            if let Some(event) = self.child_set(env.config, change) {
                 self.send_events(env, &event, Some(&change.acl));
             }
         }
@@ -110,8 +110,10 @@ impl Service {
 
     /// Converts a data change to an event on the parent, for Keeper listings that watch the data of
     /// children. Returns `None` if there are no such watches.
-    fn child_set(&self, change: &TreeEvent) -> Option<TreeEvent> {
-        if change.kind != TreeEventKind::DataChanged || !self.watches.wait_for_contents() {
+    fn child_set(&self, config: &Config, change: &TreeEvent) -> Option<TreeEvent> {
+        let is_watched = self.watches.wait_for_contents();
+        mutant!(config.hooks, is_watched = condition(ContentsAreWatched));
+        if change.kind != TreeEventKind::DataChanged || !is_watched {
             return None;
         }
         let above = path::parent(&change.path)?;

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::condition::Condition::{ConnectionIsIdle, ServerIsBehind};
+use crate::hooks::condition::Condition::{ConnectionIsIdle, PasswordIsValid, ServerIsBehind};
 use crate::keeper::features::Features;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::long_read::{LongRead, Query};
@@ -99,7 +99,9 @@ impl Service {
                 // This server has not applied the first transaction, so it cannot check passwords.
                 return env.send_to_client(id, ClientOutput::Close);
             };
-            if !secret.verify(session, &request.password) {
+            let is_valid = secret.verify(session, &request.password);
+            mutant!(config.hooks, is_valid = condition(PasswordIsValid));
+            if !is_valid {
                 return reject_session(env, id, send_read_only_flag);
             }
             self.resume_local(env, id, session, timeout_ms);
@@ -127,6 +129,7 @@ impl Service {
         loop {
             self.session_counter += 1;
             let session = tracker::session_id(config.sid, config.incarnation, self.session_counter);
+            mutant!(config.hooks, session = session_generated());
             // Incarnations are random, so an id can repeat. Skip ids that are in use. Local
             // sessions need no check, because they end with this incarnation.
             if !self.tree.sessions().contains_key(&session) {
@@ -187,11 +190,12 @@ impl Service {
                 self.submit(env, id, xid, write);
             }
         }
-        self.touch(session);
+        self.touch(env.config, session);
     }
 
     /// Records activity on a session, which restarts its timeout.
-    fn touch(&mut self, session: SessionId) {
+    fn touch(&mut self, config: &Config, session: SessionId) {
+        mutant!(config.hooks, return before_touch(self));
         match &mut self.role {
             _ if self.local.contains(session) => self.local.expiry.touch(session, 0),
             ServingRole::Leader(leading) => leading.expiry.touch(session, 0),
@@ -226,7 +230,7 @@ impl Service {
             // handshake's response first.
             connection.wait(xid, Waiting::ForEarlierRequests(Read::Decided(result)));
         }
-        self.touch(session);
+        self.touch(env.config, session);
     }
 
     /// Serves the queued reads up to the connection's next pending write.
@@ -401,7 +405,7 @@ impl Service {
             read_only: send_read_only_flag.then_some(false),
         };
         env.send_to_client(id, ClientOutput::Connected(response));
-        self.touch(session);
+        self.touch(env.config, session);
         self.serve_queued_reads(env, id);
     }
 }

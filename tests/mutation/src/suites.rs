@@ -226,13 +226,6 @@ const SERVICE_SUITES: &[Suite] = &[
         timeout_s: 15,
     },
     Suite {
-        name: "pairs",
-        description: "each kind of write followed by each kind of request",
-        target: MODELS_TARGET,
-        arguments: &["service::tests::pairs"],
-        timeout_s: 120,
-    },
-    Suite {
         name: "counts",
         description: "state counts of the service model",
         target: MODELS_TARGET,

@@ -1,14 +1,18 @@
 //! The scenarios of the service model, in which each client runs a short script.
 //!
-//! Each scenario targets a few invariants and keeps its state space small. All invariants are
-//! checked in every scenario.
+//! A scenario is either written by hand or is a *family*, whose variants are generated as the
+//! product of lists of operations, watches and settings. All invariants are checked in every
+//! scenario.
 //!
 //! Spec: `spec/5-service.md`.
 
-use jute::{CreateMode, KeeperWrite, Reconfiguration, Request};
-use std::sync::LazyLock;
+mod families;
+
+use jute::{CreateMode, Reconfiguration, Request};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use types::ServerId;
-use znode::{Acl, AclList, AuthId, Identities, Perms, acl};
+use znode::{Acl, AclList, AuthId, Perms, acl};
 
 /// The ACL of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -19,16 +23,15 @@ pub enum Access {
     Restricted,
 }
 
-/// The identity of a privileged client.
-static PRIVILEGED: LazyLock<AuthId> = LazyLock::new(|| AuthId::new("digest", "insider:hash"));
-
-/// The identities of an ordinary client and of a privileged client.
-static IDENTITIES: LazyLock<[Identities; 2]> =
-    LazyLock::new(|| [Identities::default(), [PRIVILEGED.clone()].into()]);
+/// Returns the identity of a privileged client.
+pub(super) fn privileged_id() -> AuthId {
+    AuthId::new("digest", "insider:hash")
+}
 
 impl Access {
-    fn acl(self) -> AclList {
-        let (perms, who) = (Perms::ALL, PRIVILEGED.clone());
+    /// Returns the entries of the ACL.
+    pub fn acl(self) -> AclList {
+        let (perms, who) = (Perms::ALL, privileged_id());
         match self {
             Self::Public => acl::open_unsafe(),
             Self::Restricted => [Acl { perms, who }].into(),
@@ -45,6 +48,8 @@ pub enum WatchKind {
     Exist,
     /// Set by getChildren.
     Child,
+    /// Set by ClickHouse Keeper's listing with data. It also covers the data of the children.
+    Contents,
     /// Set by addWatch. It stays until it is removed.
     Persistent,
     /// Like `Persistent`, but it also covers the znode's descendants.
@@ -79,18 +84,14 @@ pub enum Op {
     Children(&'static str, bool),
     /// Adds a persistent watch.
     Watch(&'static str, WatchKind),
-    /// Removes a persistent watch.
-    Unwatch(&'static str, WatchKind),
     /// Waits until the server has caught up with the leader.
     Sync(&'static str),
     /// Performs several operations atomically.
     Multi(&'static [Op]),
-    /// ClickHouse Keeper's createIfNotExists.
-    CreateMissing(&'static str),
-    /// ClickHouse Keeper's tryRemove, with the expected version.
-    TryDelete(&'static str, i32),
-    /// ClickHouse Keeper's removeRecursive, with the maximum number of znodes.
-    DeleteAll(&'static str, u32),
+    /// Sends any other request.
+    Other(&'static Request),
+    /// Authenticates as a privileged client.
+    Authenticate,
     /// Closes the session.
     Close,
     /// Changes the membership. Only the replica model sends it.
@@ -117,11 +118,12 @@ pub struct MembershipChange {
 impl Op {
     /// Returns whether the client's server handles the operation without the leader.
     pub fn is_read(&self) -> bool {
-        use Op::{Children, Exists, Get, Unwatch, Watch};
-        matches!(
-            self,
-            Get(..) | Exists(..) | Children(..) | Watch(..) | Unwatch(..)
-        )
+        use Op::{Authenticate, Children, Exists, Get, Watch};
+        match self {
+            Get(..) | Exists(..) | Children(..) | Watch(..) | Authenticate => true,
+            Self::Other(request) => !is_write(request),
+            _ => false,
+        }
     }
 
     /// Builds the request. `data` is the value that a create or a set writes.
@@ -169,28 +171,15 @@ impl Op {
                 path: path.into(),
                 mode: i32::from(kind == WatchKind::Recursive),
             },
-            Self::Unwatch(path, kind) => Request::RemoveWatches {
-                path: path.into(),
-                kind: if kind == WatchKind::Recursive { 5 } else { 4 },
-            },
             Self::Sync(path) => Request::Sync {
                 path: Some(path.into()),
             },
             Self::Multi(ops) => Request::Multi(ops.iter().map(|op| op.request(data)).collect()),
-            Self::CreateMissing(path) => Request::KeeperWrite(KeeperWrite::CreateIfNotExists {
-                path: path.into(),
-                data: vec![data].into(),
-                acl: acl::open_unsafe().to_vec(),
-                mode: CreateMode::Persistent,
-            }),
-            Self::TryDelete(path, version) => Request::KeeperWrite(KeeperWrite::TryRemove {
-                path: path.into(),
-                version,
-            }),
-            Self::DeleteAll(path, limit) => Request::KeeperWrite(KeeperWrite::RemoveRecursive {
-                path: path.into(),
-                limit,
-            }),
+            Self::Other(request) => request.clone(),
+            Self::Authenticate => Request::Auth {
+                scheme: privileged_id().scheme,
+                auth: Default::default(),
+            },
             Self::Close => Request::CloseSession,
             Self::Reconfigure(change) => Request::Reconfig(Reconfiguration {
                 joining: change.joining.into(),
@@ -203,10 +192,28 @@ impl Op {
     }
 }
 
+/// Returns whether `request` is valid and needs a transaction.
+fn is_write(request: &Request) -> bool {
+    use Request::{Check, CloseSession, Create, Delete, KeeperWrite, SetAcl, SetData, Sync};
+    let changes = |request: &Request| {
+        matches!(
+            request,
+            Create { .. } | Delete { .. } | SetData { .. } | SetAcl { .. } | KeeperWrite(_)
+        )
+    };
+    match request {
+        Request::Multi(parts) => parts
+            .iter()
+            .all(|part| changes(part) || matches!(part, Check { .. })),
+        _ => changes(request) || matches!(request, Sync { .. } | CloseSession),
+    }
+}
+
 /// The behaviour of one client.
 #[derive(Debug)]
 pub struct Script {
-    /// The server that the client is connected to in the initial state.
+    /// The server that the client is connected to in the initial state. With 0, the client starts
+    /// without a connection and without a session.
     pub server: u8,
     /// The operations that the client sends, in order.
     pub ops: &'static [Op],
@@ -214,8 +221,10 @@ pub struct Script {
     pub window: u8,
     /// Whether the client reconnects after losing its connection.
     pub returns: bool,
-    /// Whether the client may access znodes with [`Access::Restricted`].
+    /// Whether the client may access znodes with [`Access::Restricted`] from the start.
     pub is_privileged: bool,
+    /// The session timeout that the client requests on its first connection and on later ones.
+    pub timeouts_ms: [i32; 2],
 }
 
 impl Script {
@@ -224,14 +233,14 @@ impl Script {
         Self { ops, ..self }
     }
 
-    /// Returns the client's authenticated identities.
-    pub fn identities(&self) -> &'static Identities {
-        &IDENTITIES[usize::from(self.is_privileged)]
+    /// Returns whether the client has authenticated before the operation with the given index.
+    pub(super) fn authenticates_before(&self, number: u8) -> bool {
+        self.ops[..usize::from(number)].contains(&Op::Authenticate)
     }
 }
 
 /// A kind of znode that the leader deletes when it is unused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ExpiringKind {
     /// A container znode.
     Container,
@@ -240,7 +249,7 @@ pub enum ExpiringKind {
 }
 
 /// The kind of the sessions that a scenario creates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Sessions {
     /// Global sessions, which the whole ensemble tracks.
     Global,
@@ -248,6 +257,42 @@ pub enum Sessions {
     Local,
     /// Local sessions that become global when they create an ephemeral.
     Upgraded,
+}
+
+/// An option of the servers that differs from its default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Feature {
+    /// Znodes may have a TTL.
+    Ttl,
+    /// Hard quotas are enforced.
+    Quotas,
+    /// Each read waits for a sync.
+    QuorumReads,
+    /// The runtime builds the response to each read that had to wait.
+    LongReads,
+    /// An origin forwards two writes at a time, and retransmits one.
+    FewForwards,
+    /// The limits in bytes let an origin forward and retransmit one write at a time.
+    SmallForwards,
+}
+
+/// The model of session ticks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Ticks {
+    /// Every Touch message arrives within a tick.
+    Reliable,
+    /// One Touch message may be lost.
+    Lossy,
+}
+
+/// The parts of a scenario that affect the servers. The fields are those of [`Scenario`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Settings {
+    pub sessions: Sessions,
+    pub feature: Option<Feature>,
+    pub zab_proposes: bool,
+    /// The shortest and the longest session timeout. A session tick takes one millisecond.
+    pub timeouts_ms: (i32, i32),
 }
 
 /// A set of clients with their scripts, and the initial znodes.
@@ -265,12 +310,46 @@ pub struct Scenario {
     pub expiring: &'static [(&'static str, ExpiringKind)],
     /// Znodes that only atomic operations create and delete, so that all or none of them exist.
     pub atomic: &'static [&'static str],
-    /// Whether acknowledgements and retransmissions of forwarded writes are explored.
+    /// Whether acknowledgements and retransmissions of forwarded writes are explored, and the
+    /// network keeps the messages of earlier streams.
     pub streams: bool,
     /// The kind of the clients' sessions.
     pub sessions: Sessions,
     /// Whether the oracle proposes a no-op before a new leader's service starts, as Zab may do.
     pub zab_proposes: bool,
+    /// The option that is enabled on all servers, if any.
+    pub feature: Option<Feature>,
+    /// The model of session ticks, if the scenario explores single ticks.
+    pub ticks: Option<Ticks>,
+    /// Whether each state of a server is tested with every kind of handshake.
+    pub tests_handshakes: bool,
+    /// For a family, the function that generates its variants. They all have as many clients as the
+    /// family.
+    pub generator: Option<fn() -> Vec<Self>>,
+}
+
+impl Scenario {
+    /// Returns the variants of a family, or nothing for any other scenario.
+    pub fn variants(&self) -> &'static [Self] {
+        static GENERATED: Mutex<BTreeMap<&str, &[Scenario]>> = Mutex::new(BTreeMap::new());
+        let Some(generate) = self.generator else {
+            return &[];
+        };
+        let mut generated = GENERATED.lock().unwrap_or_else(PoisonError::into_inner);
+        generated
+            .entry(self.name)
+            .or_insert_with(|| generate().leak())
+    }
+
+    pub(super) fn settings(&self) -> Settings {
+        Settings {
+            sessions: self.sessions,
+            feature: self.feature,
+            zab_proposes: self.zab_proposes,
+            // With three ticks, a session outlasts a lost Touch only if the Touch is repeated.
+            timeouts_ms: self.ticks.map_or((1, 1), |_| (3, 4)),
+        }
+    }
 }
 
 impl PartialEq for Scenario {
@@ -289,6 +368,7 @@ pub const fn client(server: u8, window: u8) -> Script {
         window,
         returns: true,
         is_privileged: false,
+        timeouts_ms: [1; 2],
     }
 }
 
@@ -308,12 +388,7 @@ pub const fn privileged(server: u8, window: u8) -> Script {
     }
 }
 
-use Access::{Public, Restricted};
-use Op::{
-    Check, Children, Close, Create, CreateMissing, Delete, DeleteAll, Exists, Get, Multi, Permit,
-    Set, Sync, TryDelete, Unwatch, Watch,
-};
-use WatchKind::{Persistent, Recursive};
+use Op::{Check, Children, Close, Create, Delete, Exists, Get, Multi, Set, Sync};
 
 const PERSISTENT: CreateMode = CreateMode::Persistent;
 const EPHEMERAL: CreateMode = CreateMode::Ephemeral;
@@ -330,6 +405,10 @@ pub const EMPTY: Scenario = Scenario {
     streams: false,
     sessions: Sessions::Global,
     zab_proposes: false,
+    feature: None,
+    ticks: None,
+    tests_handshakes: false,
+    generator: None,
 };
 
 /// All scenarios.
@@ -375,19 +454,6 @@ pub const ALL: &[Scenario] = &[
         clients: &[
             client(2, 1).sends(&[Get("/a", true), Get("/a", false)]),
             without_reconnect(3, 2).sends(&[Set("/a", -1), Delete("/a", -1)]),
-        ],
-        ..EMPTY
-    },
-    Scenario {
-        name: "children",
-        about: "one client watches for a new znode and for the children of its parent",
-        clients: &[
-            client(2, 2).sends(&[Exists("/a/b", true), Children("/a", true)]),
-            without_reconnect(1, 2).sends(&[
-                Children("/a", true),
-                Create("/a/b", PERSISTENT),
-                Delete("/a/b", -1),
-            ]),
         ],
         ..EMPTY
     },
@@ -450,28 +516,6 @@ pub const ALL: &[Scenario] = &[
         ..EMPTY
     },
     Scenario {
-        name: "persistent",
-        about: "one client has a persistent watch on a znode that another client changes repeatedly",
-        clients: &[
-            client(2, 1).sends(&[Watch("/a", Persistent), Get("/a", false)]),
-            without_reconnect(3, 2).sends(&[Set("/a", -1), Create("/a/b", PERSISTENT)]),
-        ],
-        ..EMPTY
-    },
-    Scenario {
-        name: "recursive",
-        about: "one client adds and removes a recursive watch",
-        clients: &[
-            client(2, 2).sends(&[
-                Watch("/a", Recursive),
-                Get("/a", true),
-                Unwatch("/a", Recursive),
-            ]),
-            without_reconnect(3, 2).sends(&[Create("/a/b", PERSISTENT), Set("/a", -1)]),
-        ],
-        ..EMPTY
-    },
-    Scenario {
         name: "containers",
         about: "a container loses its last child while it gains another; a second container is new",
         clients: &[
@@ -515,90 +559,126 @@ pub const ALL: &[Scenario] = &[
         ..EMPTY
     },
     Scenario {
-        name: "secrets",
-        about: "a watcher loses read permission on a znode that then changes",
-        clients: &[
-            client(2, 1).sends(&[Get("/a", true), Exists("/a", false)]),
-            privileged(3, 2).sends(&[Permit("/a", Restricted), Set("/a", -1)]),
-        ],
+        name: "opening",
+        about: "a client opens a session, creates an ephemeral and closes the session",
+        clients: &[client(0, 2).sends(&[Create("/a/e", EPHEMERAL), Close])],
         ..EMPTY
     },
     Scenario {
-        name: "reopened",
-        about: "a watcher loses and regains read permission while the znode changes",
-        clients: &[
-            client(2, 1).sends(&[Children("/a", true), Exists("/a", false)]),
-            privileged(3, 2).sends(&[
-                Permit("/a", Restricted),
-                Create("/a/b", PERSISTENT),
-                Permit("/a", Public),
-                Delete("/a/b", -1),
-            ]),
-        ],
+        name: "handshakes",
+        about: "each state of a server is tested with valid and invalid handshakes",
+        clients: &[client(2, 1).sends(&[Close])],
+        tests_handshakes: true,
         ..EMPTY
     },
-    Scenario {
-        name: "pipelined",
-        about: "one client sends six requests without waiting for responses",
-        clients: &[client(2, 6).sends(&[
-            Create("/a/b", PERSISTENT),
-            Exists("/a/b", true),
-            Set("/a/b", -1),
-            Children("/a", true),
-            Watch("/a", Recursive),
-            Get("/a/b", true),
-        ])],
-        ..EMPTY
-    },
-    Scenario {
-        name: "withdrawn",
-        about: "one client pipelines a watch, its removal, a delete and a read",
-        clients: &[client(2, 6).sends(&[
-            Watch("/a", Persistent),
-            Set("/a", -1),
-            Unwatch("/a", Persistent),
-            Delete("/a", -1),
-            Sync("/a"),
-            Get("/a", true),
-        ])],
-        zab_proposes: true,
-        ..EMPTY
-    },
-    Scenario {
-        name: "dependent",
-        about: "operations in a multi depend on earlier ones, and reads follow them",
-        clients: &[
-            client(2, 3).sends(&[
-                Multi(&[Create("/p", PERSISTENT), Check("/p", 0), Set("/p", 0)]),
-                Exists("/p", false),
-                Multi(&[Set("/p", 1), Check("/p", 2), Delete("/p", 2)]),
-                Exists("/p", false),
-            ]),
-            without_reconnect(3, 1).sends(&[Set("/p", -1)]),
-        ],
-        ..EMPTY
-    },
-    Scenario {
-        name: "subtrees",
-        about: "a client deletes a subtree while another client extends and restricts it",
-        clients: &[
-            client(2, 1).sends(&[DeleteAll("/a", 3), Exists("/a", false)]),
-            privileged(3, 1).sends(&[Create("/a/d", PERSISTENT), Permit("/a/b", Restricted)]),
-        ],
-        znodes: &["/a", "/a/b", "/a/b/c"],
-        atomic: &["/a/b", "/a/b/c"],
-        ..EMPTY
-    },
-    Scenario {
-        name: "idempotent",
-        about: "two clients use createIfNotExists and tryRemove on the same znode",
-        clients: &[
-            client(2, 1).sends(&[CreateMissing("/b"), TryDelete("/b", 0)]),
-            without_reconnect(3, 1).sends(&[CreateMissing("/b"), Set("/b", 0)]),
-        ],
-        ..EMPTY
-    },
+    family(
+        "writes",
+        "each write, on each prepared tree",
+        1,
+        families::writes,
+    ),
+    family(
+        "reads",
+        "each read, on each prepared tree",
+        1,
+        families::reads,
+    ),
+    family(
+        "arguments",
+        "each request with unusual paths, ACLs, modes and quotas",
+        1,
+        families::arguments,
+    ),
+    family(
+        "batches",
+        "each pair of operations in one multi",
+        1,
+        families::batches,
+    ),
+    family(
+        "pairs",
+        "each write, followed at once by each request",
+        1,
+        families::pairs,
+    ),
+    family(
+        "options",
+        "each write and each request, with each server option",
+        1,
+        families::options,
+    ),
+    family(
+        "logins",
+        "a client authenticates between two requests",
+        1,
+        families::logins,
+    ),
+    family(
+        "races",
+        "each pair of writes by two clients",
+        2,
+        families::races,
+    ),
+    family(
+        "watchers",
+        "each watch, with each change by another client",
+        2,
+        families::watchers,
+    ),
+    family(
+        "failovers",
+        "each kind of watch, with one change by another client",
+        2,
+        families::failovers,
+    ),
+    family(
+        "overlaps",
+        "each pair of watches of one client, with each removal",
+        1,
+        families::overlaps,
+    ),
+    family(
+        "neighbors",
+        "each pair of watches of two clients of one server",
+        2,
+        families::neighbors,
+    ),
+    family(
+        "windows",
+        "small and large writes, with each limit on forwarding",
+        1,
+        families::windows,
+    ),
+    family(
+        "timeouts",
+        "each kind of activity between session ticks",
+        1,
+        families::timeouts,
+    ),
+    family(
+        "renewals",
+        "each pair of timeouts for a session and its resumption",
+        1,
+        families::renewals,
+    ),
 ];
+
+/// Returns a family whose variants have `clients` clients.
+const fn family(
+    name: &'static str,
+    about: &'static str,
+    clients: usize,
+    generate: fn() -> Vec<Scenario>,
+) -> Scenario {
+    const IDLE: &[Script] = &[client(1, 1), client(1, 1)];
+    Scenario {
+        name,
+        about,
+        clients: IDLE.split_at(clients).0,
+        generator: Some(generate),
+        ..EMPTY
+    }
+}
 
 /// Returns the scenario called `name`, at compile time.
 ///

@@ -1,0 +1,157 @@
+//! Session ticks, and the checks that a session expires neither early nor late.
+//!
+//! The servers tick in turn, so their clocks run at the same rate but out of phase. Time passes only
+//! while a leader is established and no request is in progress. A Touch message arrives before the
+//! next tick of its sender, unless it is lost.
+//!
+//! A ghost timer counts the ticks of a client's server since the client's last request. If it never
+//! exceeds the timeout, the client is active and its session must not expire.
+//!
+//! Spec: `spec/5-service.md`.
+
+use super::Model;
+use super::explain::name;
+use super::oracle::BelievedRole;
+use super::script::Ticks;
+use super::state::{Client, World};
+use super::transition::Input;
+use service::PeerMsg;
+use types::ServerId;
+use znode::SessionId;
+
+/// The state of time. It stays at its default in a scenario without ticks.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Clock {
+    /// The index of the server that ticks next.
+    turn: usize,
+    /// Whether a Touch message has been lost.
+    pub has_lost: bool,
+    /// The timers of the sessions that are checked.
+    pub timers: Vec<Timer>,
+}
+
+/// Measures how long a client has been inactive.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Timer {
+    client: usize,
+    /// The server that received the client's last request.
+    server: ServerId,
+    /// The number of ticks of that server since then.
+    pub idle: i32,
+    /// Whether the client has been inactive for longer than its timeout since its last handshake.
+    pub has_lapsed: bool,
+}
+
+impl Model {
+    /// Changes the clock, in a scenario with ticks.
+    pub(super) fn change_clock(&self, world: &mut World, change: &dyn Fn(&mut Clock)) {
+        if world.scenario.ticks.is_some() {
+            let mut clock = world.clock.get().clone();
+            change(&mut clock);
+            world.clock = self.clocks.intern(clock);
+        }
+    }
+
+    /// Starts the timer of `client` after a handshake with `server`, or stops it for `None`.
+    pub(super) fn set_timer(&self, world: &mut World, client: usize, server: Option<ServerId>) {
+        self.change_clock(world, &|clock| {
+            clock.timers.retain(|timer| timer.client != client);
+            clock.timers.extend(server.map(|server| Timer {
+                client,
+                server,
+                idle: 0,
+                has_lapsed: false,
+            }));
+            clock.timers.sort_by_key(|timer| timer.client);
+        });
+    }
+
+    /// Resets the timer of `client`, or all timers for `None`.
+    pub(super) fn reset_timers(&self, world: &mut World, client: Option<usize>) {
+        self.change_clock(world, &|clock| {
+            let is_reset = |timer: &&mut Timer| client.is_none_or(|client| client == timer.client);
+            clock
+                .timers
+                .iter_mut()
+                .filter(is_reset)
+                .for_each(|timer| timer.idle = 0);
+        });
+    }
+
+    /// Returns the server whose session tick can occur now, if any.
+    pub(super) fn next_tick(&self, world: &World) -> Option<ServerId> {
+        if world.clock.timers.is_empty() {
+            return None;
+        }
+        let (log, next) = (world.log.get(), world.ids().nth(world.clock.turn)?);
+        let is_current = |id| {
+            let copy = &world.server(id).get().copy;
+            copy.role != BelievedRole::Looking
+                && (copy.epoch, copy.committed) == (log.epoch, log.last())
+        };
+        let is_idle = |client: &Client| {
+            let mut connection = client.connection.iter();
+            client.late.is_empty()
+                && connection.all(|c| c.opened && c.waiting.is_empty() && c.unread.is_empty())
+        };
+        let is_quiet = log.in_flight.is_empty()
+            && world.ids().all(is_current)
+            && world.clients.iter().all(|client| is_idle(client))
+            && world.network.iter().all(|envelope| match envelope.message {
+                PeerMsg::Touch { .. } => envelope.src != next,
+                _ => self.is_ignored(world, *envelope),
+            });
+        is_quiet.then_some(next)
+    }
+
+    /// Passes a session tick to `server`, and checks each session that has a timer.
+    pub(super) fn tick(&self, world: &mut World, server: ServerId) {
+        let (before, mut clock) = (world.clone(), world.clock.get().clone());
+        self.input(world, server, Input::SessionTick);
+        clock.turn = (clock.turn + 1) % world.servers.len();
+        clock.timers.retain_mut(|timer| {
+            let session = world.clients[timer.client].session;
+            let Some((timeout, delay)) = limits(&before, timer, session) else {
+                return false; // The session had already ended.
+            };
+            timer.idle += i32::from(timer.server == server);
+            // The repetition of a lost Touch arrives one tick later.
+            let margin = i32::from(world.scenario.ticks == Some(Ticks::Lossy));
+            timer.has_lapsed |= timer.idle > timeout - margin;
+            let has_expired = self.record_expiry(world, timer.client) || limits(world, timer, session).is_none();
+            let (invariant, what) = match timer.idle {
+                _ if has_expired && !timer.has_lapsed => ("active_session_survives", "expires"),
+                idle if !has_expired && idle >= timeout + delay => ("idle_session_expires", "is still open"),
+                _ => return !has_expired,
+            };
+            let (client, Timer { idle, server, .. }) = (name(timer.client), *timer);
+            let how = format!(
+                "the session of {client} has a timeout of {timeout} ticks, and {what} {idle} ticks after its last request to server {server}"
+            );
+            self.violate(world, invariant, how);
+            false
+        });
+        world.clock = self.clocks.intern(clock);
+    }
+}
+
+/// For an open session, returns its timeout and the number of further ticks within which it must
+/// expire.
+fn limits(world: &World, timer: &Timer, session: SessionId) -> Option<(i32, i32)> {
+    // The first tick can occur immediately after a request.
+    if let Some(host) = world.host(session) {
+        return Some((
+            world.service(host)?.local_sessions().timeout_ms(session)?,
+            1,
+        ));
+    }
+    let leader = world.log.leader?;
+    let timeout = *world.service(leader)?.tree().sessions().get(&session)?;
+    // The leader adds a tick. A Touch is sent at the next tick and can take one more. This also
+    // applies to the last Touch from a server that the client has left.
+    let has_moved = world.clients[timer.client].connects > 1;
+    Some((
+        timeout,
+        2 + 2 * i32::from(timer.server != leader) + 2 * i32::from(has_moved),
+    ))
+}
