@@ -33,7 +33,7 @@ GROUPS = {
     "service": [
         "service --scenario registers --elections 1",
         "service --scenario moves --elections 1 --reconnects 1",
-        "service --scenario watches --reconnects 1 --snapshots 1",
+        "service --scenario conditional --reconnects 1",
         "service --scenario ephemerals --elections 1 --expirations 1",
         "service --scenario locks --reconnects 1",
         "service --scenario multis --reconnects 1",
