@@ -441,6 +441,8 @@ impl<'a> ActorStep<'a> {
         replication.decline_leadership(service.must_not_lead());
         if replication.state.yields != service.yields_leadership() {
             replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()));
+            // A leader that yields steps down, so its serving period must end in the same step.
+            replication::settle(service, env, replication, since_snapshot);
         }
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
