@@ -152,12 +152,13 @@ fn snake_case(name: &str) -> String {
     snake
 }
 
-/// Returns the variants of both `Mutant` enums (protocol and service), in snake case.
+/// Returns the variants of all `Mutant` enums (protocol, service and replica), in snake case.
 fn declared_mutants() -> BTreeSet<String> {
     let protocol = Mutant::ALL.iter().map(|mutant| format!("{mutant:?}"));
-    let source = read("models/service/hooks.rs");
-    let service = between(&source, "pub enum Mutant {", "\n}")
-        .lines()
+    let sources = ["models/service/hooks.rs", "models/replica/mutants.rs"].map(read);
+    let service = sources
+        .iter()
+        .flat_map(|source| between(source, "pub enum Mutant {", "\n}").lines())
         .filter_map(|line| line.trim().strip_suffix(','))
         .filter(|name| name.chars().all(char::is_alphanumeric))
         .map(str::to_owned);
@@ -212,6 +213,7 @@ fn mutant_cases() -> Vec<Case> {
         mutant: snake_case(between(row, "Mutant::", ")")),
         invariant: between(row, ".violates(\"", "\"").to_owned(),
     }));
+    all.extend(cases("models/replica/mutants.rs", "case"));
     let source = read("models/service/mutants.rs");
     all.extend(source.split("\n    Named(").skip(1).map(|row| Case {
         name: between(row, "\"", "\"").to_owned(),
@@ -255,6 +257,18 @@ fn service_invariants() -> Vec<(String, String)> {
         .collect()
 }
 
+/// Returns the (invariant, witness) pairs of the replica model.
+fn replica_invariants() -> Vec<(String, String)> {
+    let source = read("models/replica/invariants.rs");
+    let pair = |row: &str| {
+        let name = row.split(',').next().unwrap_or_default().trim();
+        let id = between(&source, &format!("const {name}: &str = \""), "\"");
+        (id.to_owned(), between(row, "\"", "\"").to_owned())
+    };
+    let rows = source.split("\n    invariant(").skip(1);
+    rows.map(pair).collect()
+}
+
 #[test]
 fn spec_lists_every_invariant_with_its_witness() {
     let mut in_code: BTreeSet<_> = invariants::all::<Nothing>()
@@ -263,6 +277,7 @@ fn spec_lists_every_invariant_with_its_witness() {
         .collect();
     in_code.extend(disk_invariants());
     in_code.extend(service_invariants());
+    in_code.extend(replica_invariants());
     let in_spec = tables(INVARIANTS, "invariant")
         .iter()
         .map(|table| {
@@ -345,6 +360,8 @@ fn spec_lists_the_models_that_check_each_invariant() {
     in_code.extend(invariants::REDUCTION_INVARIANTS.map(|id| (id.into(), "unbounded".into())));
     let service = service_invariants().into_iter();
     in_code.extend(service.map(|(id, _)| (id, "service".to_owned())));
+    let replica = replica_invariants().into_iter();
+    in_code.extend(replica.map(|(id, _)| (id, "replica".to_owned())));
     assert_same(&in_code, &invariant_pairs("models"));
 }
 

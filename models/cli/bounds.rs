@@ -20,6 +20,8 @@ pub struct AllBounds {
     #[command(flatten)]
     pub service: Option<service::bounds::Options>,
     #[command(flatten)]
+    pub replica: Option<replica::scenario::Options>,
+    #[command(flatten)]
     pub unbounded: Option<unbounded::bounds::Options>,
     #[command(flatten)]
     pub others: Option<protocols::bounds::Options>,
@@ -34,6 +36,7 @@ pub enum Target {
     Zab(&'static Spec, Option<Bounds>),
     Unbounded(Option<unbounded::bounds::Bounds>),
     Service(Option<service::bounds::Bounds>),
+    Replica(Option<replica::scenario::Bounds>),
     /// One of the protocols other than Zab.
     Protocol(&'static Kind, Option<protocols::bounds::Bounds>),
     Disk(Option<disk::bounds::Bounds>),
@@ -44,7 +47,9 @@ pub fn model_names() -> impl Iterator<Item = &'static str> {
     let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
     let others = protocols::ALL.iter().map(|kind| kind.info.name);
     let others = [disk::NAME].into_iter().chain(others);
-    of_zab.chain([unbounded::NAME, service::NAME]).chain(others)
+    of_zab
+        .chain([unbounded::NAME, service::NAME, replica::NAME])
+        .chain(others)
 }
 
 impl AllBounds {
@@ -58,6 +63,7 @@ impl AllBounds {
             (disk::NAME, _) => self.of_disk().map(Target::Disk),
             (unbounded::NAME, _) => self.of_unbounded().map(Target::Unbounded),
             (service::NAME, _) => self.of_service().map(Target::Service),
+            (replica::NAME, _) => self.of_replica().map(Target::Replica),
             (_, Some(kind)) => Ok(Target::Protocol(kind, self.of_protocol(kind)?)),
             (_, None) => Err(Error::unknown("model", model, model_names())),
         }
@@ -75,6 +81,10 @@ impl AllBounds {
         } else if self.service.is_some() && model != Some(service::NAME) {
             "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps apply \
              only to the service model"
+        } else if self.replica.is_some() && model != Some(replica::NAME) {
+            "--case and --budget apply only to the replica model"
+        } else if self.shared.is_some() && model == Some(replica::NAME) {
+            "the replica model accepts only --case and --budget, as in --budget crashes=2"
         } else if self.others.is_some() && model.and_then(protocols::find).is_none() {
             "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other \
              protocols"
@@ -122,6 +132,17 @@ impl AllBounds {
             sweeps: options.sweeps,
             scenario,
         }))
+    }
+
+    fn of_replica(&self) -> Result<Option<replica::scenario::Bounds>> {
+        let Some(options) = &self.replica else {
+            return Ok(None);
+        };
+        let known = replica::catalogue::ALL.iter().map(|scenario| scenario.name);
+        let scenario = replica::catalogue::find(&options.case)
+            .ok_or_else(|| Error::unknown("case", &options.case, known))?;
+        let bounds = replica::scenario::Bounds::of(scenario, &options.budget);
+        Ok(Some(bounds))
     }
 
     fn of_unbounded(&self) -> Result<Option<unbounded::bounds::Bounds>> {

@@ -94,6 +94,11 @@ impl Options {
         Ok(vec![match given.target(model)? {
             Target::Zab(spec, bounds) => convergence_check(spec, bounds)?,
             Target::Service(bounds) => service_check(bounds),
+            Target::Replica(_) => {
+                return Err(Error::usage(
+                    "the replica model checks liveness in every search: check run replica",
+                ));
+            }
             Target::Protocol(_, None) => progress_check([model].into_iter())?,
             _ => {
                 let problem = format!("to check {model} with other bounds, use check run {model}");

@@ -52,6 +52,13 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             let ids = invariants(trace, &all, all.clone())?;
             service::Model::new(bounds, mutant, &ids, false).into()
         }
+        Target::Replica(Some(bounds)) => {
+            let name = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
+            let case = name.map(crate::select::replica_mutant).transpose()?;
+            let all = replica::invariants::ids();
+            let ids = invariants(trace, &all, all.clone())?;
+            replica::Model::new(bounds, case.map(|case| case.mutant), &ids).into()
+        }
         Target::Protocol(kind, Some(bounds)) => {
             let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
             kind.reopen(bounds, mutant, trace.invariant.as_deref())?

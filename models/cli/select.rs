@@ -40,6 +40,10 @@ impl Plan {
                 Self::within(bounds, unbounded::BOUNDS, unbounded::unmodified)
             }
             Target::Service(bounds) => Self::within(bounds, service::BOUNDS, service::unmodified),
+            Target::Replica(bounds) => {
+                let recorded = replica::catalogue::recorded();
+                Self::within(bounds, &recorded, replica::Model::unmodified)
+            }
             Target::Protocol(kind, bounds) => Self::of_protocol(kind, bounds, given.claim())?,
         })
     }
@@ -111,6 +115,7 @@ pub fn open(model: &str, mutant: Option<&str>, given: &AllBounds) -> Result<Box<
         Target::Zab(spec, bounds) => open_zab(spec, mutant, bounds)?.into(),
         Target::Unbounded(bounds) => open_unbounded(mutant, bounds)?.into(),
         Target::Service(bounds) => open_service(mutant, bounds)?.into(),
+        Target::Replica(bounds) => open_replica(mutant, bounds)?.into(),
         Target::Protocol(kind, bounds) => kind.open(bounds, mutant, given.claim())?,
     })
 }
@@ -196,9 +201,35 @@ pub fn open_service(
     Ok(service::Model::new(bounds, case.mutant, &ids, false))
 }
 
+/// Builds the replica model. With a mutant, it checks the invariants that the mutant violates.
+fn open_replica(
+    mutant: Option<&str>,
+    bounds: Option<replica::scenario::Bounds>,
+) -> Result<replica::Model> {
+    let Some(name) = mutant else {
+        let first = replica::catalogue::recorded()[0];
+        return Ok(replica::Model::unmodified(bounds.unwrap_or(first)));
+    };
+    let case = replica_mutant(name)?;
+    let same = replica::mutants::ALL
+        .iter()
+        .filter(|other| other.name == name);
+    let ids: Vec<_> = same.map(|case| case.invariant).collect();
+    let bounds = bounds.unwrap_or(case.bounds);
+    Ok(replica::Model::new(bounds, Some(case.mutant), &ids))
+}
+
+/// Returns the first case of the mutant of the replica called `name`.
+pub fn replica_mutant(name: &str) -> Result<replica::mutants::Case> {
+    let all = replica::mutants::ALL.iter().copied();
+    find("mutant of replica", name, all, |case| case.name)
+}
+
 /// Returns the cases of the mutants of all models.
 pub fn all_mutants() -> impl Iterator<Item = mutants::Named> {
-    mutants::everywhere().chain(disk::mutants::cases())
+    mutants::everywhere()
+        .chain(replica::mutants::all())
+        .chain(disk::mutants::cases())
 }
 
 /// Returns the first case of the mutant or reproduced bug of the Zab actor called `name`.

@@ -37,6 +37,17 @@ const QUICK_EXTRAS: &[&str] = &[
     "multi_paxos servers 3, writes 2, timeouts 2",
 ];
 
+/// The scenarios of the replica model in the quick suite. Together they reach every witness.
+const QUICK_REPLICA_SCENARIOS: &[&str] = &[
+    "bytes",
+    "lag",
+    "read_only",
+    "snapshot_size",
+    "expiry",
+    "transfer",
+    "invalid",
+];
+
 /// The options of `check` without a subcommand.
 #[derive(Args)]
 pub struct Suite {
@@ -115,6 +126,10 @@ impl Suite {
 
 fn is_quick(model: &dyn Exploration) -> bool {
     let info = model.model_info();
+    if info.name == replica::NAME {
+        let scenario = info.bounds.split(':').next().unwrap_or_default();
+        return QUICK_REPLICA_SCENARIOS.contains(&scenario);
+    }
     let limit = if ["reconfig", unbounded::NAME, service::NAME].contains(&info.name) {
         QUICK_MAX_SLOW_STATES
     } else {

@@ -108,6 +108,11 @@ pub fn models() -> Vec<ModelEntry> {
         scenarios: scenarios().collect(),
         ..ModelEntry::new(service::NAME, service::ABOUT, service::BOUNDS, ids)
     });
+    let (bounds, ids) = (replica::catalogue::recorded(), replica::invariants::ids());
+    models.push(ModelEntry {
+        scenarios: cases().collect(),
+        ..ModelEntry::new(replica::NAME, replica::ABOUT, &bounds, ids)
+    });
     let ids = disk::invariants::ALL.map(|ids| ids.id).to_vec();
     models.push(ModelEntry::new(disk::NAME, disk::ABOUT, disk::BOUNDS, ids));
     for kind in protocols::ALL.iter() {
@@ -122,6 +127,13 @@ pub fn models() -> Vec<ModelEntry> {
 
 fn scenarios() -> impl Iterator<Item = Entry> {
     service::script::ALL.iter().map(|scenario| Entry {
+        name: scenario.name,
+        about: scenario.about,
+    })
+}
+
+fn cases() -> impl Iterator<Item = Entry> {
+    replica::catalogue::ALL.iter().map(|scenario| Entry {
         name: scenario.name,
         about: scenario.about,
     })
@@ -182,6 +194,10 @@ pub fn text(filter: &Filter) -> String {
 
     let selected = scenarios().filter(|s| filter.matches(&["scenarios", s.name, s.about]));
     let heading = "Scenarios (check run service --scenario NAME)";
+    section(heading, selected.map(entry).collect());
+
+    let selected = cases().filter(|s| filter.matches(&["replica cases", s.name, s.about]));
+    let heading = "Scenarios of whole replicas (check run replica --case NAME)";
     section(heading, selected.map(entry).collect());
 
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));

@@ -29,6 +29,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("progress", "stalled learners and gap repair"),
     ("unbounded", "executions of any length (abstracted)"),
     ("service", "sessions, znodes and watches"),
+    ("replica", "whole servers with clients and elections"),
     ("disk", "power losses, damage and recovery"),
 ];
 
@@ -81,10 +82,11 @@ pub fn scope(runs: &[Run]) -> String {
         .filter(|run| subject(run.name).is_some())
         .map(|run| format!("  {:<10} {}\n", run.name, run.bounds));
     let assumptions = format!(
-        "messages can be lost, duplicated, delayed and reordered, but not forged. Servers fail by \
-         crashing, and data that a disk has reported as durable survives a crash. The models do not \
-         include the network transport or real clocks. A hash collision hides a \
-         state with probability {:.0e}. See spec/0-assumptions.md.",
+        "messages can be lost, duplicated, delayed and reordered, but not forged. Most replica \
+         scenarios deliver some of them promptly. Servers fail by crashing, and data that a disk \
+         has reported as durable survives a crash. The models do not include the network \
+         transport or real clocks. A hash collision hides a state with probability {:.0e}. See \
+         spec/0-assumptions.md.",
         summary::collision_probability(runs)
     );
     format!(

@@ -14,6 +14,7 @@ const HEADER: &str = "\
 #
 # Zab model | (servers, writes, timeouts, crashes) and other bounds | distinct states | depth
 # service | scenario (servers, elections, crashes, reconnects, expirations) | distinct states | depth
+# replica | scenario: budgets | distinct states | depth
 # other protocol | bounds | distinct states | depth
 ";
 

@@ -1,0 +1,124 @@
+//! The invariants of the replica model, each with its witness.
+//!
+//! The monitor and the observer check most of them on every step. Zab's invariants and the
+//! fault-free suffix are evaluated on states.
+//!
+//! Spec: `spec/replica-model.md`, `spec/invariants.toml`.
+
+use crate::state::World;
+use service::leader::NO_CXID;
+use types::{Epoch, Zxid};
+use znode::TxnBody;
+
+pub(crate) const ZAB: &str = "zab_invariants_hold";
+pub(crate) const COMMANDS: &str = "zab_commands_unchanged";
+pub(crate) const SYNCHRONIZED: &str = "serves_only_synchronized";
+pub(crate) const UNINTERRUPTED: &str = "serving_uninterrupted";
+pub(crate) const CONNECTIONS: &str = "connections_need_service";
+pub(crate) const TREE: &str = "tree_matches_history";
+pub(crate) const SNAPSHOTS: &str = "snapshots_on_schedule";
+pub(crate) const EXACTLY_ONCE: &str = "writes_exactly_once";
+pub(crate) const RESPONSES: &str = "responses_consistent";
+pub(crate) const FORWARDING: &str = "forwarding_exact";
+pub(crate) const SESSIONS: &str = "session_gets_full_timeout";
+pub(crate) const RECONFIG: &str = "reconfig_validated";
+pub(crate) const TRANSFER: &str = "transfer_as_requested";
+pub(crate) const RECOVERS: &str = "replicas_recover";
+
+/// An invariant with its witness.
+pub struct Invariant {
+    /// The name of the invariant in `spec/invariants.toml`.
+    pub id: &'static str,
+    /// The name of the witness.
+    pub witness_id: &'static str,
+    /// Returns whether a state exercises the invariant. It reads only the servers and the observer.
+    pub(crate) witness: fn(&World) -> bool,
+}
+
+const fn invariant(
+    id: &'static str,
+    witness_id: &'static str,
+    witness: fn(&World) -> bool,
+) -> Invariant {
+    Invariant {
+        id,
+        witness_id,
+        witness,
+    }
+}
+
+/// All invariants of the replica model.
+pub const ALL: &[Invariant] = &[
+    invariant(ZAB, "leader_replaced", |world| {
+        world.observer.record.leaders.len() > 1
+    }),
+    invariant(COMMANDS, "replica_restarted", |world| {
+        world.servers.iter().any(|server| server.starts > 1)
+    }),
+    invariant(SYNCHRONIZED, "learner_lags", |world| {
+        let mut all = world.running();
+        all.any(|(_, state)| state.zab().serving() && !state.service().is_serving())
+    }),
+    invariant(UNINTERRUPTED, "second_period", |world| {
+        let mut streams = world.services().filter_map(|service| service.stream());
+        streams.any(|stream| stream.period > 1)
+    }),
+    invariant(CONNECTIONS, "read_only_entered", |world| {
+        world.services().any(|service| service.is_read_only())
+    }),
+    invariant(TREE, "tree_recovered", |world| {
+        let mut all = world.running();
+        all.any(|(id, state)| world.server(id).starts > 1 && state.service().is_serving())
+    }),
+    invariant(SNAPSHOTS, "snapshot_taken", |world| {
+        let mut disks = world.servers.iter().map(|server| &server.disk);
+        disks.any(|disk| disk.history.snapshot().zxid > Zxid::ZERO)
+    }),
+    invariant(EXACTLY_ONCE, "writes_in_two_epochs", |world| {
+        let mut epochs = write_epochs(world);
+        epochs
+            .next()
+            .is_some_and(|first| epochs.any(|other| other > first))
+    }),
+    invariant(RESPONSES, "answered_by_new_leader", |world| {
+        let status = world.status(0);
+        status.is_open && status.waiting == 0 && write_epochs(world).any(|epoch| epoch > Epoch(1))
+    }),
+    invariant(FORWARDING, "window_full", |world| {
+        world.services().any(|service| {
+            let in_flight = service.forwarded_in_flight();
+            in_flight.is_some_and(|(_, first, end)| end - first < service.unaccepted() as u64)
+        })
+    }),
+    invariant(SESSIONS, "expired_by_new_leader", |world| {
+        let mut later = world
+            .log()
+            .iter()
+            .filter(|entry| entry.zxid.epoch() > Epoch(1));
+        later
+            .any(|it| it.txn.cxid == NO_CXID && matches!(it.txn.body, TxnBody::CloseSession { .. }))
+    }),
+    invariant(RECONFIG, "members_changed", |world| {
+        world
+            .log()
+            .iter()
+            .any(|entry| entry.txn.body == TxnBody::Activate)
+    }),
+    invariant(TRANSFER, "server_yields", |world| {
+        world.running().any(|(_, state)| state.zab().yields)
+    }),
+    invariant(RECOVERS, "no_server_serves", |world| {
+        !world.services().any(|service| service.is_serving())
+    }),
+];
+
+/// Returns the ids of all invariants.
+pub fn ids() -> Vec<&'static str> {
+    ALL.iter().map(|invariant| invariant.id).collect()
+}
+
+/// Returns the epoch of each committed request of a script.
+fn write_epochs(world: &World) -> impl Iterator<Item = Epoch> {
+    let requests = world.log().iter().filter(|entry| entry.txn.cxid > 0);
+    requests.map(|entry| entry.zxid.epoch())
+}

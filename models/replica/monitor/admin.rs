@@ -1,0 +1,346 @@
+//! The rules for the requests of an operator: reconfiguration and leadership transfer.
+
+use super::connections::Connections;
+use super::{Transition, Verdict};
+use crate::invariants::{RECONFIG, TRANSFER};
+use crate::observer::superuser;
+use crate::step::Transaction;
+use jute::{Reconfiguration, Request};
+use service::leader::NO_CXID;
+use service::requests::classify::Write;
+use service::{Input, PeerMsg, ZooKeeper};
+use std::collections::BTreeMap;
+use types::quorum::{Membership, ServerSet};
+use types::{Epoch, ServerId, Zxid};
+use zab::{Change, Payload, Readiness};
+use znode::{CONFIG, ErrorCode, SessionId, TxnBody};
+
+/// The number of session ticks for which a reconfiguration may wait for the new voters.
+const MAX_DELAY_TICKS: u8 = 2;
+
+/// The ghost state for the requests of operators.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Admin {
+    /// The requests that this leader has received, by session and xid. The flag is true for the
+    /// superuser.
+    requests: BTreeMap<(SessionId, i32), (Write, bool)>,
+    /// The no-op for whose acknowledgements a reconfiguration waits, and the ticks since then.
+    probe: Option<(Zxid, u8)>,
+    /// The transaction at whose commit this leader must step down.
+    transfer: Option<Zxid>,
+    /// The epoch of the transfer in which this server yields.
+    yields: Option<Epoch>,
+}
+
+/// The state of the ensemble in which a leader decides a request.
+struct Context<'a> {
+    members: &'a Membership,
+    is_changing: bool,
+    synchronized: ServerSet,
+    is_superuser: bool,
+}
+
+impl Admin {
+    pub fn check(&mut self, t: &Transition<'_>, connections: &Connections) -> Verdict {
+        self.receive(t, connections);
+        let mut must_yield = ServerSet::EMPTY;
+        let verdict = t
+            .proposals()
+            .try_for_each(|entry| self.check_proposal(t, entry, &mut must_yield));
+        let (id, zab) = (t.id, t.after.zab());
+        let committed = self
+            .transfer
+            .take_if(|zxid| *zxid <= t.after.service().applied());
+        self.yields = committed.map(Zxid::epoch).or(self.yields);
+        let waited = self.probe.map_or(0, |(_, ticks)| ticks);
+        if t.changes_period() {
+            let is_over = |since: &Epoch| {
+                t.after.service().is_serving() && *since < zab.storage().current_epoch
+            };
+            let yields = self.yields.filter(|since| !is_over(since));
+            *self = Self {
+                yields,
+                ..Self::default()
+            };
+        }
+        verdict?;
+        ensure!(
+            RECONFIG,
+            waited < MAX_DELAY_TICKS || zab.next_zxid().is_none(),
+            "server {id} still delays a reconfiguration after {waited} ticks"
+        );
+        let epoch = zab.storage().current_epoch;
+        let asked = t
+            .sent()
+            .filter(|(_, it)| **it == PeerMsg::DeclineLeadership { epoch });
+        let asked: ServerSet = asked.map(|(to, _)| to).collect();
+        ensure!(
+            TRANSFER,
+            asked == must_yield,
+            "server {id} asks {asked:?} to yield, but must ask {must_yield:?}"
+        );
+        ensure!(
+            TRANSFER,
+            zab.yields == self.yields.is_some(),
+            "server {id} {}",
+            if zab.yields {
+                "yields outside a leadership transfer"
+            } else {
+                "does not yield in a leadership transfer"
+            }
+        );
+        ensure!(
+            TRANSFER,
+            committed.is_none() || !zab.is_leading(),
+            "server {id} has committed its leadership transfer, but still leads"
+        );
+        Ok(())
+    }
+
+    fn receive(&mut self, t: &Transition<'_>, connections: &Connections) {
+        if let Input::Peer(_, PeerMsg::DeclineLeadership { epoch }) = t.input
+            && (t.leader_message().is_some() || !t.before.service().is_serving())
+        {
+            self.yields = Some(*epoch);
+        }
+        if !t.leads(t.before) {
+            return;
+        }
+        if let (Some((_, ticks)), true) = (&mut self.probe, t.is_tick()) {
+            *ticks += 1;
+        }
+        let mut note = |session, xid, write: &Write, is_superuser| {
+            if matches!(write, Write::Reconfigure(_) | Write::MoveLeader { .. }) {
+                self.requests
+                    .insert((session, xid), (write.clone(), is_superuser));
+            }
+        };
+        if let Input::Peer(_, PeerMsg::Forward(forward)) = t.input {
+            for it in &forward.writes {
+                let is_superuser = it.auth.iter().any(|id| *id == superuser());
+                note(it.session, it.cxid, &it.write, is_superuser);
+            }
+        } else if let Some((from, xid, request)) = connections.request(t) {
+            let write = match request {
+                Request::Reconfig(request) => Write::Reconfigure(request.clone()),
+                Request::MoveLeader { to } => Write::MoveLeader { to: *to },
+                _ => return,
+            };
+            note(
+                from.session.unwrap_or_default(),
+                xid,
+                &write,
+                from.is_superuser,
+            );
+        }
+    }
+
+    /// Checks a proposal that answers an operator. Adds the voters that must yield to `must_yield`.
+    fn check_proposal(
+        &mut self,
+        t: &Transition<'_>,
+        Transaction { zxid, txn }: &Transaction,
+        must_yield: &mut ServerSet,
+    ) -> Verdict {
+        let Some((request, is_superuser)) = self.requests.get(&(txn.session, txn.cxid)).cloned()
+        else {
+            // Zab's own no-ops have no digest.
+            let is_noop = txn.body == TxnBody::Error(None) && txn.cxid == NO_CXID;
+            if is_noop && txn.digest.is_some() && !self.requests.is_empty() {
+                self.probe = Some((*zxid, 0));
+            }
+            return Ok(());
+        };
+        let (id, zab) = (t.id, t.actor.replica.zab());
+        let history = &t.after.zab().storage().history;
+        let voters = history.voter_config_at(&zab.config.membership, Zxid(zxid.0 - 1));
+        let context = Context {
+            members: voters.now,
+            is_changing: voters.next.is_some(),
+            synchronized: zab.up_to_date_servers(&t.plain, id),
+            is_superuser,
+        };
+        let error = match txn.body {
+            TxnBody::Error(error) => error,
+            _ => None,
+        };
+        match request {
+            Write::Reconfigure(request) => {
+                if self.probe.is_some() && error == Some(ErrorCode::ReconfigInProgress) {
+                    return Ok(()); // Another request waits for its probe.
+                }
+                let expected = match validate(t, &context, &request, *zxid) {
+                    Ok(next) => self.decide(t, &context, next)?,
+                    Err(error) => Err(error),
+                };
+                let found = match ZooKeeper::change(txn) {
+                    Some(Change::Propose(next)) => Ok(next),
+                    _ => Err(error.unwrap_or(ErrorCode::SystemError)),
+                };
+                ensure!(
+                    RECONFIG,
+                    found == expected,
+                    "server {id} decides {} in {zxid}, but must decide {}",
+                    describe(&found),
+                    describe(&expected)
+                );
+            }
+            Write::MoveLeader { to } => {
+                let expected = validate_transfer(t, &context, to);
+                ensure!(
+                    TRANSFER,
+                    error == expected.err(),
+                    "server {id} answers a transfer with the error {error:?}, and not {:?}",
+                    expected.err()
+                );
+                if let Ok(others) = expected {
+                    (self.transfer, *must_yield) = (Some(*zxid), must_yield.union(&others));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the decision about a valid membership, and checks that it is made at the right time.
+    fn decide(
+        &mut self,
+        t: &Transition<'_>,
+        context: &Context<'_>,
+        next: Membership,
+    ) -> Result<Result<Membership, ErrorCode>, crate::state::Violation> {
+        let (id, probe, synchronized) = (t.id, self.probe.take(), context.synchronized);
+        let mut catching_up = t.actor.replica.zab().catching_up_servers(&t.plain, id);
+        if let Some((zxid, _)) = probe {
+            let durable = |server| match t.plain.broadcast() {
+                Some(broadcast) if server != id => broadcast.acked.get(&server).copied(),
+                _ => Some(t.plain.durable().last_zxid),
+            };
+            let running = t.plain.learners().iter().chain([id]);
+            let behind = running.filter(|server| durable(*server) < Some(zxid));
+            catching_up = catching_up.union(&behind.collect());
+        }
+        let readiness = |catching_up| Readiness::of(&next, id, synchronized, catching_up);
+        if context.is_superuser {
+            // An added voter that is not in contact may have been started a moment ago.
+            let absent = next
+                .voters
+                .difference(&context.members.voters.union(&synchronized));
+            let must_wait = match readiness(catching_up) {
+                Readiness::Ready => readiness(catching_up.union(&absent)) == Readiness::CatchingUp,
+                other => other == Readiness::CatchingUp,
+            };
+            let ticks = probe.map(|(_, ticks)| ticks);
+            ensure!(
+                RECONFIG,
+                ticks.is_some_and(|ticks| !must_wait || ticks >= MAX_DELAY_TICKS),
+                "server {id} decides a reconfiguration without waiting for the new voters"
+            );
+            ensure!(
+                RECONFIG,
+                must_wait || !t.is_tick() || ticks == Some(0),
+                "server {id} has delayed a reconfiguration that it could have decided earlier"
+            );
+        }
+        Ok(if readiness(catching_up) != Readiness::Ready {
+            Err(ErrorCode::NewConfigNoQuorum)
+        } else if !context.is_superuser {
+            Err(ErrorCode::NoAuth)
+        } else {
+            Ok(next)
+        })
+    }
+}
+
+/// Returns the membership that `request` asks for, or ZooKeeper's error for it.
+fn validate(
+    t: &Transition<'_>,
+    context: &Context<'_>,
+    request: &Reconfiguration,
+    zxid: Zxid,
+) -> Result<Membership, ErrorCode> {
+    let config = t.config();
+    let earlier = t
+        .after
+        .zab()
+        .storage()
+        .history
+        .newest_first(Zxid(zxid.0 - 1));
+    let mut lists = earlier.filter(|entry| match &entry.txn.body {
+        TxnBody::SetData { path, .. } => path == CONFIG,
+        body => matches!(body, TxnBody::Reconfigure { .. }),
+    });
+    let version = lists.next().map(|entry| entry.zxid.0 as i64);
+    if !config.reconfig {
+        return Err(ErrorCode::ReconfigDisabled);
+    } else if config.members.is_none() {
+        return Err(ErrorCode::Unimplemented);
+    } else if context.is_changing {
+        return Err(ErrorCode::ReconfigInProgress);
+    } else if request.version != -1 && Some(request.version) != version {
+        return Err(ErrorCode::BadVersion);
+    }
+    let (mut voters, mut observers) = (ServerSet::EMPTY, ServerSet::EMPTY);
+    let items =
+        |text: &str| Vec::from_iter(text.split_terminator(',').map(|it| it.trim().to_owned()));
+    let id = |text: &str| text.parse().map(ServerId).or(Err(ErrorCode::BadArguments));
+    let mut lines = items(&request.members);
+    if lines.is_empty() {
+        (voters, observers) = (context.members.voters, context.members.observers);
+        for leaving in items(&request.leaving) {
+            voters.remove(id(&leaving)?);
+            observers.remove(id(&leaving)?);
+        }
+        lines = items(&request.joining);
+    }
+    for line in lines {
+        let parts = line
+            .strip_prefix("server.")
+            .and_then(|it| it.split_once('='));
+        let (number, address) = parts.ok_or(ErrorCode::BadArguments)?;
+        let (own, other) = match address {
+            _ if address.starts_with("0.0.0.0") => return Err(ErrorCode::BadArguments),
+            _ if address.contains(":observer") => (&mut observers, &mut voters),
+            _ => (&mut voters, &mut observers),
+        };
+        own.insert(id(number)?);
+        other.remove(id(number)?);
+    }
+    if voters.len() < if config.standalone { 2 } else { 1 } {
+        return Err(ErrorCode::BadArguments);
+    }
+    Ok(Membership::majority(voters).with_observers(observers))
+}
+
+/// Returns the voters other than the leader that must yield to `to`, or the error for the request.
+fn validate_transfer(
+    t: &Transition<'_>,
+    context: &Context<'_>,
+    to: Option<ServerId>,
+) -> Result<ServerSet, ErrorCode> {
+    let followers = context.members.voters.difference(&ServerSet::of(t.id));
+    let candidates = to.map_or(followers, ServerSet::of);
+    if t.config().members.is_none() {
+        Err(ErrorCode::Unimplemented)
+    } else if !context.is_superuser {
+        Err(ErrorCode::NoAuth)
+    } else if context.is_changing {
+        Err(ErrorCode::ReconfigInProgress)
+    } else if !candidates.difference(&followers).is_empty() {
+        Err(ErrorCode::BadArguments)
+    } else if candidates.intersection(&context.synchronized).is_empty() {
+        Err(ErrorCode::NewConfigNoQuorum)
+    } else {
+        Ok(followers.difference(&candidates))
+    }
+}
+
+fn describe(decision: &Result<Membership, ErrorCode>) -> String {
+    match decision {
+        Ok(next) => format!(
+            "voters {:?} and observers {:?}",
+            next.voters, next.observers
+        ),
+        Err(error) => format!("{error:?}"),
+    }
+}

@@ -1,0 +1,106 @@
+//! The rules that keep the session of an active client from expiring.
+
+use super::connections::Connections;
+use super::{Transition, Verdict};
+use crate::invariants::SESSIONS;
+use service::leader::NO_CXID;
+use service::{Input, PeerMsg};
+use std::collections::BTreeMap;
+use znode::{SessionId, TxnBody};
+
+/// The ticks that a session gets in addition to its timeout. The first tick can follow a request
+/// immediately, and a learner reports a request only at its next tick.
+const GRACE_TICKS: u32 = 2;
+
+/// The number of consecutive ticks at which a learner reports a request.
+const REPORTS: u32 = 2;
+
+/// The number of ticks since the last activity of each session in this serving period. A leader has
+/// every session that was inactive at a tick. A learner has those that it must still report.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Sessions(BTreeMap<SessionId, u32>);
+
+impl Sessions {
+    pub fn check(&mut self, t: &Transition<'_>, connections: &Connections) -> Verdict {
+        if t.changes_period() {
+            self.0.clear();
+        }
+        let active = connections.request(t).and_then(|(from, ..)| from.session);
+        let is_global =
+            |session: &SessionId| t.after.service().tree().sessions().contains_key(session);
+        if t.leads(t.after) {
+            self.check_leader(t, active)
+        } else if t.after.service().is_serving() {
+            self.0
+                .extend(active.filter(is_global).map(|session| (session, 0)));
+            self.check_learner(t)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks that a leader expires a session only after its whole timeout has passed under this
+    /// leader.
+    fn check_leader(&mut self, t: &Transition<'_>, active: Option<SessionId>) -> Verdict {
+        let timeouts = t.before.service().tree().sessions();
+        self.0.retain(|session, _| Some(*session) != active);
+        if let Input::Peer(
+            _,
+            PeerMsg::Touch {
+                sessions,
+                ticks_ago,
+            },
+        ) = t.input
+        {
+            for session in sessions {
+                self.0
+                    .entry(*session)
+                    .and_modify(|idle| *idle = (*ticks_ago).min(*idle));
+            }
+            self.0.retain(|_, idle| *idle > 0);
+        }
+        if t.is_tick() {
+            for session in timeouts.keys() {
+                *self.0.entry(*session).or_default() += 1;
+            }
+        }
+        for entry in t.proposals().filter(|entry| entry.txn.cxid == NO_CXID) {
+            let (id, session) = (t.id, entry.txn.session);
+            if let (TxnBody::CloseSession { .. }, Some(timeout)) =
+                (&entry.txn.body, timeouts.get(&session))
+            {
+                let (idle, timeout) = (self.0.get(&session).copied().unwrap_or(0), *timeout as u32);
+                ensure!(
+                    SESSIONS,
+                    idle >= timeout + GRACE_TICKS,
+                    "server {id} expires session {session} after {idle} idle ticks under its \
+                     leadership; the timeout is {timeout}, plus {GRACE_TICKS} ticks of grace"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a learner reports each request to its leader at the next two ticks.
+    fn check_learner(&mut self, t: &Transition<'_>) -> Verdict {
+        if !t.is_tick() {
+            return Ok(());
+        }
+        let (id, leader) = (t.id, t.after.service().leader(t.id));
+        let due = self.0.clone();
+        self.0.values_mut().for_each(|idle| *idle += 1);
+        self.0.retain(|_, idle| *idle < REPORTS);
+        for (session, idle) in due {
+            let is_reported = t.sent().any(|(to, message)| {
+                matches!(message, PeerMsg::Touch { sessions, ticks_ago }
+                    if Some(to) == leader && sessions.contains(&session) && *ticks_ago <= idle)
+            });
+            ensure!(
+                SESSIONS,
+                is_reported,
+                "server {id} does not report that session {session} was active {idle} ticks ago"
+            );
+        }
+        Ok(())
+    }
+}

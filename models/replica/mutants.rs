@@ -1,0 +1,209 @@
+//! The mutants of the replica, each with an invariant that it must violate.
+//!
+//! The replica has no hooks of its own. A mutant changes the configuration, an input or the
+//! commands of the replica, so that it behaves as if one of its decisions were wrong. The monitor
+//! sees the original configuration and input.
+//!
+//! Spec: `spec/invariants.toml`.
+
+use crate::scenario::Bounds;
+use crate::scenario::Fault::{self, *};
+use crate::step::Output;
+use crate::{Model, NAME, catalogue};
+use explore::exploration::{Exploration, MutantCase};
+use models::service::Mutant as ServiceMutant;
+use service::replica::{State, Timer};
+use service::{ClientInput, ClientOutput, Input, PeerMsg};
+use std::time::Duration;
+
+/// A deliberate bug in the replica. `spec/invariants.toml` describes each one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the specification describes them")]
+pub enum Mutant {
+    SavesReportedEarly,
+    ZabTimersDropped,
+    LagUnlimited,
+    StaleRejectionCounts,
+    CloseNotSent,
+    AppliedWriteSkipped,
+    SnapshotsNeverDue,
+    DuplicateForwardApplied,
+    SyncNotForwarded,
+    WindowIgnored,
+    StaleAcceptedCounts,
+    TouchIgnored,
+    ReconfigVersionIgnored,
+    SuccessorIgnored,
+    RetransmitTimerDropped,
+}
+
+/// A mutant, an invariant that it must violate, and bounds that are large enough to show that.
+#[derive(Clone, Copy)]
+pub struct Case {
+    /// The name of the mutant on the command line and in the specification.
+    pub name: &'static str,
+    /// The injected bug.
+    pub mutant: Mutant,
+    /// The invariant that must be violated.
+    pub invariant: &'static str,
+    /// The bounds of the search.
+    pub bounds: Bounds,
+}
+
+/// Starts a row of [`ALL`]. [`Case::within`] and [`Case::violates`] complete it.
+const fn case(name: &'static str, mutant: Mutant) -> Case {
+    let (invariant, bounds) = ("", Bounds::with_only(&catalogue::ALL[0], &[]));
+    Case {
+        name,
+        mutant,
+        invariant,
+        bounds,
+    }
+}
+
+impl Case {
+    const fn within(self, scenario: &str, faults: &[Fault]) -> Self {
+        let mut index = 0;
+        while !catalogue::ALL[index].name.eq_ignore_ascii_case(scenario) {
+            index += 1;
+        }
+        let bounds = Bounds::with_only(&catalogue::ALL[index], faults);
+        Self { bounds, ..self }
+    }
+
+    const fn violates(self, invariant: &'static str) -> Self {
+        Self { invariant, ..self }
+    }
+}
+
+/// The cases of all mutants. Each invariant appears in at least one.
+pub const ALL: &[Case] = &[
+    case("saves_reported_early", Mutant::SavesReportedEarly)
+        .within("recovery", &[])
+        .violates("zab_invariants_hold"),
+    case("zab_timers_dropped", Mutant::ZabTimersDropped)
+        .within("elections", &[Timeout])
+        .violates("zab_commands_unchanged"),
+    case("lag_unlimited", Mutant::LagUnlimited)
+        .within("lag", &[Tick, Tick, Tick])
+        .violates("serves_only_synchronized"),
+    case("stale_rejection_counts", Mutant::StaleRejectionCounts)
+        .within("streams", &[Timeout])
+        .violates("serving_uninterrupted"),
+    case("close_not_sent", Mutant::CloseNotSent)
+        .within("elections", &[Timeout])
+        .violates("connections_need_service"),
+    case("applied_write_skipped", Mutant::AppliedWriteSkipped)
+        .within("first_start", &[Reconnect])
+        .violates("tree_matches_history"),
+    case("snapshots_never_due", Mutant::SnapshotsNeverDue)
+        .within("snapshot_size", &[])
+        .violates("snapshots_on_schedule"),
+    case("duplicate_forward_applied", Mutant::DuplicateForwardApplied)
+        .within("streams", &[])
+        .violates("writes_exactly_once"),
+    case("sync_not_forwarded", Mutant::SyncNotForwarded)
+        .within("sync", &[])
+        .violates("responses_consistent"),
+    case("window_ignored", Mutant::WindowIgnored)
+        .within("window", &[])
+        .violates("forwarding_exact"),
+    case("stale_accepted_counts", Mutant::StaleAcceptedCounts)
+        .within("streams", &[Timeout, Reconnect])
+        .violates("forwarding_exact"),
+    case("stale_accepted_counts", Mutant::StaleAcceptedCounts)
+        .within("streams", &[Timeout, Reconnect])
+        .violates("replicas_recover"),
+    case("touch_ignored", Mutant::TouchIgnored)
+        .within("expiry", &[Tick, Tick, Tick, Tick])
+        .violates("session_gets_full_timeout"),
+    case("reconfig_version_ignored", Mutant::ReconfigVersionIgnored)
+        .within("invalid", &[])
+        .violates("reconfig_validated"),
+    case("successor_ignored", Mutant::SuccessorIgnored)
+        .within("transfer", &[])
+        .violates("transfer_as_requested"),
+    case("retransmit_timer_dropped", Mutant::RetransmitTimerDropped)
+        .within("streams", &[])
+        .violates("replicas_recover"),
+];
+
+/// Returns the name and the case of every mutant.
+pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+    ALL.iter().map(|case| (case.name, Box::new(*case) as _))
+}
+
+impl Mutant {
+    pub(crate) fn name(self) -> &'static str {
+        let case = ALL.iter().find(|case| case.mutant == self);
+        case.expect("every mutant has a case").name
+    }
+
+    /// Changes the configuration with which the replica runs.
+    pub(crate) fn configure(self, service: &mut service::Config, zab: &mut zab::Config) {
+        match self {
+            Self::LagUnlimited => zab.peer_timeout = Duration::from_secs(1000),
+            Self::SnapshotsNeverDue => service.snap_count = 100_000,
+            Self::WindowIgnored => service.forwarding = Default::default(),
+            Self::AppliedWriteSkipped => service.hooks = Some(&ServiceMutant::OriginSkipsWrite),
+            Self::DuplicateForwardApplied => {
+                service.hooks = Some(&ServiceMutant::ForwardsUnnumbered);
+            }
+            Self::SyncNotForwarded => service.hooks = Some(&ServiceMutant::SyncIsLocal),
+            _ => {}
+        }
+    }
+
+    /// Changes an input before the replica receives it in `state`.
+    pub(crate) fn change_input(self, input: &mut Input, state: &State) {
+        match (self, input) {
+            (Self::SavesReportedEarly, Input::Saved(count)) => *count += 1,
+            (Self::StaleRejectionCounts, Input::Peer(_, PeerMsg::StreamRejected { stream }))
+            | (Self::StaleAcceptedCounts, Input::Peer(_, PeerMsg::Accepted { stream, .. })) => {
+                *stream = state.service().stream().unwrap_or(*stream);
+            }
+            (Self::TouchIgnored, Input::Peer(_, PeerMsg::Touch { sessions, .. })) => {
+                sessions.clear()
+            }
+            (_, Input::Client(_, ClientInput::Request { request, .. })) => match (self, request) {
+                (Self::ReconfigVersionIgnored, jute::Request::Reconfig(it)) => it.version = -1,
+                (Self::SuccessorIgnored, jute::Request::MoveLeader { to }) => *to = None,
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// Returns whether the replica gives this command.
+    pub(crate) fn keeps(self, output: &Output) -> bool {
+        !matches!(
+            (self, output),
+            (
+                Self::ZabTimersDropped,
+                Output::CancelTimer(Timer::Zab(zab::Timer::Abandon))
+            ) | (
+                Self::RetransmitTimerDropped,
+                Output::SetTimer(Timer::Retransmit, _)
+            ) | (Self::CloseNotSent, Output::Client(_, ClientOutput::Close))
+        )
+    }
+}
+
+impl MutantCase for Case {
+    fn configuration(&self) -> String {
+        format!("{NAME} {}", self.bounds)
+    }
+
+    fn invariant(&self) -> &'static str {
+        self.invariant
+    }
+
+    fn exploration(&self) -> Box<dyn Exploration> {
+        Model::new(self.bounds, Some(self.mutant), &[self.invariant]).into()
+    }
+
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
+        let within = |bounds| Box::new(Self { bounds, ..*self }) as _;
+        self.bounds.smaller().map(within).collect()
+    }
+}

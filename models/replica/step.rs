@@ -1,0 +1,348 @@
+//! One step of one server: the production replica with its disk and its timers.
+//!
+//! A step depends only on the server and the event, so the model computes and checks it once.
+
+use crate::Model;
+use crate::monitor::{self, Monitor, Transition};
+use crate::state::{Envelope, Event, Server, Timers, Violation, intern, key, leak};
+use search::intern::{Interned, Interner};
+use search::memo::Memo;
+use service::clock::Time;
+use service::leader::NO_CXID;
+use service::replica::{State, Timer};
+use service::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use stateright::actor::{Command, Id, Out};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use types::ServerId;
+use verification::invariants::is_durable;
+use verification::obsolete::Sender;
+use zab::{DiskState, DurableMark, Entry, History, Snapshot, Storage, Zab};
+use znode::{SessionId, Tree, Txn, TxnBody};
+
+/// The only reading of the clocks. The model counts session ticks and does not measure time.
+pub const NOW: Time = Time {
+    stamp_ms: 1000,
+    elapsed_ms: 0,
+};
+
+/// Returns the incarnation id of a server that has started `starts` times.
+///
+/// Real ids are random and unordered, so the model makes each id smaller than the previous one. The
+/// difference exceeds every counter that starts from an id.
+pub fn incarnation(starts: u8) -> u64 {
+    (1 << 20) - 100 * u64::from(starts)
+}
+
+/// A transaction with its zxid.
+pub type Transaction = Entry<Arc<Txn>>;
+
+/// A command of the replica to its runtime.
+#[derive(Debug, PartialEq)]
+pub enum Output {
+    Peer(ServerId, PeerMsg),
+    Client(Id, ClientOutput),
+    SetTimer(Timer, Range<Duration>),
+    CancelTimer(Timer),
+    Save(Storage<ZooKeeper>),
+}
+
+/// The result of one event at one server.
+pub struct Step {
+    pub before: Interned<Server>,
+    pub after: Interned<Server>,
+    /// The inputs that the step causes at other servers, or later at this one.
+    pub sent: Vec<Interned<Envelope>>,
+    pub effects: Effects,
+    pub violations: Vec<Violation>,
+}
+
+/// The effects of a step that the observer sees.
+#[derive(Default)]
+pub struct Effects {
+    pub to_clients: Vec<(Id, ClientOutput)>,
+    /// The transactions that the server has committed, except those that it got as a snapshot.
+    pub committed: Vec<Transaction>,
+    /// The sessions whose expiry the server has proposed.
+    pub expired: Vec<SessionId>,
+    /// Whether the server has sent a promise or an acknowledgement that was not durable.
+    pub sent_before_durable: bool,
+}
+
+/// The actor of one incarnation of a server.
+pub struct Actor {
+    /// The actor that runs, which may have a mutant injected.
+    pub replica: Replica,
+    /// The configuration that the scenario specifies.
+    pub config: Config,
+}
+
+/// The interned values and the cached steps.
+#[derive(Default)]
+pub struct Cache {
+    servers: Interner<Server>,
+    senders: Interner<Sender>,
+    envelopes: Interner<Envelope>,
+    actors: Memo<&'static Actor>,
+    steps: Memo<&'static Step>,
+    probes: Memo<&'static [Violation]>,
+}
+
+/// A step that is being computed.
+struct Run<'a> {
+    model: &'a Model,
+    server: Server,
+    sent: Vec<Interned<Envelope>>,
+    effects: Effects,
+    violations: Vec<Violation>,
+}
+
+impl Model {
+    pub(crate) fn envelope(&self, to: ServerId, event: Event) -> Interned<Envelope> {
+        intern(&self.steps.envelopes, Envelope { to, event })
+    }
+
+    pub(crate) fn input(&self, to: ServerId, input: Input) -> Interned<Envelope> {
+        self.envelope(to, Event::Input(input))
+    }
+
+    /// Returns the actor of the server `id` after it has started `starts` times.
+    pub(crate) fn actor(&self, id: ServerId, starts: u8) -> &'static Actor {
+        self.steps.actors.get((id.0.into(), starts.into()), || {
+            let (config, mut zab) = self.scenario().config(id, incarnation(starts));
+            let mut running = config.clone();
+            if let Some(mutant) = self.mutant {
+                mutant.configure(&mut running, &mut zab);
+            }
+            let replica = Replica::new(Zab::new(zab), running);
+            leak(Actor { replica, config })
+        })
+    }
+
+    /// Returns a server that has never run.
+    pub(crate) fn new_server(&self, id: ServerId) -> Interned<Server> {
+        let disk_state = match (self.scenario().members)(id) {
+            Some(_) => DiskState::New,
+            None => DiskState::Intact,
+        };
+        let disk = Storage {
+            disk_state,
+            ..Storage::default()
+        };
+        intern(&self.steps.servers, self.stopped(id, 0, disk))
+    }
+
+    /// Returns a server that is down and has `history` in place of its own.
+    pub(crate) fn with_history(
+        &self,
+        server: &Server,
+        history: History<ZooKeeper>,
+    ) -> Interned<Server> {
+        let disk = Storage {
+            history,
+            ..server.disk.clone()
+        };
+        let server = self.stopped(server.id, server.starts, disk);
+        intern(&self.steps.servers, server)
+    }
+
+    fn stopped(&self, id: ServerId, starts: u8, disk: Storage<ZooKeeper>) -> Server {
+        Server {
+            id,
+            starts,
+            sender: self.sender(id, &disk, None),
+            disk,
+            unsaved: Vec::new(),
+            state: None,
+            timers: Timers::default(),
+            monitor: Monitor::default(),
+        }
+    }
+
+    fn sender(
+        &self,
+        id: ServerId,
+        disk: &Storage<ZooKeeper>,
+        state: Option<&State>,
+    ) -> Interned<Sender> {
+        let sender = Sender {
+            id,
+            durable: DurableMark::from(disk),
+            follows: state.is_some_and(|state| state.zab().following().is_some()),
+        };
+        intern(&self.steps.senders, sender)
+    }
+
+    /// Returns the result of an event at a server.
+    pub(crate) fn step(
+        &self,
+        before: Interned<Server>,
+        envelope: Interned<Envelope>,
+    ) -> &'static Step {
+        let compute = || leak(self.compute(before, &envelope.event));
+        let numbers = [before.number(), envelope.number()];
+        self.steps.steps.get(key(numbers), compute)
+    }
+
+    fn compute(&self, before: Interned<Server>, event: &Event) -> Step {
+        let mut run = Run {
+            model: self,
+            server: before.get().clone(),
+            sent: Vec::new(),
+            effects: Effects::default(),
+            violations: Vec::new(),
+        };
+        match event {
+            Event::Crash => run.server = self.stopped(before.id, before.starts, run.server.disk),
+            Event::Start => run.start(),
+            Event::Input(_) if before.state.is_none() => {}
+            Event::Input(input) => run.handle(input),
+        }
+        run.finish(before)
+    }
+}
+
+impl Run<'_> {
+    fn actor(&self) -> &'static Actor {
+        self.model.actor(self.server.id, self.server.starts)
+    }
+
+    /// Starts the server as its runtime does, which also computes the tree at the end of the log.
+    fn start(&mut self) {
+        self.server.starts += 1;
+        self.server.disk.incarnation = self.actor().config.incarnation;
+        let storage = self.server.disk.clone();
+        let Snapshot { zxid, state } = storage.history.snapshot();
+        let mut tree: Tree = state.clone();
+        for entry in storage.history.after(*zxid) {
+            let _ = tree.apply(entry.zxid, &entry.txn);
+        }
+        let (zxid, state) = (storage.history.last_zxid(), tree);
+        self.handle(&Input::Start(Box::new(storage)));
+        self.handle(&Input::Clock(NOW));
+        if let Some(running) = &mut self.server.state {
+            running.set_recovered_state(Snapshot { zxid, state });
+        }
+    }
+
+    /// Passes one input to the replica, checks the transition and executes its commands.
+    fn handle(&mut self, input: &Input) {
+        let (actor, mutant, server) = (self.actor(), self.model.mutant, &mut self.server);
+        match input {
+            Input::Saved(count) => {
+                let count = server.unsaved.len().min(*count);
+                if let Some(save) = server.unsaved.drain(..count).next_back() {
+                    server.disk = save;
+                }
+            }
+            Input::Timeout(timer) => server.timers.put(*timer, false),
+            _ => {}
+        }
+        let (before, mut received) = (server.state.clone(), input.clone());
+        if let (Some(mutant), Some(state)) = (mutant, &before) {
+            mutant.change_input(&mut received, state);
+        }
+        let mut outputs = run(&actor.replica, &mut server.state, received);
+        outputs.retain(|output| mutant.is_none_or(|mutant| mutant.keeps(output)));
+        let after = server.state.as_ref().expect("the server is running");
+        let transition = Transition::new(actor, input, before.as_ref(), after, &outputs);
+        self.violations.extend(server.monitor.check(&transition));
+        self.effects.committed.extend(transition.committed());
+        for Entry { txn, .. } in transition.proposals() {
+            if txn.cxid == NO_CXID && matches!(txn.body, TxnBody::CloseSession { .. }) {
+                self.effects.expired.push(txn.session);
+            }
+        }
+        for output in outputs {
+            self.execute(output);
+        }
+    }
+
+    fn execute(&mut self, output: Output) {
+        let (model, server) = (self.model, &mut self.server);
+        match output {
+            Output::Peer(to, message) => {
+                if let PeerMsg::Zab(message) = &message {
+                    self.effects.sent_before_durable |= !is_durable(&server.disk, message);
+                }
+                if (1..=model.scenario().servers).contains(&to.0) {
+                    let input = Input::Peer(server.id, message);
+                    self.sent.push(model.input(to, input));
+                }
+            }
+            Output::Client(id, output) => self.effects.to_clients.push((id, output)),
+            Output::SetTimer(timer @ Timer::Zab(zab::Timer::Abandon), _) => {
+                self.sent
+                    .push(model.input(server.id, Input::Timeout(timer)));
+            }
+            Output::SetTimer(timer, _) => server.timers.put(timer, true),
+            Output::CancelTimer(timer) => server.timers.put(timer, false),
+            Output::Save(storage) => server.unsaved.push(storage),
+        }
+    }
+
+    /// Handles the inputs that follow at once in this scenario, and interns the result.
+    fn finish(mut self, before: Interned<Server>) -> Step {
+        let (model, scenario) = (self.model, self.model.scenario());
+        while !scenario.pending_saves && !self.server.unsaved.is_empty() {
+            self.handle(&Input::Saved(self.server.unsaved.len()));
+        }
+        if !scenario.batches && self.server.timers.accept {
+            self.handle(&Input::Timeout(Timer::Accept));
+        }
+        let (actor, mut server) = (self.actor(), self.server);
+        // With an empty outbox the timer has no effect, and the next write must set it again.
+        let state = server.state.as_ref();
+        server.timers.retransmit &= state.is_some_and(|state| state.service().unaccepted() > 0);
+        server.sender = model.sender(server.id, &server.disk, state);
+        let after = intern(&model.steps.servers, server);
+        let probe = || &*monitor::probe(actor, after.get()).leak();
+        let probed = model.steps.probes.get(key([after.number()]), probe);
+        self.violations.extend_from_slice(probed);
+        self.violations.retain(|found| model.checks(found.id));
+        Step {
+            before,
+            after,
+            sent: self.sent,
+            effects: self.effects,
+            violations: self.violations,
+        }
+    }
+}
+
+impl Step {
+    /// Returns whether the observer need not see this step.
+    pub fn is_invisible(&self) -> bool {
+        let effects = &self.effects;
+        self.before == self.after && effects.to_clients.is_empty() && !effects.sent_before_durable
+    }
+}
+
+impl Timers {
+    fn put(&mut self, timer: Timer, is_set: bool) {
+        match timer {
+            Timer::Session => self.session = is_set,
+            Timer::Retransmit => self.retransmit = is_set,
+            Timer::Accept => self.accept = is_set,
+            Timer::Zab(_) => {}
+        }
+    }
+}
+
+/// Passes an input to a replica and returns its commands, except those that are only logged.
+pub fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Output> {
+    let mut out = Out::new();
+    input.run(replica, state, &mut out);
+    let convert = |command| match command {
+        Command::Send(to, Msg::Peer(message)) => {
+            Some(Output::Peer(ServerId::from_actor(to)?, message))
+        }
+        Command::Send(to, Msg::ToClient(output)) => Some(Output::Client(to, output)),
+        Command::SetTimer(timer, range) => Some(Output::SetTimer(timer, range)),
+        Command::CancelTimer(timer) => Some(Output::CancelTimer(timer)),
+        Command::Save(storage) => Some(Output::Save(storage)),
+        Command::Send(..) | Command::ChooseRandom(..) => None,
+    };
+    out.into_iter().filter_map(convert).collect()
+}
