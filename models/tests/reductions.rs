@@ -330,7 +330,7 @@ fn por_hides_no_mutant_or_bug() {
         passed += path.steps.len() + 1 - outcome.discoveries[0].depth;
         compared += 1;
     }
-    assert!(compared == 49 && passed > 0, "{compared} {passed}");
+    assert!(compared == 50 && passed > 0, "{compared} {passed}");
 }
 
 #[test]
@@ -362,7 +362,7 @@ fn reductions_preserve_counterexample_lengths() {
     println!("{compared} of {} were compared", cases.len());
     assert_eq!(
         (compared, cases.len()),
-        (61, 81),
+        (77, 100),
         "the others have too many states"
     );
 }

@@ -36,11 +36,12 @@ const UNBOUNDED_STATES: &str = "30000";
 
 /// The arguments of each run, longest run first. Each run uses one thread, because concurrent
 /// threads would lose counts.
-const RUNS: [&[&str]; 16] = [
+const RUNS: [&[&str]; 17] = [
     &["run", "zab"],
     &["run", "unbounded"],
     &["live", "zab"],
     &["run", "ensemble"],
+    &["run", "reconfig"],
     &["run", "election"],
     &["run", "replaced"],
     &["run", "joining"],
