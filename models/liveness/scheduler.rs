@@ -440,9 +440,9 @@ impl Scheduler<'_> {
     /// Returns whether server `id` cannot join the established `leader` before the next epoch.
     ///
     /// The server has missed its removal, and has promised a later epoch that never started. It
-    /// keeps that promise because it considers itself a voter, and the leader does not step down for
-    /// a non-voter. This is a known limit (`spec/9-reconfiguration.md`), so the scheduler stops such
-    /// a server, as an operator would.
+    /// keeps that promise because it considers itself a voter, and the leader does not step down
+    /// for a non-voter. This is a known limit (`spec/9-reconfiguration.md`), so the scheduler stops
+    /// such a server, as an operator would.
     fn is_stranded(&self, id: ServerId, process: &Process, leader: &State<Writes>) -> bool {
         let (zab, disk) = (&self.model.zab, &process.disk);
         Some(disk.accepted_epoch) > leader.epoch()

@@ -2,8 +2,8 @@
 //!
 //! With single messages as steps, a reconfiguration among four or five servers has too many states.
 //! Mistakes about quorums do not depend on the order of messages, but on which servers take part in
-//! each phase. This model therefore tries every set of participants, and only one order of messages.
-//! A message is delivered within the action that sends it, or it is lost.
+//! each phase. This model therefore tries every set of participants, and only one order of
+//! messages. A message is delivered within the action that sends it, or it is lost.
 //!
 //! Every action is a sequence of steps of the model `zab`, so every counterexample is a real run.
 //! The converse is false: this is a restriction of the runs, and not a reduction.
@@ -91,7 +91,7 @@ impl Environment {
         }
         phase.world.state(leader)?.leading()?.epoch()?;
 
-        // The oldest history arrives first, so that a leader that decides too early misses the most.
+        // The oldest history arrives first, so that a leader that decides early misses the most.
         let proposals = phase.take(Action::Heartbeat(leader));
         let mut reports = phase.deliver(proposals);
         reports.sort_by_key(|report| (world.state(report.src).map(|it| it.summary()), report.src));

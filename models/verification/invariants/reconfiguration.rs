@@ -160,7 +160,7 @@ pub fn epoch_started_while_joint<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     all.any(|(_, state, it)| memberships_at(e.zab, state.storage(), it.initial).len() > 1)
 }
 
-/// Returns whether `message` is an Ack of an earlier epoch than `sender` has promised on its `disk`,
+/// Returns whether `message` is an Ack of an earlier epoch than `sender` has promised on `disk`,
 /// for a history in which the sender votes. The checker evaluates this at the moment of sending.
 pub fn breaks_promise<P: Recorded>(
     zab: &Zab<P>,
