@@ -228,7 +228,8 @@ impl<'a> Receiver<'a> {
         let session = self.client.session;
         if !self.history.is_over(session) {
             let how = format!(
-                "is informed that its session {session} has ended, but no committed transaction ends it"
+                "is informed that its session {session} has ended, but no committed transaction \
+                 ends it"
             );
             self.violate("ephemerals_have_session", how);
         }
@@ -310,7 +311,8 @@ impl<'a> Receiver<'a> {
             if let Some(CommittedTxn { zxid, .. }) = self.txn_of(number) {
                 let xid = xid(number);
                 let how = format!(
-                    "is informed that its request {xid} had no effect, but it is committed as {zxid}"
+                    "is informed that its request {xid} had no effect, but it is committed as \
+                     {zxid}"
                 );
                 self.violate("writes_linearizable", how);
             }
@@ -455,7 +457,8 @@ impl<'a> Receiver<'a> {
             };
             let (changed, what, until) = (&change.path, describe_change(change.kind), until.0);
             let how = format!(
-                "watches {path}, but sees zxid {until} without the event that {changed} {what} at {zxid}"
+                "watches {path}, but sees zxid {until} without the event that {changed} {what} \
+                 at {zxid}"
             );
             return self.violate(invariant, how);
         }
@@ -562,7 +565,8 @@ impl<'a> Receiver<'a> {
             };
             let (path, kind) = (watch.path, describe_change(kind));
             let how = format!(
-                "has seen {seen} and restores its watches at {zxid}, but gets {what} that {path} {kind}"
+                "has seen {seen} and restores its watches at {zxid}, but gets {what} that \
+                 {path} {kind}"
             );
             self.violate(invariant, how);
         }

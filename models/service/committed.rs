@@ -79,7 +79,10 @@ impl CommittedHistory {
         let deletion = deletes_unused(entry).map(|path| {
             was_unused(&tree, path, txn.time).map_err(|why| {
                 let epoch = zxid.epoch();
-                format!("the leader of epoch {epoch} has deleted {path} in transaction {zxid}, though {why}")
+                format!(
+                    "the leader of epoch {epoch} has deleted {path} in transaction {zxid}, \
+                         though {why}"
+                )
             })
         });
         let _ = tree.apply(zxid, txn); // The specification determines the result and the events.

@@ -1,8 +1,8 @@
 //! Session ticks, and the checks that a session expires neither early nor late.
 //!
-//! The servers tick in turn, so their clocks run at the same rate but out of phase. Time passes only
-//! while a leader is established and no request is in progress. A Touch message arrives before the
-//! next tick of its sender, unless it is lost.
+//! The servers tick in turn, so their clocks run at the same rate but out of phase. Time passes
+//! only while a leader is established and no request is in progress. A Touch message arrives before
+//! the next tick of its sender, unless it is lost.
 //!
 //! A ghost timer counts the ticks of a client's server since the client's last request. If it never
 //! exceeds the timeout, the client is active and its session must not expire.
@@ -118,15 +118,19 @@ impl Model {
             // The repetition of a lost Touch arrives one tick later.
             let margin = i32::from(world.scenario.ticks == Some(Ticks::Lossy));
             timer.has_lapsed |= timer.idle > timeout - margin;
-            let has_expired = self.record_expiry(world, timer.client) || limits(world, timer, session).is_none();
+            let has_expired =
+                self.record_expiry(world, timer.client) || limits(world, timer, session).is_none();
             let (invariant, what) = match timer.idle {
                 _ if has_expired && !timer.has_lapsed => ("active_session_survives", "expires"),
-                idle if !has_expired && idle >= timeout + delay => ("idle_session_expires", "is still open"),
+                idle if !has_expired && idle >= timeout + delay => {
+                    ("idle_session_expires", "is still open")
+                }
                 _ => return !has_expired,
             };
             let (client, Timer { idle, server, .. }) = (name(timer.client), *timer);
             let how = format!(
-                "the session of {client} has a timeout of {timeout} ticks, and {what} {idle} ticks after its last request to server {server}"
+                "the session of {client} has a timeout of {timeout} ticks, and {what} {idle} ticks \
+                 after its last request to server {server}"
             );
             self.violate(world, invariant, how);
             false

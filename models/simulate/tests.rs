@@ -97,9 +97,9 @@ const FOUND: &[(&str, &str, &str)] = &[
     ("zab", "zk4643", "initial_history"),
     ("ensemble", "serve_before_quorum", "committed_survives"),
     ("election", "zxid_only", "highest_vote_wins"),
-    ("service", "partial_multi", "multi_atomic"),
-    ("service", "persistent_fires_once", "persistent_watch_kept"),
-    ("service", "forwards_unnumbered", "requests_in_order"),
+    ("service", "read_overtakes_write", "requests_in_order"),
+    ("service", "origin_skips_write", "requests_complete"),
+    ("service", "watch_kept", "no_session_leaks"),
 ];
 
 /// The maximum number of runs needed to catch each of them.

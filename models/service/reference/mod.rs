@@ -1,4 +1,4 @@
-//! A sequential specification of ZooKeeper: the result of each request, and its changes to the tree.
+//! A sequential specification of ZooKeeper: the result and the effect of each request.
 //!
 //! It shares only the types of requests and responses with the production code, so that it cannot
 //! share its bugs. This file specifies the writes. [`reads`] specifies the reads and the watches.
@@ -549,7 +549,7 @@ fn lifetime(settings: Settings, mode: CreateMode) -> Result<(Lifetime, bool), Er
     Ok((lifetime, is_sequential))
 }
 
-/// Validates the ACL of a request, removes duplicates, and replaces `auth` by the caller's identity.
+/// Validates the ACL of a request, removes duplicates, and resolves the scheme `auth`.
 fn resolve(caller: Caller, acl: &[Acl]) -> Result<Vec<Acl>, ErrorCode> {
     let mut resolved = Vec::new();
     for mut entry in acl.iter().cloned() {

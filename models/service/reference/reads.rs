@@ -155,7 +155,7 @@ impl ReferenceTree {
         Ok(
             match (watch.kind, self.access(caller, &watch.path, Perms::READ)) {
                 // As in ZooKeeper, a persistent watch misses all changes while its client is
-                // disconnected, and an exists watch misses a znode that is created and deleted again.
+                // disconnected, and an exists watch misses a creation followed by a deletion.
                 (Persistent | Recursive, _) | (Exist, Err(ErrorCode::NoNode)) => None,
                 (_, Err(ErrorCode::NoNode)) => Some(EventType::Deleted),
                 (_, Err(error)) => return Err(error),

@@ -78,7 +78,11 @@ pub fn arguments() -> Vec<Scenario> {
     ];
     all.extend(product!(
         mode in modes,
-        create in [Create("/a/n", mode), multi(&[Set("/a", -1), Create("/a/n", mode)]), create_missing("/a/n", mode)],
+        create in [
+            Create("/a/n", mode),
+            multi(&[Set("/a", -1), Create("/a/n", mode)]),
+            create_missing("/a/n", mode),
+        ],
         sessions in SESSIONS,
         feature in [None, Some(Feature::Ttl)]
         => Scenario { sessions, feature, ..alone(&[create, Close]) }
@@ -298,7 +302,10 @@ pub fn options() -> Vec<Scenario> {
         (sessions, feature) in options,
         first in [Set("/a/b", 0), Create("/a/n", EPHEMERAL)],
         &second in &requests
-        => Scenario { sessions, feature, ..of([sending(client(2, 3), &[first, second, Delete("/a/b", -1)])]) }
+        => {
+            let script = sending(client(2, 3), &[first, second, Delete("/a/b", -1)]);
+            Scenario { sessions, feature, ..of([script]) }
+        }
     )
 }
 
@@ -417,7 +424,8 @@ pub fn neighbors() -> Vec<Scenario> {
         Permit("/a", Restricted),
     ];
     product!(&one in watches, &two in watches, ending in endings, is_swapped in [false, true] => {
-        let mut scripts = [sending(client(1, 1), &[one, ending]), sending(privileged(1, 1), &[two, change])];
+        let first = sending(client(1, 1), &[one, ending]);
+        let mut scripts = [first, sending(privileged(1, 1), &[two, change])];
         scripts.rotate_left(usize::from(is_swapped));
         of(scripts)
     })
@@ -471,7 +479,10 @@ pub fn renewals() -> Vec<Scenario> {
         timeouts_ms in [[3, 3], [1, 9], [4, 3]],
         server in [1, 2],
         sessions in [Sessions::Global, Sessions::Local]
-        => Scenario { sessions, ticks: Some(Ticks::Reliable), ..of([Script { timeouts_ms, ..client(server, 1) }]) }
+        => {
+            let script = Script { timeouts_ms, ..client(server, 1) };
+            Scenario { sessions, ticks: Some(Ticks::Reliable), ..of([script]) }
+        }
     )
 }
 

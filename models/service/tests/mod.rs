@@ -102,7 +102,7 @@ fn service_state_counts_are_as_recorded() {
     let recorded = [
         (of("moves"), 13, 10),
         (of("streams"), 204, 12),
-        (of("watches"), 178, 13),
+        (of("watches"), 183, 13),
         (of("ephemerals").with(0, 0, 0, 1), 2_463, 17),
     ];
     for (bounds, distinct, depth) in recorded {
