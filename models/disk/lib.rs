@@ -36,7 +36,7 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Empty, 1, 0, 2).disk_error(),
     Bounds::new(Start::Empty, 1, 3, 1).damage(Damages::Loss),
     Bounds::new(Start::Wiped, 2, 2, 1).damage(Damages::Loss),
-    Bounds::new(Start::Member, 1, 1, 1).damage(Damages::All),
+    Bounds::new(Start::Member, 1, 2, 1).damage(Damages::All),
     Bounds::new(Start::Member, 2, 2, 2),
     Bounds::new(Start::Member, 1, 1, 2).disk_error(),
     Bounds::new(Start::Member, 2, 2, 1)
@@ -54,7 +54,8 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Zookeeper, 2, 1, 2),
     Bounds::new(Start::Zookeeper, 1, 1, 1).damage(Damages::All),
     Bounds::new(Start::Standalone, 1, 1, 2),
-    Bounds::new(Start::Returned, 1, 1, 2),
+    Bounds::new(Start::Returned, 1, 2, 2),
+    Bounds::new(Start::Returned, 1, 1, 1).damage(Damages::All),
     Bounds::new(Start::Returned, 2, 0, 2).damage(Damages::All),
 ];
 
