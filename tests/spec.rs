@@ -343,6 +343,9 @@ fn spec_lists_the_models_that_check_each_invariant() {
     for spec in source.split("    Spec {\n").skip(1) {
         let setting = format!("const {}: Setting", between(spec, "setting: ", ","));
         let model = quoted(between(&source, &setting, ","), '"')[0].to_owned();
+        if model != "election" {
+            in_code.insert(("refinement".to_owned(), model.clone()));
+        }
         let lists = between(spec, "invariants: &[", "]")
             .split(',')
             .map(str::trim);

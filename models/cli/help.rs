@@ -135,6 +135,14 @@ Examples:
 
 The lemmas and their limits are described in spec/14-induction.md.";
 
+pub const PROVE: &str = "\
+Examples:
+  check prove                                 use each installed solver
+  check prove --solver z3 --no-vacuity        only discharge the obligations with Z3
+  check prove --without commit.acknowledged   show why the proof needs a guard
+
+The specification, the theorems and their limits are described in spec/16-proof.md.";
+
 pub const EXPLORE: &str = "\
 Examples:
   check explore zab                        serve the explorer at http://localhost:3000

@@ -15,6 +15,7 @@ mod induct;
 mod limits;
 mod live;
 mod mutants;
+mod prove;
 mod reopen;
 mod report;
 mod run;
@@ -150,6 +151,9 @@ enum Command {
         #[command(flatten, next_help_heading = "Limits")]
         limits: BasicLimits,
     },
+    /// Prove with an SMT solver that abstract Zab is safe for any number of servers
+    #[command(after_help = help::PROVE)]
+    Prove(prove::Options),
     /// Run random walks with more faults and writes than an exhaustive search can cover
     #[command(after_help = help::SIMULATE)]
     Simulate {
@@ -253,6 +257,7 @@ impl Cli {
             Command::Bugs(bugs) => bugs.run(),
             Command::Live { options, limits } => live::run(&options, limits.get()),
             Command::Induct { options, limits } => induct::run(&options, limits.get()),
+            Command::Prove(options) => prove::run(&options),
             Command::Simulate {
                 options,
                 files,

@@ -10,6 +10,7 @@ use indexmap::IndexSet;
 use std::collections::HashMap;
 use std::sync::Arc;
 use verification::prelude::*;
+use verification::refinement::{self, Unrefined};
 use verification::runtime::{
     self,
     Input::{Deliver, Local, Timeout},
@@ -35,6 +36,7 @@ pub struct Step {
     pub leaves_behind: bool,
     /// Whether the server sent a message that depends on data that is not durable yet.
     pub sends_too_early: bool,
+    pub unrefined: Unrefined,
 }
 
 impl StepCache {
@@ -103,6 +105,7 @@ impl StepCache {
             sent,
             leaves_behind: step.left_behind,
             sends_too_early,
+            unrefined: step.unrefined,
         })
     }
 
@@ -140,10 +143,19 @@ impl StepCache {
             Input::Saved => {
                 let mut process = server.process.clone();
                 let save = process.unsaved.remove(0);
+                let state = Some(server.state());
+                let found = refinement::check_flush(mutant, id, state, &server.disk, &save);
                 process.persist(mutant, save);
-                handle(&process, &[Local(Msg::Saved(1))])
+                Some(handle(&process, &[Local(Msg::Saved(1))])?.preceded_by(found))
             }
-            Input::Crash(left) => runtime.start(&server.disk_after(mutant, left)),
+            Input::Crash(left) => {
+                let disk = server.disk_after(mutant, left);
+                Some(
+                    runtime
+                        .start(&disk)?
+                        .preceded_by(server.check_crash(id, left, &disk)),
+                )
+            }
         }
     }
 }

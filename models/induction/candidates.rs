@@ -105,6 +105,9 @@ impl StepCheck<'_> {
         if self.step.sends_too_early {
             self.found(cache, "durable_before_sent", None);
         }
+        if let Some(violation) = &self.step.unrefined.0 {
+            self.found(cache, verification::refinement::ID, Some(violation));
+        }
         let next = (self.step.after != self.number).then(|| self.next_ghost(cache));
         let Some(next) = next.filter(|next| *next != self.before.facts.ghost) else {
             return self.check_outcome(cache, &self.before.facts, Some(self.before));

@@ -46,6 +46,7 @@ pub fn runtime(zab: &Zab<Writes>, id: ServerId, pending_saves: bool) -> Runtime<
         zab,
         id,
         pending_saves,
+        checks_refinement: true,
         on_handled: &|_, _, _| {},
     }
 }

@@ -618,6 +618,7 @@ impl<'a> RoundRunner<'a> {
             zab: &model.zab,
             id,
             pending_saves: true,
+            checks_refinement: false,
             on_handled: &|_, _, _| {},
         };
         let handle = |input| {

@@ -7,6 +7,8 @@
 //! Spec: `spec/invariants.toml`.
 
 pub mod cases;
+#[cfg(test)]
+mod refinement;
 pub mod unbounded;
 
 use crate::bugs;
@@ -243,6 +245,9 @@ pub const ALL: &[Case] = &[
     case("current_without_accepted", Mutant::CurrentWithoutAccepted)
         .within("zab", Bounds::new(3, 0, 0, 0))
         .violates("epochs_ordered"),
+    case("current_without_accepted", Mutant::CurrentWithoutAccepted)
+        .within("zab", Bounds::new(3, 0, 0, 0))
+        .violates("refinement"),
     case("disk_error_ignored", Mutant::DiskErrorIgnored)
         .within("zab", Bounds::new(3, 1, 0, 0).with(DISK_ERROR))
         .violates("committed_survives"),

@@ -219,6 +219,7 @@ impl Run {
             }
         }
         let observer = &mut self.observer;
+        observer.on_refinement_checked(number, &server.unrefined);
         let state = server.state.as_ref().map(|state| state.zab());
         let mut is_new = observer.on_step(number, id, state, &server.disk, &of_zab);
         if is_last {
@@ -289,6 +290,7 @@ impl Run {
             wrapped("", 0, &extent),
         );
         let of_journals = self.servers.values().flat_map(|s| &s.journal.notes);
+        text.extend(window.record.unrefined.0.as_deref().map(note));
         text.extend(of_journals.map(|text| note(text)));
         for ((from, to), count) in &self.unsent {
             let why = if self.servers.contains_key(from) {

@@ -12,6 +12,7 @@ use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use verification::invariants::{self, Ensemble, Invariant, Server};
 use verification::prelude::*;
+use verification::refinement::Unrefined;
 use zab::{DurableMark, Message, Payload, State, Storage, Zab};
 
 /// The invariants are evaluated in every relevant state while each abridged history has fewer than
@@ -128,6 +129,14 @@ impl Observer {
     pub fn lose(&mut self, server: ServerId) {
         if self.servers.contains_key(&server) && self.lost.insert(server) {
             self.skip_quorum_invariants();
+        }
+    }
+
+    /// Records the result of the refinement check for step `number`.
+    pub fn on_refinement_checked(&mut self, number: u64, result: &Unrefined) {
+        if result.0.is_some() && self.window.record.unrefined.0.is_none() {
+            self.window.record.unrefined.add(result);
+            self.evaluate(number);
         }
     }
 

@@ -11,6 +11,7 @@ use service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Out};
 use std::path::Path;
 use types::ServerId;
+use verification::refinement::{Monitor, Unrefined};
 use zab::Storage;
 
 /// A server that is being replayed.
@@ -31,6 +32,9 @@ pub struct Server {
     pub starts: u64,
     /// A description of the first restart that lost durable data, if any.
     pub lost: Option<String>,
+    /// The result of the refinement check for the last step.
+    pub unrefined: Unrefined,
+    monitor: Monitor<ZooKeeper>,
     scratch: Vec<u8>,
 }
 
@@ -60,6 +64,8 @@ impl Server {
         Ok(Self {
             replica: journal.header.replica(),
             disk: (**storage).clone(),
+            unrefined: Unrefined::default(),
+            monitor: Monitor::new(journal.header.server(), (**storage).clone()),
             journal,
             next,
             message_id: None,
@@ -88,7 +94,7 @@ impl Server {
             }
             _ => {}
         }
-        let mut out = Out::new();
+        let (mut out, received) = (Out::new(), record.input.protocol_message());
         record.input.run(&self.replica, &mut self.state, &mut out);
         let digests = record.before.after_actions(&out, &mut self.scratch);
         if digests != record.after {
@@ -104,6 +110,14 @@ impl Server {
             if let Command::Save(storage) = command {
                 self.pending.push(storage.clone());
             }
+        }
+        if let Some(state) = &self.state {
+            let (saves, sent) = Replica::protocol_outputs(&out);
+            let received = received.as_ref().map(|(from, message)| (*from, message));
+            let verdict =
+                self.monitor
+                    .check(self.replica.zab(), received, state.zab(), &saves, &sent);
+            self.unrefined = verdict.into();
         }
         self.next = self.journal.next()?;
         self.message_id = match self.next.as_ref().map(|next| &next.input) {
@@ -123,6 +137,7 @@ impl Server {
         self.starts += 1;
         self.disk = found.clone();
         self.pending.clear();
+        self.monitor = Monitor::new(self.id(), found.clone());
         self.replica = self.journal.header.replica();
         self.state = None;
     }

@@ -55,10 +55,13 @@ fn batches_add_up_to_the_whole() {
 
 fn protocol(model: &str, mutant: Mutant) -> ZabSwarm {
     let spec = catalogue::find(model).expect("a model of the catalogue");
+    // The refinement check would end the run of a mutant before its consequences show.
+    let mut invariants = spec.invariants();
+    invariants.retain(|id| *id != verification::refinement::ID);
     ZabSwarm {
         spec,
         mutant,
-        invariants: spec.invariants(),
+        invariants,
     }
 }
 
@@ -108,7 +111,7 @@ const MAX_RUNS: u64 = 150;
 #[test]
 fn mutants_are_caught_within_a_few_runs() {
     for (model, mutant, invariant) in FOUND {
-        let simulation = find(model, Some(mutant), None).expect("a mutant of the model");
+        let simulation = find(model, Some(mutant), Some(invariant)).expect("a mutant of the model");
         let stats = simulation.batch(1..1 + MAX_RUNS, 1000, &|| false);
         let seed = stats
             .failed_seed

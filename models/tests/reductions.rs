@@ -309,6 +309,7 @@ fn por_hides_no_mutant_or_bug() {
     for case in cases {
         let name = case.name;
         let mut ids = spec.invariants();
+        ids.retain(|id| *id != verification::refinement::ID);
         ids.push(case.invariant);
         ids.sort_unstable();
         ids.dedup();
@@ -330,7 +331,7 @@ fn por_hides_no_mutant_or_bug() {
         passed += path.steps.len() + 1 - outcome.discoveries[0].depth;
         compared += 1;
     }
-    assert!(compared == 50 && passed > 0, "{compared} {passed}");
+    assert!(compared == 51 && passed > 0, "{compared} {passed}");
 }
 
 #[test]
@@ -362,7 +363,7 @@ fn reductions_preserve_counterexample_lengths() {
     println!("{compared} of {} were compared", cases.len());
     assert_eq!(
         (compared, cases.len()),
-        (77, 100),
+        (78, 101),
         "the others have too many states"
     );
 }

@@ -576,6 +576,13 @@ fn leader_established<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     !e.record.leaders.is_empty()
 }
 
+/// Invariant: every step is a sequence of actions of the abstract specification; see
+/// [`crate::refinement`].
+fn refinement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    let violation = e.record.unrefined.0.as_deref();
+    violation.map_or(Ok(()), |text| Err(Violation(text.to_owned())))
+}
+
 /// The invariants that state one rule of the protocol each. A wrong rule violates them long before
 /// it loses a transaction. They assume intact disks, whole histories and the record of the bounded
 /// models.
@@ -627,6 +634,7 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         initial_history of Server / history_adopted of Server,
         epochs_ordered of Pair / epoch_promised of Pair,
         durable_before_sent of Record / leader_established of Record,
+        refinement of Record / leader_established of Record,
         initial_history_integrity of Server / nonempty_epoch_replaced of Server,
         history_consistency of Pair / leader_is_ahead of Pair,
         leader_completeness of Server / leader_after_delivery of Server,

@@ -9,6 +9,7 @@ pub mod invariants;
 mod mutants;
 pub mod obsolete;
 mod process;
+pub mod refinement;
 pub mod renumber;
 pub mod runtime;
 pub mod symmetry;

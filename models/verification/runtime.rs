@@ -4,6 +4,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use crate::refinement::{self, Unrefined};
 use crate::{Envelope, Mutated, Process, Writes, invariants};
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Id};
@@ -60,6 +61,8 @@ pub struct Step {
     /// Whether a leader failed to send a learner all the proposals that it needs. Only
     /// [`Self::check_omissions`] sets this.
     pub left_behind: bool,
+    /// The first part of the step that the abstract specification does not allow.
+    pub unrefined: Unrefined,
     /// The transaction that the server committed while it ran standalone.
     pub alone: Option<Entry<u8>>,
 }
@@ -75,8 +78,16 @@ impl Step {
             sent_before_durable: false,
             broke_promise: false,
             left_behind: false,
+            unrefined: Unrefined::default(),
             alone: None,
         }
+    }
+
+    /// Adds the result of the refinement check for the change of the disk that precedes the step.
+    pub fn preceded_by(mut self, mut earlier: Unrefined) -> Self {
+        earlier.add(&self.unrefined);
+        self.unrefined = earlier;
+        self
     }
 
     /// Sets [`Self::left_behind`] for a step that started in the state `before`.
@@ -95,6 +106,8 @@ pub struct Runtime<'a> {
     pub id: ServerId,
     /// Whether a save becomes durable in a later step, and not in the step that requests it.
     pub pending_saves: bool,
+    /// Whether to set [`Step::unrefined`].
+    pub checks_refinement: bool,
     /// A callback for each input. It receives the input, the state before its handler ran, and
     /// whether the handler changed the state, sent a message or requested a save.
     pub on_handled: &'a dyn Fn(&Input<'_>, &State<Writes>, bool),
@@ -111,8 +124,12 @@ impl Runtime<'_> {
         let state = self
             .zab
             .on_start(Id::from(self.id), &Some(disk.clone()), &mut out);
-        let process = Process::down(disk.clone());
-        Some(self.execute(process, Cow::Owned(state), out))
+        let mut step = Step::of(Process::down(disk.clone()));
+        if self.checks_refinement {
+            let server = (self.zab, self.id, disk);
+            step.unrefined = refinement::check_handler(server, (None, &state), None, (&out, 0));
+        }
+        Some(self.execute(step, Cow::Owned(state), out))
     }
 
     /// Runs the handlers for `inputs` as one step. Returns the step and whether it changed the
@@ -120,21 +137,22 @@ impl Runtime<'_> {
     /// timers. Returns `None` if the server is down.
     pub fn handle(&self, process: &Process, inputs: &[Input<'_>]) -> Option<(Step, bool)> {
         let (mut state, mut out) = (Cow::Borrowed(process.state.as_ref()?), Out::new());
-        let mut has_effect = false;
-        for input in inputs {
-            has_effect |= self.run(input, &mut state, &mut out);
-        }
-        let process = Process {
+        let mut step = Step::of(Process {
             unsaved: process.unsaved.clone(),
             ..Process::down(process.disk.clone())
-        };
-        Some((self.execute(process, state, out), has_effect))
+        });
+        let mut has_effect = false;
+        for input in inputs {
+            has_effect |= self.run(input, &mut step, &mut state, &mut out);
+        }
+        Some((self.execute(step, state, out), has_effect))
     }
 
     /// Runs one handler, and returns whether it had an effect other than on timers.
     fn run(
         &self,
         input: &Input<'_>,
+        step: &mut Step,
         state: &mut Cow<'_, State<Writes>>,
         out: &mut Out<Writes>,
     ) -> bool {
@@ -147,21 +165,31 @@ impl Runtime<'_> {
                 command => matches!(command, Command::Send(..) | Command::Save(_)),
             });
         (self.on_handled)(input, state, has_effect);
+        if self.checks_refinement && has_effect {
+            let received = match input {
+                Input::Deliver(envelope) => Some((envelope.src, &envelope.message)),
+                Input::Local(_) | Input::Timeout(_) => None,
+            };
+            let server = (self.zab, self.id, &step.process.disk);
+            let states = (Some(&**state), &*after);
+            let found = refinement::check_handler(server, states, received, (out, earlier));
+            step.unrefined.add(&found);
+        }
         if let Cow::Owned(after) = after {
             *state = Cow::Owned(after);
         }
         has_effect
     }
 
-    /// Executes the commands of an actor that is now in `state`, on the disk of `process`. Sends
+    /// Executes the commands of an actor that is now in `state`, on the disk of `step`. Sends
     /// and saves take effect, and timer commands are recorded.
     fn execute(
         &self,
-        process: Process,
+        mut step: Step,
         mut state: Cow<'_, State<Writes>>,
         mut out: Out<Writes>,
     ) -> Step {
-        let (src, mut step) = (self.id, Step::of(process));
+        let (src, mutant) = (self.id, self.zab.mutant());
         loop {
             let mut durable = 0;
             for command in std::mem::take(&mut out) {
@@ -181,7 +209,13 @@ impl Runtime<'_> {
                     Command::Send(..) => unreachable!("the actor sends only peer messages"),
                     Command::Save(save) if self.pending_saves => step.process.unsaved.push(save),
                     Command::Save(save) => {
-                        step.process.persist(self.zab.mutant(), save);
+                        if self.checks_refinement {
+                            let disk = &step.process.disk;
+                            let found =
+                                refinement::check_flush(mutant, src, Some(&state), disk, &save);
+                            step.unrefined.add(&found);
+                        }
+                        step.process.persist(mutant, save);
                         durable += 1;
                     }
                     Command::SetTimer(timer, range) => step.timers.push((timer, Some(range.start))),
@@ -194,7 +228,7 @@ impl Runtime<'_> {
                 return step;
             }
             let saved = Input::Local(Msg::Saved(durable));
-            self.run(&saved, &mut state, &mut out);
+            self.run(&saved, &mut step, &mut state, &mut out);
         }
     }
 }

@@ -457,7 +457,10 @@ pub fn find(name: &str) -> Option<&'static Spec> {
 impl Spec {
     /// Returns the ids of the invariants that the model checks.
     pub fn invariants(&self) -> Vec<&'static str> {
-        self.invariants.concat()
+        let mut ids = self.invariants.concat();
+        // An election alone takes no action of the abstract specification.
+        ids.extend((!self.setting.election_alone).then_some(verification::refinement::ID));
+        ids
     }
 
     /// Returns `bounds` if each of them can have an effect in this model.

@@ -16,6 +16,7 @@ use types::{Epoch, Round, ServerId, Zxid};
 use verification::Mutant;
 use verification::invariants::Record;
 use verification::prelude::*;
+use verification::refinement::check_initial_message;
 use zab::{Elections, Message, Notification, PeerState, Role, State, Storage, Vote};
 
 impl Environment {
@@ -29,7 +30,12 @@ impl Environment {
             self.intern_node(id, process, inbox.collect())
         };
         let nodes = (1..).map(ServerId).zip(disks).map(down).collect();
-        let record = self.intern_record(Record::default());
+        let mut record = Record::default();
+        for sent in injected.iter().filter(|_| self.checks_refinement) {
+            let verdict = check_initial_message(&self.zab, (sent.src, sent.dst), &sent.message);
+            record.unrefined.add(&verdict.into());
+        }
+        let record = self.intern_record(record);
         let mut world = World::new(nodes, record, Budget::of(&self.bounds));
         if !self.setting.start_down {
             for id in world.ids() {

@@ -133,6 +133,8 @@ pub struct Environment {
     pub mutant: Option<&'static str>,
     /// The invariants that the model checks.
     pub invariants: Vec<Invariant<Writes>>,
+    /// Whether `invariants` include the refinement of the abstract specification.
+    pub(crate) checks_refinement: bool,
     /// The invariants, then their witnesses, then the liveness properties.
     pub properties: Vec<Property<Self>>,
     /// For each witness in `properties`, the index of an invariant that uses this witness.
@@ -232,6 +234,7 @@ impl Environment {
             joiner: bootstrap::joiner(&zab, &bounds),
             zab,
             mutant: None,
+            checks_refinement: ids.contains(&verification::refinement::ID),
             scopes: Scopes::of(&invariants),
             invariants,
             properties,

@@ -394,6 +394,8 @@ pub struct LocalStep {
     pub broke_promise: bool,
     /// See [`Step::left_behind`].
     pub left_behind: bool,
+    /// See [`Step::unrefined`].
+    pub unrefined: verification::refinement::Unrefined,
     /// See [`Step::alone`].
     pub alone: Option<Entry<u8>>,
     /// Whether a LOOKING server becomes a leader with the votes of other servers.

@@ -158,6 +158,7 @@ impl Environment {
     ) -> Interned<Record<u8>> {
         let find = || {
             let mut record = old.get().clone();
+            record.unrefined.add(&step.unrefined);
             let Some(state) = step.after.get().state.as_ref() else {
                 let alone = step.alone.iter().cloned();
                 record.alone.extend(alone.map(|entry| (step.server, entry)));

@@ -17,6 +17,7 @@ use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 use types::ServerId;
 use verification::prelude::*;
+use verification::refinement::{self, Unrefined};
 use verification::runtime::{Input, Runtime};
 use verification::{Mutant, invariants, transaction};
 use zab::{Message, Msg, Out, Role, Snapshot, State, StepOutcome, Storage, Timer};
@@ -68,6 +69,7 @@ impl Environment {
             zab: self.actor(id),
             id,
             pending_saves: self.bounds.pending_saves,
+            checks_refinement: self.checks_refinement,
             on_handled: &|input, before, has_effect| {
                 coverage::Input::of(input).count(&self.coverage, Some(before), has_effect);
             },
@@ -106,6 +108,41 @@ impl Environment {
     /// Computes the effect of an action on its server. `budget` is the remaining budget before the
     /// step.
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
+        let step = self.run_action(process, budget, action)?;
+        if !self.checks_refinement {
+            return Some(step);
+        }
+        let found = self.check_disk_change(process, action, &step.process.disk);
+        Some(step.preceded_by(found))
+    }
+
+    /// Runs the refinement check for an action that changes the disk of `process` to `disk` before
+    /// any handler runs. A standalone run is outside the specification.
+    fn check_disk_change(
+        &self,
+        process: &Process,
+        action: Action,
+        disk: &Storage<Writes>,
+    ) -> Unrefined {
+        let (id, state) = (action.server(), process.state.as_ref());
+        match action {
+            Action::Flush(_) => refinement::check_flush(
+                self.zab.mutant(),
+                id,
+                state,
+                &process.disk,
+                &process.unsaved[0],
+            ),
+            Action::Crash { left, .. } => process.check_crash(id, left, disk),
+            Action::DiskError { torn, .. } => {
+                process.check_crash(id, CrashOutcome { kept: 0, torn }, disk)
+            }
+            Action::Wipe(_) => refinement::check_replacement(self.actor(id), id, disk).into(),
+            _ => Unrefined::default(),
+        }
+    }
+
+    fn run_action(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
         let (id, state, mutant) = (action.server(), process.state.as_ref(), self.zab.mutant());
         let local = |process: &Process, msg| self.step(id, process, &[Input::Local(msg)]);
         let fails = |fault: coverage::Input, disk| {
@@ -186,6 +223,7 @@ impl Environment {
         let has_supporters = matches!(before.role(), Some(Role::Looking(election))
             if election.supporters.iter().any(|id| id != server));
         let is_elected = has_supporters && new.is_some_and(State::is_leading);
+        let updates_record = updates_record || step.unrefined.0.is_some();
         let after = self.intern_process(step.process);
         let view_changes = !self
             .zab
@@ -232,6 +270,7 @@ impl Environment {
             sent_before_durable: step.sent_before_durable,
             broke_promise: step.broke_promise,
             left_behind: step.left_behind,
+            unrefined: step.unrefined,
             alone: step.alone,
             is_elected,
             updates_record,

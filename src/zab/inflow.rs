@@ -60,6 +60,17 @@ pub(crate) struct Gap<T> {
     pub(crate) request: Option<Request>,
 }
 
+/// The information that a learner with a gap keeps from the messages of its leader.
+#[derive(Debug)]
+pub struct Early<'a, T> {
+    /// The leader's epoch.
+    pub epoch: Epoch,
+    /// The transactions that arrived early, keyed by the zxid that precedes each.
+    pub entries: &'a BTreeMap<Zxid, Entry<T>>,
+    /// The highest commit point that the leader has reported.
+    pub committed: Zxid,
+}
+
 /// A [`Fetch`] whose response is incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -88,6 +99,15 @@ impl<T> Inflow<T> {
     /// Returns whether the learner knows of transactions that it has not appended.
     pub fn has_gap(&self) -> bool {
         self.gap.is_some()
+    }
+
+    /// Returns the information that waits for the gap to close, or `None` if there is no gap.
+    pub fn early(&self) -> Option<Early<'_, T>> {
+        self.gap.as_ref().map(|gap| Early {
+            epoch: gap.source.1,
+            entries: &gap.early,
+            committed: gap.committed,
+        })
     }
 
     /// Returns the timeout of a request that follows from the round-trip time, in ticks.

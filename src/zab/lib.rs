@@ -178,7 +178,7 @@ pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, FlowControl};
 pub use extensions::readiness::Readiness;
 pub use history::*;
-pub use inflow::Inflow;
+pub use inflow::{Early, Inflow};
 pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Inform, Message, Msg,
     NewEpoch, NewLeader, Notice, Proposal, Rejection, SyncStep,

@@ -1,6 +1,7 @@
 //! Tests that the commands that `check` prints are valid, and that invalid commands get useful
 //! errors.
 
+mod evidence;
 mod traces;
 
 use super::*;

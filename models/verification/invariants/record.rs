@@ -2,6 +2,7 @@
 
 use super::Recorded;
 use super::{delivered, is_excluded, serves_too_early};
+use crate::refinement::Unrefined;
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
@@ -35,6 +36,8 @@ pub struct Record<T> {
     /// Whether a server has been in a state in which an obsolete message has an effect. Only the
     /// unbounded model checks this.
     pub obsolete_handled: bool,
+    /// The first step that the abstract specification does not allow.
+    pub unrefined: Unrefined,
     /// The transactions that each server committed while it ran standalone.
     pub alone: Vec<(ServerId, Entry<T>)>,
     /// Whether a server has won an election although one of its supporters had a better vote.
@@ -58,6 +61,7 @@ impl<T> Default for Record<T> {
             left_behind: false,
             steps_differ: false,
             obsolete_handled: false,
+            unrefined: Unrefined::default(),
             alone: Vec::new(),
             lower_vote_won: false,
             learners_at_proposal: Vec::new(),

@@ -8,7 +8,7 @@ use crate::clock::Time;
 use crate::replica::{State, Timer};
 use crate::{ClientInput, Msg, PeerMsg, Replica, ZooKeeper};
 use serde::{Deserialize, Serialize};
-use stateright::actor::{Actor, Id, Out};
+use stateright::actor::{Actor, Command, Id, Out};
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::Timer::{Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, Peer, Probe};
@@ -42,7 +42,38 @@ pub enum Input {
     Contact(zab::Contact),
 }
 
+/// The saves of a step, and its messages of the replication protocol with their recipients.
+pub type ProtocolOutputs<'a> = (
+    Vec<&'a Storage<ZooKeeper>>,
+    Vec<(ServerId, &'a zab::Message<ZooKeeper>)>,
+);
+
+impl Replica {
+    /// Returns the commands of a step that belong to the replication protocol, in order.
+    pub fn protocol_outputs(out: &Out<Self>) -> ProtocolOutputs<'_> {
+        let (mut saves, mut sent) = (Vec::new(), Vec::new());
+        for command in out.iter() {
+            match command {
+                Command::Save(save) => saves.push(save),
+                Command::Send(to, Msg::Peer(PeerMsg::Zab(message))) => {
+                    sent.extend(ServerId::from_actor(*to).map(|to| (to, message)));
+                }
+                _ => {}
+            }
+        }
+        (saves, sent)
+    }
+}
+
 impl Input {
+    /// Returns a copy of the input with its sender, if it is a message of the replication protocol.
+    pub fn protocol_message(&self) -> Option<(ServerId, zab::Message<ZooKeeper>)> {
+        match self {
+            Self::Peer(from, PeerMsg::Zab(message)) => Some((*from, message.clone())),
+            _ => None,
+        }
+    }
+
     /// Passes the input to the actor and collects its commands in `out`.
     ///
     /// # Panics

@@ -1,0 +1,109 @@
+//! Checks that a step of the production code is a sequence of actions of the specification.
+//!
+//! Each message, each save and the state of each server *claims* some facts of the specification
+//! (`claims.rs`). The check of a step assumes the claims of the old state and of the input, executes
+//! actions (`step.rs`), and requires the claims of the new state and of the outputs. By induction,
+//! all claims of a run are true. The check needs only one server, so it adds no ghost state.
+//!
+//! Spec: `spec/16-proof.md`.
+
+mod claims;
+mod disks;
+mod execution;
+mod origin;
+mod step;
+mod tree;
+
+pub use disks::check_replacement;
+pub use step::{Step, check_initial_message, check_write};
+
+use std::collections::VecDeque;
+use std::fmt;
+use types::ServerId;
+use zab::{Message, Payload, State, Storage, Zab};
+
+/// The description of a step that the specification does not allow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation(pub String);
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Violation {}
+
+/// The result of a check.
+pub type Verdict = Result<(), Violation>;
+
+/// Returns a violation by the server `id` unless `holds`. `problem` continues "server 1 ...".
+fn ensure(id: ServerId, holds: bool, problem: impl FnOnce() -> String) -> Verdict {
+    if holds {
+        return Ok(());
+    }
+    Err(Violation(format!("server {id} {}", problem())))
+}
+
+/// Checks the successive steps of one server, from its start to its crash.
+pub struct Monitor<P: Payload> {
+    id: ServerId,
+    /// The last save that the server knows to be durable.
+    disk: Storage<P>,
+    /// The later saves, oldest first.
+    pending: VecDeque<Storage<P>>,
+    /// The state after the previous step.
+    state: Option<State<P>>,
+}
+
+impl<P: Payload> Monitor<P> {
+    /// Creates the monitor of a server that is about to start from `disk`.
+    pub fn new(id: ServerId, disk: Storage<P>) -> Self {
+        Self {
+            id,
+            disk,
+            pending: VecDeque::new(),
+            state: None,
+        }
+    }
+
+    /// Checks the next step, and the saves that it learns to be durable. The arguments are as in
+    /// [`Step`].
+    ///
+    /// # Errors
+    /// Describes why the specification does not allow the step.
+    pub fn check(
+        &mut self,
+        zab: &Zab<P>,
+        received: Option<(ServerId, &Message<P>)>,
+        after: &State<P>,
+        saves: &[&Storage<P>],
+        sent: &[(ServerId, &Message<P>)],
+    ) -> Verdict {
+        let durable = (self.pending.len() + saves.len()).saturating_sub(after.pending_saves());
+        let mut verdict = Ok(());
+        for save in self.pending.drain(..durable.min(self.pending.len())) {
+            let state = self.state.as_ref();
+            verdict = verdict.and(check_write(self.id, state, &self.disk, &save, &save));
+            self.disk = save;
+        }
+        let step = Step {
+            zab,
+            id: self.id,
+            disk: &self.disk,
+            before: self.state.as_ref(),
+            received,
+            after,
+            saves,
+            sent,
+        };
+        // Most steps of a real server concern only its clients.
+        if step.is_stutter() {
+            return verdict;
+        }
+        verdict = verdict.and(step.check());
+        self.pending.extend(saves.iter().copied().cloned());
+        self.state = Some(after.clone());
+        verdict
+    }
+}
