@@ -105,7 +105,7 @@ pub enum Mutant {
     /// A failed multi fires watches.
     FailedMultiFires,
     /// The watch of a listing with data ignores changes to the data of the children.
-    ContentsWatchIgnoresData,
+    ChildDataUnwatched,
     /// An Accepted for an earlier stream counts for the current stream.
     StaleAcceptedCounts,
     /// A StreamRejected for an earlier stream ends the current stream.
@@ -130,7 +130,7 @@ impl Hooks for Mutant {
             | (Self::NoForwardRetransmit, Condition::OutboxIsEmpty)
             | (Self::StaleStreamAccepted, Condition::StreamIsStale)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
-            | (Self::ContentsWatchIgnoresData, Condition::ContentsAreWatched)
+            | (Self::ChildDataUnwatched, Condition::ContentsAreWatched)
             | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
             _ => value,
         }

@@ -177,7 +177,7 @@ pub const ALL: &[Case] = &[
         .within("watchers", &[])
         .on(2)
         .violates("watch_fires_once"),
-    Named("contents_watch_ignores_data", ContentsWatchIgnoresData)
+    Named("child_data_unwatched", ChildDataUnwatched)
         .within("overlaps", &[])
         .on(1)
         .violates("watch_event_before_data"),
