@@ -18,8 +18,8 @@ const MAX_SIZE: usize = 5;
 type Element = (SortId, usize);
 
 impl Spec {
-    /// Describes the smallest counterexample to an obligation. Returns `None` if the solver finds no
-    /// small one.
+    /// Describes the smallest counterexample to an obligation. Returns `None` if the solver finds
+    /// no small one.
     pub fn counterexample(
         &self,
         solver: Solver,

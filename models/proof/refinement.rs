@@ -1,9 +1,9 @@
 //! Checks that a step of the production code is a sequence of actions of the specification.
 //!
 //! Each message, each save and the state of each server *claims* some facts of the specification
-//! (`claims.rs`). The check of a step assumes the claims of the old state and of the input, executes
-//! actions (`step.rs`), and requires the claims of the new state and of the outputs. By induction,
-//! all claims of a run are true. The check needs only one server, so it adds no ghost state.
+//! (`claims.rs`). The check of a step assumes the claims of the old state and of the input,
+//! executes actions (`step.rs`), and requires the claims of the new state and of the outputs. By
+//! induction, all claims of a run are true. The check reads only one server and no ghost state.
 //!
 //! Spec: `spec/16-proof.md`.
 

@@ -27,7 +27,7 @@ pub enum Answer {
     Unsatisfiable,
     /// The assertions have a model.
     Satisfiable,
-    /// The solver has timed out, has stopped without a result, or has failed. The text is its output.
+    /// The solver has timed out, has no result, or has failed. The text is its output.
     Unknown(String),
 }
 

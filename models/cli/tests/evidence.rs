@@ -45,7 +45,7 @@ This page lists the evidence for each guarantee. There are three levels.
 * **Proved for all sizes.** A theorem holds for the [abstract specification](../spec/16-proof.md),
   with any number of servers, epochs, transactions and reconfigurations. It assumes that no voter
   loses its disk. The Rust code itself is not proved. The invariant `refinement` ties it to the
-  specification in every step that is searched, simulated or replayed, and in no other step.
+  specification in the steps of the listed models and of replayed journals, and in no other step.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
   the [recorded bounds](#recorded-bounds) of the listed models.
 * **Only simulated or tested.** No row below covers the peer transport, TLS, authentication, the
@@ -187,10 +187,12 @@ fn reference_page_lists_the_evidence() {
     let implementations = sources("models")
         .into_iter()
         .filter(|(path, _)| path.contains("hooks"));
+    let mut server = sources("src");
+    server.retain(|_, text| text.contains("mutant!("));
     let hooks = Hooks {
         implementations: implementations.map(|(_, text)| text).collect(),
         bugs: read("models/bugs/cases.rs"),
-        server: sources("src"),
+        server,
     };
     let mut proved = format!("\n## Proved for all sizes, and checked for small sizes\n\n{HEADER}");
     let mut checked = format!("\n## Checked only for small sizes\n\n{HEADER}");
