@@ -37,9 +37,9 @@ pub const OBSOLETE_IGNORED: &str = REDUCTION_INVARIANTS[1];
 /// A way to restore the large numbers that the canonical form has removed.
 #[derive(Clone, Copy)]
 struct Shift {
-    /// Epoch e > 0 becomes `base + e * stride`.
+    /// Epoch e > 0 becomes `base + e * spacing`.
     base: u32,
-    stride: u32,
+    spacing: u32,
     /// The counter of the last transaction that is inserted before the histories.
     counter: u32,
     /// The number of inserted transactions that the logs retain.
@@ -55,28 +55,28 @@ struct Shift {
 const SHIFTS: [Shift; 4] = [
     Shift {
         base: 2,
-        stride: 1,
+        spacing: 1,
         counter: 3,
         retained: 3,
         continues_epoch: true,
     },
     Shift {
         base: (1 << 16) - 3,
-        stride: 1,
+        spacing: 1,
         counter: 65,
         retained: 65,
         continues_epoch: false,
     },
     Shift {
         base: (1 << 31) - 2,
-        stride: 1,
+        spacing: 1,
         counter: (1 << 31) - 2,
         retained: 0,
         continues_epoch: true,
     },
     Shift {
         base: u32::MAX - 64_000,
-        stride: 1000,
+        spacing: 1000,
         counter: u32::MAX - 256,
         retained: 0,
         continues_epoch: true,
@@ -88,7 +88,7 @@ impl Shift {
     fn forward(self) -> Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch> {
         let epoch = move |small: Epoch| match small.0 {
             0 => small,
-            number => Epoch(self.base + number * self.stride),
+            number => Epoch(self.base + number * self.spacing),
         };
         Renumbering {
             cut: Zxid::ZERO,
@@ -102,7 +102,7 @@ impl Shift {
     fn back(self, cut: Zxid) -> Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch> {
         let epoch = move |large: Epoch| match large.0.checked_sub(self.base) {
             None => large,
-            Some(distance) => Epoch(distance.div_ceil(self.stride)),
+            Some(distance) => Epoch(distance.div_ceil(self.spacing)),
         };
         Renumbering {
             cut,
@@ -111,20 +111,23 @@ impl Shift {
         }
     }
 
-    /// Returns the transactions to insert for a step that can read `epochs`, which is a bit mask. A
-    /// server that has never promised an epoch has no transactions.
-    fn prefix(self, mark: DurableMark, epochs: u64) -> Option<Prefix> {
-        let earliest = Epoch((epochs & !1).trailing_zeros());
-        let epoch = if self.continues_epoch && earliest <= mark.current_epoch {
-            (self.forward().epoch)(earliest)
-        } else {
-            Epoch(self.base)
-        };
-        (mark.accepted_epoch > Epoch(0)).then_some(Prefix {
-            last: Zxid::new(epoch, self.counter),
+    /// Returns the transactions to insert, given the [`prefix_epoch`] of a step.
+    fn prefix(self, epoch: Epoch) -> Prefix {
+        let distance = u32::from(self.continues_epoch) * epoch.0 * self.spacing;
+        Prefix {
+            last: Zxid::new(Epoch(self.base + distance), self.counter),
             retained: self.retained,
-        })
+        }
     }
+}
+
+/// Returns the latest epoch in which the trimmed prefix of a server can end, in a step that reads
+/// `epochs` (a bit mask). Epoch 0 stands for an epoch before all of these. Returns `None` for a
+/// server that has never promised an epoch, because it has no transactions.
+fn prefix_epoch(mark: DurableMark, epochs: u64) -> Option<Epoch> {
+    let earliest = Epoch((epochs & !1).trailing_zeros());
+    let joined = (earliest <= mark.current_epoch).then_some(earliest);
+    (mark.accepted_epoch > Epoch(0)).then(|| joined.unwrap_or_default())
 }
 
 /// A violation of an assumption.
@@ -153,9 +156,18 @@ pub struct Assumptions {
     checks_obsolete: bool,
     /// The steps and servers that have passed, keyed by their smallest hash under any renaming.
     passed: Memo<()>,
-    /// Shifted servers and messages, keyed by the original, the shift and the prefix.
-    processes: Memo<&'static Process>,
-    envelopes: Memo<Interned<Envelope>>,
+    /// The variants of a server, keyed by the server and by its [`prefix_epoch`].
+    variants: Memo<&'static Variants>,
+    /// A message under each shift, keyed in the same way.
+    envelopes: Memo<[Interned<Envelope>; SHIFTS.len()]>,
+}
+
+/// Servers that have the same canonical form.
+struct Variants {
+    /// The server under each shift.
+    shifted: [Process; SHIFTS.len()],
+    /// The server with other values in its dead fields, if it has any.
+    filled: Option<Process>,
 }
 
 impl Assumptions {
@@ -172,7 +184,7 @@ impl Assumptions {
                 .then(|| Environment::new(setting, bounds, mutant, &[], false)),
             checks_obsolete: checks(OBSOLETE_IGNORED),
             passed: Memo::default(),
-            processes: Memo::default(),
+            variants: Memo::default(),
             envelopes: Memo::default(),
         }
     }
@@ -303,25 +315,36 @@ impl Assumptions {
             promised: same,
         };
         let canonical = actual.as_ref().map(|it| Outcome::of(&process, it, &to));
+        let epoch = prefix_epoch(process.mark, epochs);
+        let prefix = |shift: Shift| epoch.map(|epoch| shift.prefix(epoch));
+        let key = |number: u32| (number.into(), epoch.map_or(u64::MAX, |it| it.0.into()));
+        let variants = self.variants.get(key(process.number()), || {
+            let shifted = |shift: Shift| shift.forward().extended_process(&process, prefix(shift));
+            Box::leak(Box::new(Variants {
+                shifted: SHIFTS.map(shifted),
+                filled: Some(process.with_dead_fields()).filter(|it| *it != process.process),
+            }))
+        });
+        let inputs = match action {
+            Action::Deliver(small) => {
+                let shifted = |shift: Shift| {
+                    let message = shift
+                        .forward()
+                        .extended_message(&small.message, prefix(shift));
+                    let message = message.expect("no transaction is trimmed");
+                    let large = smallvec::smallvec![Envelope { message, ..*small }];
+                    repeater.intern_envelopes(large)[0]
+                };
+                let all = self
+                    .envelopes
+                    .get(key(small.number()), || SHIFTS.map(shifted));
+                all.map(Action::Deliver)
+            }
+            _ => [action; SHIFTS.len()],
+        };
         for (index, shift) in SHIFTS.into_iter().enumerate() {
-            let prefix = shift.prefix(process.mark, epochs);
-            let cut = prefix.map_or(Zxid::ZERO, |prefix| prefix.last);
-            let key = |number: u32| (u64::from(number) << 8 | index as u64, cut.0);
-            let large = self.processes.get(key(process.number()), || {
-                Box::leak(Box::new(shift.forward().extended_process(&process, prefix)))
-            });
-            let input = match action {
-                Action::Deliver(small) => {
-                    Action::Deliver(self.envelopes.get(key(small.number()), || {
-                        let message = shift.forward().extended_message(&small.message, prefix);
-                        let message = message.expect("no transaction is trimmed");
-                        repeater
-                            .intern_envelopes(smallvec::smallvec![Envelope { message, ..*small }])
-                            [0]
-                    }))
-                }
-                _ => action,
-            };
+            let (large, input) = (&variants.shifted[index], inputs[index]);
+            let cut = prefix(shift).map_or(Zxid::ZERO, |prefix| prefix.last);
             let repeated = step.run(large, input);
             let outcome = |outcome| Outcome::of(large, outcome, &shift.back(cut));
             if repeated.as_ref().map(outcome) != canonical {
@@ -329,19 +352,18 @@ impl Assumptions {
                 return Err(step.describe(cause, actual, (large, input, repeated)));
             }
         }
-        let filled = process.with_dead_fields();
-        if filled != process.process {
-            let repeated = step.run(&filled, action);
+        if let Some(filled) = &variants.filled {
+            let repeated = step.run(filled, action);
             let outcome = repeated
                 .as_ref()
-                .map(|outcome| Outcome::of_filled(&filled, outcome));
+                .map(|outcome| Outcome::of_filled(filled, outcome));
             if outcome
                 != actual
                     .as_ref()
                     .map(|outcome| Outcome::of_filled(&process, outcome))
             {
                 let cause = "its step depends on a field that the model clears as dead";
-                return Err(step.describe(cause, actual, (&filled, action, repeated)));
+                return Err(step.describe(cause, actual, (filled, action, repeated)));
             }
         }
         Ok(())
@@ -439,8 +461,8 @@ impl<'a> Outcome<'a> {
 
 /// Returns a server without its dead fields.
 ///
-/// A non-voter can return to its current epoch after it has promised a later one. The model has then
-/// already cleared the lineage record of that epoch, so its lineage is not compared. The
+/// A non-voter can return to its current epoch after it has promised a later one. The model has
+/// then already cleared the lineage record of that epoch, so its lineage is not compared. The
 /// specification lists this as a remaining assumption.
 fn comparable(process: &Process) -> Process {
     let mut process = process.without_dead_fields();

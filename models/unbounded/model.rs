@@ -1,8 +1,8 @@
 //! The transition relation of the unbounded model.
 //!
 //! A transition applies an action (`steps.rs`), normalizes the result (`normalize.rs`), and
-//! converts it to canonical form (`quotient.rs`). It works on a draft of the state (`draft.rs`), and
-//! takes each change from a cache (`cache.rs`).
+//! converts it to canonical form (`quotient.rs`). It works on a draft of the state (`draft.rs`),
+//! and takes each change from a cache (`cache.rs`).
 
 use super::action::Action;
 use super::assumptions::Assumptions;

@@ -1,9 +1,9 @@
 //! Chooses which renaming of a state the search expands.
 //!
 //! All renamings of a state have the same fingerprint, so the search may expand any of them. If the
-//! leader is always server 1 and the other servers are ordered by their progress, far fewer distinct
-//! servers and inboxes occur, and each cached result is reused more often. A counterexample is
-//! reconstructed from fingerprints, so its servers keep their ids.
+//! leader is always server 1 and the other servers are ordered by their progress, far fewer
+//! distinct servers and inboxes occur, and each cached result is reused more often. A
+//! counterexample is reconstructed from fingerprints, so its servers keep their ids.
 
 use super::cache::{Change, Quotient, leak};
 use super::draft::{Draft, MAX_SERVERS, Member, id_at, index_of, key};
@@ -14,8 +14,8 @@ use types::ServerId;
 use verification::prelude::*;
 
 impl Quotient<'_> {
-    /// Renames the voters in the order of their progress, if the model is symmetric. Returns whether
-    /// any id has changed.
+    /// Renames the voters in the order of their progress, if the model is symmetric. Returns
+    /// whether any id has changed.
     pub(super) fn sort_servers(&self, draft: &mut Draft) -> bool {
         if self.environment.renamings.len() == 1 {
             return false;

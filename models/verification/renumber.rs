@@ -33,7 +33,8 @@ pub struct Renumbering<F, G> {
 }
 
 /// Committed transactions that are inserted before all others. This is the inverse of
-/// [`Renumbering::cut`]: the zxid zero becomes `last`, and the counters of its epoch continue there.
+/// [`Renumbering::cut`]: the zxid zero becomes `last`, and the counters of its epoch continue
+/// there.
 #[derive(Clone, Copy, Debug)]
 pub struct Prefix {
     /// The zxid of the last inserted transaction. Its epoch is already renumbered.
@@ -396,8 +397,8 @@ impl Erased<'_> {
         *zxid = self.new_zxid(*zxid);
     }
 
-    /// Returns the new value of a zxid. Every zxid in the removed prefix becomes zero, or the end of
-    /// the inserted prefix.
+    /// Returns the new value of a zxid. Every zxid in the removed prefix becomes zero, or the end
+    /// of the inserted prefix.
     fn new_zxid(&self, zxid: Zxid) -> Zxid {
         let inserted = self.prefix.map_or(Zxid::ZERO, |prefix| prefix.last);
         if zxid == Zxid(u64::MAX) {
