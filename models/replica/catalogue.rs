@@ -507,7 +507,10 @@ pub const ALL: &[Scenario] = &[
         name: "disabled",
         about: "an operator reconfigures although that is disabled, with a local session",
         configure: |service, _| (service.reconfig, service.local_sessions) = (false, true),
-        workload: clients(&[operator(1, 2).sends(&[ADD_3, WRITE])]),
+        workload: script::Scenario {
+            sessions: script::Sessions::Local,
+            ..clients(&[operator(1, 2).sends(&[ADD_3, WRITE])])
+        },
         unreliable: SERVICE,
         suspects: Suspects::Any,
         faults: &[(Timeout, 1)],

@@ -23,14 +23,14 @@ pub enum Mutant {
     SavesReportedEarly,
     ZabTimersDropped,
     LagUnlimited,
-    StaleRejectionCounts,
+    OldStreamRejected,
     CloseNotSent,
     AppliedWriteSkipped,
     SnapshotsNeverDue,
     DuplicateForwardApplied,
     SyncNotForwarded,
     WindowIgnored,
-    StaleAcceptedCounts,
+    OldStreamAcknowledged,
     TouchIgnored,
     ReconfigVersionIgnored,
     SuccessorIgnored,
@@ -87,7 +87,7 @@ pub const ALL: &[Case] = &[
     case("lag_unlimited", Mutant::LagUnlimited)
         .within("lag", &[Tick, Tick, Tick])
         .violates("serves_only_synchronized"),
-    case("stale_rejection_counts", Mutant::StaleRejectionCounts)
+    case("old_stream_rejected", Mutant::OldStreamRejected)
         .within("streams", &[Timeout])
         .violates("serving_uninterrupted"),
     case("close_not_sent", Mutant::CloseNotSent)
@@ -108,10 +108,10 @@ pub const ALL: &[Case] = &[
     case("window_ignored", Mutant::WindowIgnored)
         .within("window", &[])
         .violates("forwarding_exact"),
-    case("stale_accepted_counts", Mutant::StaleAcceptedCounts)
+    case("old_stream_acknowledged", Mutant::OldStreamAcknowledged)
         .within("streams", &[Timeout, Reconnect])
         .violates("forwarding_exact"),
-    case("stale_accepted_counts", Mutant::StaleAcceptedCounts)
+    case("old_stream_acknowledged", Mutant::OldStreamAcknowledged)
         .within("streams", &[Timeout, Reconnect])
         .violates("replicas_recover"),
     case("touch_ignored", Mutant::TouchIgnored)
@@ -158,8 +158,8 @@ impl Mutant {
     pub(crate) fn change_input(self, input: &mut Input, state: &State) {
         match (self, input) {
             (Self::SavesReportedEarly, Input::Saved(count)) => *count += 1,
-            (Self::StaleRejectionCounts, Input::Peer(_, PeerMsg::StreamRejected { stream }))
-            | (Self::StaleAcceptedCounts, Input::Peer(_, PeerMsg::Accepted { stream, .. })) => {
+            (Self::OldStreamRejected, Input::Peer(_, PeerMsg::StreamRejected { stream }))
+            | (Self::OldStreamAcknowledged, Input::Peer(_, PeerMsg::Accepted { stream, .. })) => {
                 *stream = state.service().stream().unwrap_or(*stream);
             }
             (Self::TouchIgnored, Input::Peer(_, PeerMsg::Touch { sessions, .. })) => {

@@ -16,9 +16,10 @@ use models::service::scripted::{Clients, Committed, Status, describe_op};
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
 use service::{ClientInput, ClientOutput, Input};
+use std::sync::Arc;
 use types::{ServerId, Zxid};
 use verification::invariants::Record;
-use znode::{AuthId, ErrorCode, Tree, TxnBody};
+use znode::{AuthId, ErrorCode, SessionId, Tree, TxnBody};
 
 /// The xid of a ping.
 const PING_XID: i32 = -2;
@@ -96,7 +97,15 @@ impl Model {
     }
 
     pub(crate) fn committed(&self, log: Interned<Log>) -> &'static Committed {
-        let replay = || leak(Committed::of(&log));
+        // The specification takes the initial znodes from transactions that have no session.
+        let as_specified = |entry: &Transaction| {
+            let mut entry = entry.clone();
+            if entry.txn.cxid == SETUP_XID {
+                Arc::make_mut(&mut entry.txn).session = SessionId::default();
+            }
+            entry
+        };
+        let replay = || leak(Committed::of(&Vec::from_iter(log.iter().map(as_specified))));
         self.observers.trees.get(key([log.number()]), replay)
     }
 

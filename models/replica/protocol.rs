@@ -20,8 +20,8 @@ use verification::prelude::*;
 use verification::{Mutant, Process, Writes, transaction};
 use zab::{Change, Entry, History, Payload, Snapshot, Zab};
 
-/// The invariants of Zab that are checked. The others follow from these, or concern events that
-/// this model does not have.
+/// The invariants of Zab that are checked on states. Each step also checks `durable_before_sent`.
+/// The protocol models check the others.
 const IDS: &[&str] = &[
     "leadership1",
     "leadership2",
@@ -33,7 +33,6 @@ const IDS: &[&str] = &[
     "history_identified",
     "initial_history",
     "epochs_ordered",
-    "durable_before_sent",
     "reconfigured_by_both",
     "activated_after_commit",
     "reconfig_survives_leader",
@@ -59,12 +58,15 @@ impl Model {
         log: Interned<Log>,
     ) -> Option<Record<u8>> {
         let [before, after] = [step.before, step.after].map(|server| self.convert(server, log));
-        let (id, is_early) = (step.after.id, step.effects.sent_before_durable);
-        let flags = u32::from(id.0) << 1 | u32::from(is_early);
-        let numbers = [record.number(), before.number(), after.number(), flags];
+        let id = step.after.id;
+        let numbers = [
+            record.number(),
+            before.number(),
+            after.number(),
+            id.0.into(),
+        ];
         let changed = self.protocol.records.get(key(numbers), || {
             let mut next = record.get().clone();
-            next.sent_before_durable |= is_early;
             if let Some(after) = &after.state {
                 next.observe(id, before.state.as_ref(), after, |_| None);
             }

@@ -3,6 +3,7 @@
 //! A step depends only on the server and the event, so the model computes and checks it once.
 
 use crate::Model;
+use crate::invariants::ZAB;
 use crate::monitor::{self, Monitor, Transition};
 use crate::state::{Envelope, Event, Server, Timers, Violation, intern, key, leak};
 use search::intern::{Interned, Interner};
@@ -66,8 +67,6 @@ pub struct Effects {
     pub committed: Vec<Transaction>,
     /// The sessions whose expiry the server has proposed.
     pub expired: Vec<SessionId>,
-    /// Whether the server has sent a promise or an acknowledgement that was not durable.
-    pub sent_before_durable: bool,
 }
 
 /// The actor of one incarnation of a server.
@@ -263,8 +262,12 @@ impl Run<'_> {
         let (model, server) = (self.model, &mut self.server);
         match output {
             Output::Peer(to, message) => {
-                if let PeerMsg::Zab(message) = &message {
-                    self.effects.sent_before_durable |= !is_durable(&server.disk, message);
+                if let PeerMsg::Zab(message) = &message
+                    && !is_durable(&server.disk, message)
+                {
+                    let id = server.id;
+                    let why = format!("server {id} sends {message} before it is durable");
+                    self.violations.push(Violation { id: ZAB, why });
                 }
                 if (1..=model.scenario().servers).contains(&to.0) {
                     let input = Input::Peer(server.id, message);
@@ -314,8 +317,7 @@ impl Run<'_> {
 impl Step {
     /// Returns whether the observer need not see this step.
     pub fn is_invisible(&self) -> bool {
-        let effects = &self.effects;
-        self.before == self.after && effects.to_clients.is_empty() && !effects.sent_before_durable
+        self.before == self.after && self.effects.to_clients.is_empty()
     }
 }
 

@@ -114,7 +114,7 @@ impl Model {
         };
         let mut txn = znode::Txn::clone(&last.txn);
         if let TxnBody::Create { path, .. } = &mut txn.body {
-            path.push_str("/stray");
+            "/stray".clone_into(path); // No response to a client shows this znode.
         }
         let _ = state.apply(zxid, &txn);
         let history = History::from_snapshot(Snapshot { zxid, state });
