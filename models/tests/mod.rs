@@ -269,6 +269,8 @@ fn phases_commute_with_renaming() {
         let reduced = spec.unmodified(bounds);
         let classes = explore(&reduced, 1).distinct;
         // Without merging any states, count the classes that a search reaches.
+        // The caches inside a state do not affect its hash.
+        #[allow(clippy::mutable_key_type)]
         let mut known = std::collections::HashSet::new();
         let mut fingerprints = BTreeSet::new();
         let mut queue = reduced.init_states();

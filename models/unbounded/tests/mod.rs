@@ -50,7 +50,7 @@ fn search_and_explorer_find_the_same_successors() {
         let (model, mut memory) = (unmodified(bounds), SearchCache::default());
         memory.grow();
         let compare = |world: &World, _| {
-            if world.fingerprint % 32 == 0 {
+            if world.fingerprint.is_multiple_of(32) {
                 let mut found = Vec::new();
                 model.successors(&memory, std::slice::from_ref(world), &mut found);
                 let found: BTreeSet<_> = found.iter().map(|it| it.state.fingerprint).collect();
