@@ -185,6 +185,27 @@ pub const ALL: &[Scenario] = &[
         ..PAIR
     },
     Scenario {
+        name: "early_writes",
+        about: "a write that has overtaken another one outlives its stream",
+        workload: script::Scenario {
+            znodes: &[],
+            ..clients(&[client(1, 2).sends(&[Sync("/"), Sync("/"), Sync("/")])])
+        },
+        unreliable: SERVICE,
+        faulty: &[1],
+        faults: &[(Crash, 1), (Reconnect, 1)],
+        ..PAIR
+    },
+    Scenario {
+        name: "rejection",
+        about: "the leader mistakes the stream of a crashed process for a newer one",
+        workload: clients(&[client(1, 1).sends(&[WRITE])]),
+        unreliable: SERVICE,
+        faulty: &[1],
+        faults: &[(Crash, 2), (Reconnect, 2)],
+        ..PAIR
+    },
+    Scenario {
         name: "moves",
         about: "a client moves between servers while its writes are in flight",
         workload: clients(&[client(1, 2).sends(&[WRITE, WATCH, WRITE])]),
@@ -328,9 +349,9 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "truncation",
         about: "a leader restarts with a transaction that the ensemble has discarded",
-        workload: clients(&[client(3, 1).sends(&[WRITE]), client(2, 1).sends(&[WRITE])]),
+        workload: clients(&[client(3, 1).sends(&[WRITE])]),
         faulty: &[3],
-        faults: &[(Crash, 1), (Partition, 1), (Timeout, 2)],
+        faults: &[(Crash, 1), (Partition, 1), (Timeout, 2), (Reconnect, 1)],
         ..BASE
     },
     Scenario {
