@@ -89,7 +89,7 @@ impl AllBounds {
             "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other \
              protocols"
         } else if self.disk.is_some() && model != Some(disk::NAME) {
-            "--start, --devices, --group, --damage and --small-limits apply only to the disk model"
+            "--start, --devices, --group, --corruption and --small-limits apply only to the disk model"
         } else if self.shared.is_some() && model.is_none() {
             "bounds need a model, as in check run zab --writes 1; to see all models: check list models"
         } else {

@@ -7,7 +7,7 @@ use clap::Args;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::table::seconds;
-use proof::{Answer, Query, Solver, Spec, Weakening};
+use proof::{Query, Response, Solver, Spec, Weakening};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -123,8 +123,8 @@ impl Prover<'_> {
     fn prove(&self, version: &str) -> Vec<Conclusion> {
         let (started, name, all) = (Instant::now(), self.solver.name(), self.spec.obligations());
         let failures = collect(&all, |query| match self.solver.prove(query, self.timeout) {
-            Answer::Unsatisfiable => None,
-            answer => Some((answer, self.counterexample(query))),
+            Response::Unsatisfiable => None,
+            response => Some((response, self.counterexample(query))),
         });
         let (proved, time) = (all.len() - failures.len(), seconds(started.elapsed()));
         outln!(
@@ -132,7 +132,7 @@ impl Prover<'_> {
             all.len()
         );
         let conclude = |(query, failure): (&Query, _)| match failure {
-            (Answer::Unknown(output), None) => {
+            (Response::Unknown(output), None) => {
                 let reason = format!("{name} does not decide \"{}\" ({output})", query.name);
                 Conclusion::new(Verdict::Incomplete, reason)
             }

@@ -31,7 +31,7 @@ const QUICK_EXTRAS: &[&str] = &[
     "alone (3,2,0,0) wipes 1",
     "health (3,1,0,0) link failures 1",
     "unbounded 3 servers; in flight: 2",
-    "disk purging (2,1,1) damage all",
+    "disk purging (2,1,1) corruption all",
     "disk zookeeper (2,1,2)",
     "paxos proposers 2, acceptors 3, crashes 1",
     "multi_paxos servers 3, writes 2, timeouts 2",

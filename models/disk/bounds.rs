@@ -25,10 +25,10 @@ pub enum Start {
     Returned,
 }
 
-/// The kinds of damage of which one can occur while the server is down.
+/// The kinds of corruption of which one can occur while the server is down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum Damages {
-    /// No damage
+pub enum Corruptions {
+    /// No corruption
     #[default]
     None,
     /// The loss of a file, or of all files on one device
@@ -51,9 +51,9 @@ pub struct Options {
     /// Maximum number of --writes that share one flush
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=4))]
     pub group: u8,
-    /// Kinds of damage of which one can occur while the server is down
+    /// Kinds of corruption of which one can occur while the server is down
     #[arg(long, value_name = "KINDS", default_value = "none")]
-    pub damage: Damages,
+    pub corruption: Corruptions,
     /// Compress snapshots, and lower the size limits of the log writer to a few records
     #[arg(long)]
     pub small_limits: bool,
@@ -65,7 +65,7 @@ impl Options {
         start: Start::Member,
         devices: 1,
         group: 1,
-        damage: Damages::None,
+        corruption: Corruptions::None,
         small_limits: false,
     };
 }
@@ -84,7 +84,7 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Creates bounds without damage and without I/O errors.
+    /// Creates bounds without corruption and without I/O errors.
     pub const fn new(start: Start, devices: u8, writes: u8, crashes: u8) -> Self {
         Self {
             options: Options {
@@ -98,8 +98,8 @@ impl Bounds {
         }
     }
 
-    pub(crate) const fn damage(mut self, damage: Damages) -> Self {
-        self.options.damage = damage;
+    pub(crate) const fn corruption(mut self, corruption: Corruptions) -> Self {
+        self.options.corruption = corruption;
         self
     }
 
@@ -118,8 +118,8 @@ impl Bounds {
         self
     }
 
-    pub(crate) fn has_damage(self) -> bool {
-        self.options.damage != Damages::None
+    pub(crate) fn has_corruption(self) -> bool {
+        self.options.corruption != Corruptions::None
     }
 
     /// Returns the bounds that have one write or one crash less.
@@ -148,7 +148,7 @@ impl Bounds {
         let extras = [
             (options.group > 1).then(|| format!("group {}", options.group)),
             (errors > 0).then(|| format!("disk-errors {errors}")),
-            (self.has_damage()).then(|| format!("damage {}", name(&options.damage))),
+            (self.has_corruption()).then(|| format!("corruption {}", name(&options.corruption))),
             options.small_limits.then(|| "small-limits".to_owned()),
         ];
         extras.into_iter().flatten()

@@ -1,7 +1,7 @@
 //! Describes the states and steps of the disk model as text and as a diagram.
 
 use crate::changes::Change;
-use crate::damage::{Damage, Kind};
+use crate::corruption::{Corruption, Kind};
 use crate::invariants;
 use crate::model::{Model, file_name};
 use crate::state::{Action, Phase, State, Task, View};
@@ -59,7 +59,9 @@ impl Model {
             Action::Fail(operation) => format!("I/O error: {}", describe_operation(operation)),
             Action::Kill => "the server is killed".to_owned(),
             Action::PowerLoss(number, _) => format!("the power fails (outcome {number})"),
-            Action::Damage(damage) => format!("damage: {}", describe_damage(damage)),
+            Action::Corruption(corruption) => {
+                format!("corruption: {}", describe_corruption(corruption))
+            }
             Action::RunZooKeeper => "ZooKeeper accepts an epoch and truncates the log".to_owned(),
         }
     }
@@ -139,7 +141,7 @@ fn describe_operation(operation: &FileOp) -> String {
     }
 }
 
-fn describe_damage(Damage { path, kind, .. }: &Damage) -> String {
+fn describe_corruption(Corruption { path, kind, .. }: &Corruption) -> String {
     let name = file_name(path);
     match kind {
         Kind::Lose => format!("{name} is lost"),
@@ -199,7 +201,7 @@ impl Checked for Model {
                 Phase::Up(_) | Phase::Busy(..) => LaneState::new(LaneRole::Idle, "running"),
             };
             let mark = |action: &Action| match action {
-                Action::Fail(_) | Action::Kill | Action::PowerLoss(..) | Action::Damage(_) => {
+                Action::Fail(_) | Action::Kill | Action::PowerLoss(..) | Action::Corruption(_) => {
                     (0, Mark::Fault)
                 }
                 _ => (0, Mark::Step),

@@ -3,7 +3,7 @@
 //! Spec: `spec/disk.md`, `spec/invariants.toml`.
 
 use crate::bounds::Bounds;
-use crate::damage::Duty;
+use crate::corruption::Duty;
 use crate::model::{Model, RETAINED_SNAPSHOTS};
 use crate::payload::Storage;
 use crate::state::{Execution, Expected, Server, State, Task, View};
@@ -18,8 +18,8 @@ pub const ALL: [InvariantIds; 8] = [
     ids("empty_disk_does_not_vote", "started_without_promises"),
     ids("recovery_is_idempotent", "recovered_twice"),
     ids("snapshots_are_retained", "snapshot_purged"),
-    ids("damage_is_detected", "damaged_disk_rejected"),
-    ids("redundant_file_repaired", "damaged_disk_repaired"),
+    ids("corruption_is_detected", "corrupt_disk_rejected"),
+    ids("redundant_file_repaired", "corrupt_disk_repaired"),
 ];
 
 const SAVES_SURVIVE: usize = 0;
@@ -38,7 +38,7 @@ const fn ids(id: &'static str, witness_id: &'static str) -> InvariantIds {
 /// Returns the indices of the invariants that apply within `bounds`.
 pub(crate) fn within(bounds: Bounds) -> Vec<usize> {
     Vec::from_iter(
-        0..if bounds.has_damage() {
+        0..if bounds.has_corruption() {
             ALL.len()
         } else {
             DETECTED
@@ -103,9 +103,9 @@ impl Model {
         server: &Server,
     ) {
         let budget = state.budget;
-        let is_damaged = self.bounds.has_damage() && !budget.can_damage;
+        let is_corrupt = self.bounds.has_corruption() && !budget.can_corrupt;
         let has_failed = budget.disk_errors < self.bounds.disk_errors;
-        if is_damaged || has_failed || server.log.has_pending_snapshot() {
+        if is_corrupt || has_failed || server.log.has_pending_snapshot() {
             return;
         }
         let (stored, zxid) = (
@@ -131,12 +131,16 @@ impl Model {
 /// Checks a task that has stopped the server although no file operation failed.
 fn check_rejection(findings: &mut Findings, expected: &Expected, error: &str) {
     let explain = || format!("server 1 stops: {error}");
-    match expected.damage.as_ref().map(|damage| damage.duty) {
+    match expected
+        .corruption
+        .as_ref()
+        .map(|corruption| corruption.duty)
+    {
         None => findings.ensure(STARTS, false, &explain),
         Some(duty) => findings.ensure(REPAIRED, duty != Duty::Repair, &explain),
     }
     findings.ensure(IDEMPOTENT, expected.recovered.is_none(), &explain);
-    findings.witness(DETECTED, expected.damage.is_some());
+    findings.witness(DETECTED, expected.corruption.is_some());
 }
 
 /// Compares the result of a successful recovery with the expected states.
@@ -144,7 +148,10 @@ fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storag
     let (found, allowed) = (View::of(storage), &expected.allowed);
     let reported = &allowed[0];
     let explain = || format!("server 1 recovers {found}, but it has reported {reported}");
-    let duty = expected.damage.as_ref().map(|damage| damage.duty);
+    let duty = expected
+        .corruption
+        .as_ref()
+        .map(|corruption| corruption.duty);
     let votes = |view: &View| view.disk_state.has_all_promises(view.current);
 
     let is_same = expected

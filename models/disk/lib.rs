@@ -2,14 +2,14 @@
 //!
 //! The model runs the production code of the `storage` crate, and records its file operations. It
 //! then performs these operations one at a time. Before each one, the power can fail, the process
-//! can be killed, or the operation can fail. While the server is down, one file can be damaged.
+//! can be killed, or the operation can fail. While the server is down, one file can be corrupted.
 //! After each restart, the invariants compare the recovered state with the reported saves.
 //!
 //! Spec: `spec/disk.md`.
 
 pub mod bounds;
 mod changes;
-mod damage;
+mod corruption;
 mod explain;
 pub mod invariants;
 mod model;
@@ -19,7 +19,7 @@ mod starts;
 mod state;
 mod tasks;
 
-use bounds::{Bounds, Damages, Start};
+use bounds::{Bounds, Corruptions, Start};
 use explore::exploration::Exploration;
 pub use model::open;
 
@@ -28,35 +28,35 @@ pub const NAME: &str = "disk";
 
 /// The description of the model in `check list`.
 pub const ABOUT: &str = "The log writer and recovery of one server on a simulated file system, \
-    with a power loss, a kill or an I/O error at any file operation, and with damaged files.";
+    with a power loss, a kill or an I/O error at any file operation, and with corrupt files.";
 
 /// The configurations that `check run disk` and `check --all` search.
 pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Empty, 2, 1, 2),
     Bounds::new(Start::Empty, 1, 0, 2).disk_error(),
-    Bounds::new(Start::Empty, 1, 3, 1).damage(Damages::Loss),
-    Bounds::new(Start::Wiped, 2, 2, 1).damage(Damages::Loss),
-    Bounds::new(Start::Member, 1, 2, 1).damage(Damages::All),
+    Bounds::new(Start::Empty, 1, 3, 1).corruption(Corruptions::Loss),
+    Bounds::new(Start::Wiped, 2, 2, 1).corruption(Corruptions::Loss),
+    Bounds::new(Start::Member, 1, 2, 1).corruption(Corruptions::All),
     Bounds::new(Start::Member, 2, 2, 2),
     Bounds::new(Start::Member, 1, 1, 2).disk_error(),
     Bounds::new(Start::Member, 2, 2, 1)
         .group(2)
-        .damage(Damages::Loss),
+        .corruption(Corruptions::Loss),
     Bounds::new(Start::Member, 1, 2, 1).group(2).small_limits(),
     Bounds::new(Start::Member, 1, 3, 1).group(3),
     Bounds::new(Start::Learner, 2, 2, 1).group(2),
-    Bounds::new(Start::Learner, 1, 1, 1).damage(Damages::All),
+    Bounds::new(Start::Learner, 1, 1, 1).corruption(Corruptions::All),
     Bounds::new(Start::Learner, 2, 1, 2).disk_error(),
-    Bounds::new(Start::Purging, 2, 1, 1).damage(Damages::All),
+    Bounds::new(Start::Purging, 2, 1, 1).corruption(Corruptions::All),
     Bounds::new(Start::Purging, 1, 1, 1)
         .small_limits()
-        .damage(Damages::All),
+        .corruption(Corruptions::All),
     Bounds::new(Start::Zookeeper, 2, 1, 2),
-    Bounds::new(Start::Zookeeper, 1, 1, 1).damage(Damages::All),
+    Bounds::new(Start::Zookeeper, 1, 1, 1).corruption(Corruptions::All),
     Bounds::new(Start::Standalone, 1, 1, 2),
     Bounds::new(Start::Returned, 1, 2, 2),
-    Bounds::new(Start::Returned, 1, 1, 1).damage(Damages::All),
-    Bounds::new(Start::Returned, 2, 0, 2).damage(Damages::All),
+    Bounds::new(Start::Returned, 1, 1, 1).corruption(Corruptions::All),
+    Bounds::new(Start::Returned, 2, 0, 2).corruption(Corruptions::All),
 ];
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.

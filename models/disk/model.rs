@@ -132,8 +132,9 @@ impl Model {
         if can_write && server.queued_changes < self.bounds.options.group {
             let mut changes = Change::ALL.to_vec();
             // Recovery cannot tell the two histories apart if the replacement marker is lost.
-            changes
-                .retain(|change| *change != Change::ReplaceWithOlder || !self.bounds.has_damage());
+            changes.retain(|change| {
+                *change != Change::ReplaceWithOlder || !self.bounds.has_corruption()
+            });
             for change in changes {
                 actions.push(Action::Queue(change));
                 actions.extend((!server.queue.is_empty()).then_some(Action::Amend(change)));
@@ -154,7 +155,7 @@ impl Model {
     fn is_crash_point(&self, operation: &FileOp) -> bool {
         match operation {
             // A kill leaves the file behind, and recovery must remove it.
-            FileOp::Create(path) => !path.is_temporary() || !self.bounds.has_damage(),
+            FileOp::Create(path) => !path.is_temporary() || !self.bounds.has_corruption(),
             FileOp::Write(path, ..) | FileOp::SetLength(path, _) | FileOp::Sync(path) => {
                 !path.is_temporary()
             }
@@ -181,7 +182,7 @@ impl stateright::Model for Model {
                 writes: self.bounds.writes,
                 crashes: self.bounds.crashes,
                 disk_errors: self.bounds.disk_errors,
-                can_damage: self.bounds.has_damage(),
+                can_corrupt: self.bounds.has_corruption(),
             },
             findings: Findings::default(),
         }]
@@ -196,8 +197,8 @@ impl stateright::Model for Model {
             Phase::Down => {
                 actions.push(Action::Run(Task::Start));
                 // Before the first startup, the directories record nothing about their content.
-                if budget.can_damage && state.expected.marked.is_some() {
-                    actions.extend(self.damages(state).into_iter().map(Action::Damage));
+                if budget.can_corrupt && state.expected.marked.is_some() {
+                    actions.extend(self.corruptions(state).into_iter().map(Action::Corruption));
                 }
             }
             Phase::Up(server) if budget.crashes > 0 => self.add_work(state, server, actions),
@@ -249,16 +250,16 @@ impl stateright::Model for Model {
                 state.budget.crashes -= 1;
                 if let Action::PowerLoss(_, files) = action {
                     state.files = files;
-                    if state.budget.can_damage {
+                    if state.budget.can_corrupt {
                         Arc::make_mut(&mut state.expected).lost_power = true;
                     }
                 }
             }
-            (Action::Damage(damage), _) => {
-                self.damage(&mut state.files, damage);
-                state.budget.can_damage = false;
+            (Action::Corruption(corruption), _) => {
+                self.corrupt(&mut state.files, corruption);
+                state.budget.can_corrupt = false;
                 let expected = Arc::make_mut(&mut state.expected);
-                (expected.damage, expected.recovered) = (Some(damage.clone()), None);
+                (expected.corruption, expected.recovered) = (Some(corruption.clone()), None);
             }
             (Action::RunZooKeeper, Phase::Down) => {
                 let expected = Arc::make_mut(&mut state.expected);

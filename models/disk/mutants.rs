@@ -4,7 +4,7 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use crate::bounds::{Bounds, Damages, Start};
+use crate::bounds::{Bounds, Corruptions, Start};
 use crate::model::{Model, file_name, open};
 use crate::state::Task;
 use explore::exploration::{Exploration, MutantCase};
@@ -75,14 +75,14 @@ pub const ALL: &[Mutant] = &[
     },
     Mutant {
         name: "no_high_water_mark",
-        invariant: "damage_is_detected",
-        bounds: Bounds::new(Start::Member, 1, 0, 1).damage(Damages::Loss),
+        invariant: "corruption_is_detected",
+        bounds: Bounds::new(Start::Member, 1, 0, 1).corruption(Corruptions::Loss),
         bug: Bug::OmitRename(&["keepright.highwater"]),
     },
     Mutant {
         name: "purge_removes_needed_log",
         invariant: "redundant_file_repaired",
-        bounds: Bounds::new(Start::Member, 1, 1, 1).damage(Damages::Loss),
+        bounds: Bounds::new(Start::Member, 1, 1, 1).corruption(Corruptions::Loss),
         bug: Bug::PurgeOldest("log."),
     },
 ];

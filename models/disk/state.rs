@@ -1,7 +1,7 @@
 //! The states and actions of the disk model.
 
 use crate::changes::Change;
-use crate::damage::Damage;
+use crate::corruption::Corruption;
 use crate::invariants::Findings;
 use crate::payload::{Digests, Entry, Format, Storage, transactions};
 use std::fmt;
@@ -90,7 +90,7 @@ pub struct Budget {
     pub writes: u8,
     pub crashes: u8,
     pub disk_errors: u8,
-    pub can_damage: bool,
+    pub can_corrupt: bool,
 }
 
 /// Ghost state: what the next recovery may find.
@@ -98,15 +98,15 @@ pub struct Budget {
 pub struct Expected {
     /// The last reported save, followed by the states that an interrupted write can leave.
     pub allowed: Vec<View>,
-    /// The result of the last recovery, if no save and no damage has followed it.
+    /// The result of the last recovery, if no save and no corruption has followed it.
     pub recovered: Option<Storage>,
     /// The zxid that the high-water mark must have reached (S10), or `None` before the first
-    /// startup. It is tracked only if damage is possible.
+    /// startup. It is tracked only if corruption is possible.
     pub marked: Option<Zxid>,
     /// Whether the power has failed since the last recovery. It is tracked only in the same case.
     pub lost_power: bool,
-    /// The damage since the last successful recovery.
-    pub damage: Option<Damage>,
+    /// The corruption since the last successful recovery.
+    pub corruption: Option<Corruption>,
     /// Whether a recovery has rejected these files.
     pub was_rejected: bool,
 }
@@ -150,7 +150,7 @@ pub enum Action {
     Kill,
     /// Cuts the power. Has the number of the outcome, and the files that remain.
     PowerLoss(usize, FileSystem),
-    Damage(Damage),
+    Corruption(Corruption),
     /// Lets ZooKeeper use the directories.
     RunZooKeeper,
 }

@@ -162,7 +162,7 @@ impl Model {
             }
             _ => return,
         };
-        if state.budget.can_damage {
+        if state.budget.can_corrupt {
             Arc::make_mut(&mut state.expected).marked = Some(marked.history.last_zxid());
         }
     }

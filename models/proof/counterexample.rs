@@ -39,8 +39,8 @@ impl Spec {
             let output = solver.run(&script, true, timeout);
             let words = output.strip_prefix("sat")?.split([' ', '\n', '(', ')']);
             let values = words.filter_map(|word| word.parse::<bool>().ok());
-            let answers = questions.into_iter().zip(values);
-            model.truths = answers.filter(|(_, is)| *is).map(|(it, _)| it).collect();
+            let responses = questions.into_iter().zip(values);
+            model.truths = responses.filter(|(_, is)| *is).map(|(it, _)| it).collect();
             Some(model.describe(query))
         })
     }

@@ -19,7 +19,7 @@ mod tests;
 
 pub use obligations::{Query, Weakening};
 pub use parser::SyntaxError;
-pub use solver::{Answer, Solver};
+pub use solver::{Response, Solver};
 pub use syntax::Spec;
 
 /// The text of the specification: the state, the actions and the theorems.

@@ -22,7 +22,7 @@ pub enum Solver {
 
 /// The result of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The assertions contradict each other. Only this result proves an obligation.
     Unsatisfiable,
     /// The assertions have a model.
@@ -53,9 +53,9 @@ impl Solver {
     }
 
     /// Decides a query that is expected to be unsatisfiable.
-    pub fn prove(self, query: &Query, timeout: Duration) -> Answer {
+    pub fn prove(self, query: &Query, timeout: Duration) -> Response {
         let output = self.run(&format!("{}(check-sat)\n", query.script), false, timeout);
-        Answer::of(&output)
+        Response::of(&output)
     }
 
     /// Returns whether the solver finds a model of a query. It may miss a large one.
@@ -63,7 +63,7 @@ impl Solver {
         // cvc5 tries small models first by itself.
         let limit = (self == Self::Z3).then(|| spec.size_limit(SMALL_MODEL_SIZE));
         let script = format!("{}{}(check-sat)\n", query.script, limit.unwrap_or_default());
-        Answer::of(&self.run(&script, true, timeout)) == Answer::Satisfiable
+        Response::of(&self.run(&script, true, timeout)) == Response::Satisfiable
     }
 
     /// Returns the output for `script`, followed by a description of any failure.
@@ -80,7 +80,7 @@ impl Solver {
     }
 }
 
-impl Answer {
+impl Response {
     /// Interprets the whole output. A solver continues after an error in its input, so a result
     /// that follows other text does not count.
     pub(crate) fn of(output: &str) -> Self {

@@ -1,7 +1,7 @@
 //! Tests of the parser and of the assumptions that the interpreter makes. They need no solver.
 
 use crate::syntax::{Expr, Kind};
-use crate::{Answer, PROOF, SPECIFICATION, Spec};
+use crate::{PROOF, Response, SPECIFICATION, Spec};
 
 fn specification() -> Spec {
     Spec::default().with_specification(SPECIFICATION).unwrap()
@@ -107,7 +107,7 @@ fn truncated_text_causes_no_panic() {
 
 #[test]
 fn only_a_plain_unsat_proves_an_obligation() {
-    assert_eq!(Answer::of("unsat\n"), Answer::Unsatisfiable);
+    assert_eq!(Response::of("unsat\n"), Response::Unsatisfiable);
     for output in [
         "",
         "unknown",
@@ -115,6 +115,9 @@ fn only_a_plain_unsat_proves_an_obligation() {
         "(error \"line 1\")\nunsat",
         "unsat\nsignal: 9",
     ] {
-        assert!(matches!(Answer::of(output), Answer::Unknown(_)), "{output}");
+        assert!(
+            matches!(Response::of(output), Response::Unknown(_)),
+            "{output}"
+        );
     }
 }

@@ -80,7 +80,7 @@ pub const ALL: &[Invariant] = &[
             .next()
             .is_some_and(|first| epochs.any(|other| other > first))
     }),
-    invariant(RESPONSES, "answered_by_new_leader", |world| {
+    invariant(RESPONSES, "new_leader_responded", |world| {
         let status = world.status(0);
         status.is_open && status.waiting == 0 && write_epochs(world).any(|epoch| epoch > Epoch(1))
     }),

@@ -1,7 +1,8 @@
 //! Fault-free runs: the one that builds the initial state, and the suffix that checks liveness.
 //!
 //! From every state, the suffix loses all messages in flight and ends all faults. It then runs the
-//! servers and clients in a fixed order. The ensemble must serve again and answer every request.
+//! servers and clients in a fixed order. The ensemble must serve again and respond to every
+//! request.
 //!
 //! Spec: `spec/replica-model.md`.
 
@@ -149,7 +150,7 @@ impl Model {
                 Some(why) => format!("a fault-free run from this state violates {why}"),
                 None => {
                     let missing = self.find_unsettled(&world);
-                    let missing = missing.or_else(|| self.find_unanswered(&world));
+                    let missing = missing.or_else(|| self.find_missing_response(&world));
                     let missing = missing.or_else(|| (self.scenario().goal)(&world))?;
                     if round + 1 < MAX_ROUNDS {
                         return self.recover(world, round + 1);
@@ -315,7 +316,7 @@ impl Model {
 
     /// Describes a client that has not finished, a session that should have expired, or a member
     /// list that is out of date. All servers must be settled.
-    fn find_unanswered(&self, world: &World) -> Option<String> {
+    fn find_missing_response(&self, world: &World) -> Option<String> {
         let (leader, state) = world
             .running()
             .find(|(_, it)| it.zab().is_leading() && it.serving())?;

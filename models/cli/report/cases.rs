@@ -17,7 +17,7 @@ pub fn table(title: &'static str, cases: &[Named]) -> StreamingTable {
     let configuration_width = width(|(_, case)| case.configuration().len());
     let columns = vec![
         text_column(title, width(|(name, _)| name.len())),
-        text_column("model and bounds", configuration_width),
+        text_column("configuration", configuration_width),
         text_column("violates", width(|(_, case)| case.invariant().len())),
         number_column("steps", 8),
         number_column("states", 9),

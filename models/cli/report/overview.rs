@@ -30,7 +30,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("unbounded", "executions of any length (abstracted)"),
     ("service", "sessions, znodes and watches"),
     ("replica", "whole servers with clients and elections"),
-    ("disk", "power losses, damage and recovery"),
+    ("disk", "power losses, corruption and recovery"),
 ];
 
 fn subject(model: &str) -> Option<&'static str> {

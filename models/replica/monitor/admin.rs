@@ -135,7 +135,8 @@ impl Admin {
         }
     }
 
-    /// Checks a proposal that answers an operator. Adds the voters that must yield to `must_yield`.
+    /// Checks a proposal that responds to an operator. Adds the voters that must yield to
+    /// `must_yield`.
     fn check_proposal(
         &mut self,
         t: &Transition<'_>,
@@ -190,7 +191,7 @@ impl Admin {
                 ensure!(
                     TRANSFER,
                     error == expected.err(),
-                    "server {id} answers a transfer with the error {error:?}, and not {:?}",
+                    "server {id} responds to a transfer with the error {error:?}, and not {:?}",
                     expected.err()
                 );
                 if let Ok(others) = expected {

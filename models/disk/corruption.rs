@@ -1,6 +1,6 @@
-//! Damage to the files of a server that is down. Unlike a power loss, it affects durable data.
+//! Corruption of the files of a server that is down. Unlike a power loss, it affects durable data.
 
-use crate::bounds::Damages;
+use crate::bounds::Corruptions;
 use crate::model::{Model, file_name};
 use crate::payload::{LOG_HEADER_BYTES, RECORD_BYTES};
 use crate::state::State;
@@ -12,16 +12,16 @@ const SECTOR_BYTES: usize = 512;
 /// The offsets of a byte in each field of a record: its checksum, length, body and end marker.
 const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
 
-/// One damage event.
+/// One corruption.
 #[derive(Clone, Debug, PartialEq, Hash)]
-pub struct Damage {
+pub struct Corruption {
     /// The file, or the directory for [`Kind::LoseAll`].
     pub path: Name,
     pub kind: Kind,
     pub duty: Duty,
 }
 
-/// The effect of damage on a file.
+/// The effect of corruption on a file.
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 pub enum Kind {
     Lose,
@@ -44,20 +44,20 @@ pub enum Duty {
     Repair,
     /// The server must lose nothing, or it must not start.
     Detect,
-    /// The damage can look like an interrupted write, so only the transactions up to the high-water
-    /// mark are protected (S10, S11).
+    /// The corruption can look like an interrupted write, so only the transactions up to the
+    /// high-water mark are protected (S10, S11).
     DetectBelowMark,
     /// Nothing remains of `dataDir`. If the server starts, it must not count toward a quorum.
     StartAsNew,
 }
 
 impl Model {
-    /// Returns the damage that can occur in `state`.
-    pub(crate) fn damages(&self, state: &State) -> Vec<Damage> {
+    /// Returns the corruption that can occur in `state`.
+    pub(crate) fn corruptions(&self, state: &State) -> Vec<Corruption> {
         let (files, mut all) = (&state.files, Vec::new());
         let mut add = |path: &Path, kind, duty| {
             let path = path.into();
-            all.push(Damage { path, kind, duty });
+            all.push(Corruption { path, kind, duty });
         };
         for (dir, duty) in self.dirs.iter().zip([Duty::StartAsNew, Duty::Detect]) {
             add(dir, Kind::LoseAll, duty);
@@ -77,11 +77,11 @@ impl Model {
             let has_fallback = is_snapshot && self.has_two_snapshots(files);
             let is_redundant = has_fallback || is_epoch || name == "keepright.highwater";
             add(path, Kind::Lose, repair_if(is_redundant));
-            if self.bounds.options.damage < Damages::All || content.is_empty() {
+            if self.bounds.options.corruption < Corruptions::All || content.is_empty() {
                 continue;
             }
             if name.starts_with("log.") {
-                for (kind, duty) in self.log_damages(state, path, &content) {
+                for (kind, duty) in self.log_corruptions(state, path, &content) {
                     add(path, kind, duty);
                 }
                 continue;
@@ -109,8 +109,8 @@ impl Model {
         self.snapshots(files).len() > 1 && !files.exists(&self.dirs[0].join("keepright.replace"))
     }
 
-    /// Returns the ways to damage the content of a log.
-    fn log_damages(&self, state: &State, path: &Path, content: &[u8]) -> Vec<(Kind, Duty)> {
+    /// Returns the ways to corrupt the content of a log.
+    fn log_corruptions(&self, state: &State, path: &Path, content: &[u8]) -> Vec<(Kind, Duty)> {
         let files = &state.files;
         let mut later = files.list(self.log_dir()).filter(|other| *other > path);
         let is_last = !later.any(|other| {
@@ -154,8 +154,12 @@ impl Model {
         all
     }
 
-    /// Damages the files.
-    pub(crate) fn damage(&self, files: &mut FileSystem, Damage { path, kind, .. }: &Damage) {
+    /// Corrupts the files.
+    pub(crate) fn corrupt(
+        &self,
+        files: &mut FileSystem,
+        Corruption { path, kind, .. }: &Corruption,
+    ) {
         let mut content = files.read(path).unwrap_or_default();
         match *kind {
             Kind::Lose => return files.set(path, None),
