@@ -94,7 +94,7 @@ fn invalid_arguments_are_rejected_with_a_hint() {
         ),
         (
             "simulate service --mutant no_trunc",
-            "expected one of: cleanup_against_committed",
+            "expected one of: child_data_unwatched",
         ),
         ("simulate --mutant no_trunc", "needs a model"),
         ("simulate zab --shard 4/3", "with I from 1 to N"),

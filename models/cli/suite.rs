@@ -44,7 +44,7 @@ const QUICK_REPLICA_SCENARIOS: &[&str] = &[
     "read_only",
     "snapshot_size",
     "expiry",
-    "transfer",
+    "transfers",
     "invalid",
 ];
 

@@ -18,7 +18,7 @@ use crate::zab::features::{LINK_FAILURE, OBSERVER, PENDING, RECONFIG, SNAPSHOT, 
 use crate::zab::graph::{LinkGraph, Links};
 use crate::zab::model::{Disks, Environment, LivenessCheck, Setting};
 use crate::zab::state::{World, Writes};
-use display::style::Palette;
+use display::style::{Palette, wrapped};
 use explore::checked::Checked as _;
 use explore::run;
 use explore::trace::Trace;
@@ -550,7 +550,7 @@ fn changes(before: &RoundState, after: &RoundState) -> String {
     let servers = after.servers().zip(before.servers());
     let changed = servers.filter(|(new, old)| new != old);
     changed
-        .map(|((id, process), _)| format!("> {}\n", explain::server_line(id, process)))
+        .map(|((id, process), _)| wrapped("> ", 4, &explain::server_line(id, process)) + "\n")
         .collect()
 }
 

@@ -4,6 +4,7 @@ use crate::actions::{Action, Network};
 use crate::invariants::{RECOVERS, ZAB};
 use crate::state::World;
 use crate::{Model, NAME, explain};
+use display::style::wrapped;
 use display::svg::Diagram;
 use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::exploration::Exploration;
@@ -205,7 +206,7 @@ impl Checked for Model {
             return String::new();
         };
         let lines = explain::lines(self, None, &failure.world).into_iter();
-        let lines = String::from_iter(lines.map(|line| format!("    {}\n", line.text)));
+        let lines = String::from_iter(lines.map(|line| wrapped("    ", 7, &line.text) + "\n"));
         format!(
             "\nThe fault-free run loses the messages in flight, and ends in this state:\n{lines}"
         )

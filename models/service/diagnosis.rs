@@ -201,7 +201,7 @@ pub fn tree_matches_reference(model: &Model, world: &World) -> Option<String> {
         .txns()
         .find_map(|txn| Some((txn.zxid, txn.difference.as_ref()?)))
     {
-        return Some(format!("after transaction {zxid}, {difference}"));
+        return Some(format!("after a server applies {zxid}, {difference}"));
     }
     let differs = |(_, zxid, tree): &At| history.at(*zxid).is_some_and(|txn| txn.tree != **tree);
     let (id, zxid, _) = trees(world).find(differs)?;

@@ -419,6 +419,7 @@ pub const ALL: &[Spec] = &[
         bounds: &[
             Bounds::new(3, 2, 0, 0).with(WIPE),
             Bounds::new(3, 0, 1, 0).with(WIPE),
+            Bounds::new(3, 1, 1, 0).with(WIPE),
         ],
         invariants: &[DISK_FAULT_INVARIANTS, STANDALONE_INVARIANTS],
     },

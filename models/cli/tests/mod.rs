@@ -160,7 +160,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check run zab --writes 255", "0..=100"),
         (
             "check run nothing",
-            "expected one of: election, zab, ensemble, replaced, joining, bootstrap, strict, alone",
+            "expected one of: election, zab, reconfig, ensemble, replaced, joining, bootstrap",
         ),
         ("check run zab --acceptors 3", "only to the other protocols"),
         ("check run paxos --servers 5", "--proposers and --acceptors"),

@@ -498,6 +498,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
     let models = [
         "election",
         "zab",
+        "reconfig",
         "ensemble",
         "replaced",
         "joining",

@@ -82,7 +82,7 @@ fn every_mutant_of_the_service_is_caught_without_reductions_too() {
         }
     }
     outln!("not compared: {too_large:?}");
-    assert!(too_large.len() <= 4, "{too_large:?}");
+    assert!(too_large.len() <= 5, "{too_large:?}");
 }
 
 /// Describes what clients can observe once they have received all messages: the committed

@@ -271,14 +271,18 @@ fn full_disk_stops_reports_and_loses_no_reported_save() {
 
 #[test]
 fn full_disk_error_names_the_file_and_the_fix() {
-    let dir = scratch();
     let saves = script(&[Op::Append(1), Op::Append(1)]);
-    let mut opened = open(&layout(&dir)).unwrap();
-    opened.store.disk.faults = Some(Arc::new(Faults::new(dir.path(), Plan::Full(149 + 34))));
-    let (report, events) = std::sync::mpsc::channel();
-    let writer = LogWriter::spawn(opened, move |event| report.send(event).unwrap()).unwrap();
-    writer.save(saves[0].clone());
-    assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
+    // Finds the smallest disk that has room for the first save.
+    let after_first_save = |capacity| {
+        let dir = scratch();
+        let mut opened = open(&layout(&dir)).unwrap();
+        opened.store.disk.faults = Some(Arc::new(Faults::new(dir.path(), Plan::Full(capacity))));
+        let (report, events) = std::sync::mpsc::channel();
+        let writer = LogWriter::spawn(opened, move |event| drop(report.send(event))).unwrap();
+        writer.save(saves[0].clone());
+        matches!(events.recv(), Ok(LogEvent::Saved(1))).then_some((dir, events, writer))
+    };
+    let (_dir, events, writer) = (0..1000).find_map(after_first_save).unwrap();
     writer.save(saves[1].clone());
     let Ok(LogEvent::Failed(error)) = events.recv() else {
         panic!("expected a disk failure");
