@@ -5,7 +5,7 @@
 //! can be killed, or the operation can fail. While the server is down, one file can be corrupted.
 //! After each restart, the invariants compare the recovered state with the reported saves.
 //!
-//! Spec: `spec/disk.md`.
+//! Spec: `spec/18-disk-model.md`.
 
 pub mod bounds;
 mod changes;

@@ -4,7 +4,7 @@
 //! unreliable that matter to its subject, which keeps it small. Every invariant is checked in every
 //! scenario. Unless a scenario starts empty, the server with the highest id leads at first.
 //!
-//! Spec: `spec/replica-model.md`.
+//! Spec: `spec/17-replica-model.md`.
 
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout};
 use crate::scenario::kinds::{self, ACKS, COMMITS, PROPOSALS, SERVICE, SYNC};

@@ -15,7 +15,7 @@
 //! | `suffix` | the fault-free run that must lead to a working ensemble |
 //! | [`invariants`], [`mutants`] | the list of invariants, and the bugs that they must detect |
 //!
-//! Spec: `spec/replica-model.md`.
+//! Spec: `spec/17-replica-model.md`.
 
 mod actions;
 pub mod catalogue;

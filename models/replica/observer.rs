@@ -3,7 +3,7 @@
 //! The observer sees every step of every server. It checks the server's tree and each response
 //! against the committed history.
 //!
-//! Spec: `spec/replica-model.md`.
+//! Spec: `spec/17-replica-model.md`.
 
 use crate::Model;
 use crate::invariants::{EXACTLY_ONCE, RESPONSES, TREE};

@@ -1,6 +1,6 @@
 //! The bounds of the replica model: a scenario, and a budget for each kind of fault.
 //!
-//! Spec: `spec/replica-model.md`.
+//! Spec: `spec/17-replica-model.md`.
 
 use crate::state::World;
 use clap::Args;

@@ -4,7 +4,7 @@
 //! read the replica's private fields, so it does not inherit their mistakes. Each rule restates a
 //! sentence of `spec/5-service.md`, `spec/6-server.md` or `spec/9-reconfiguration.md`.
 //!
-//! Spec: `spec/replica-model.md`.
+//! Spec: `spec/17-replica-model.md`.
 
 /// Returns a [`Violation`] of the invariant with the formatted message unless the condition holds.
 macro_rules! ensure {
