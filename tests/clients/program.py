@@ -20,11 +20,20 @@ LIMIT = 60
 class Servers(Ensemble):
     """An ensemble of three in which the server of one client can be killed."""
 
+    def connections(self, sid):
+        """Return the client address of each session that is connected to a server."""
+        found = re.findall(r"/(\S+)\[.*sid=0x([0-9a-f]+),", self.word(sid, "cons"))
+        return {int(session, 16): address for address, session in found}
+
+    def connection_of(self, session):
+        """Return the server and the client address of a session. A reconnect changes the result."""
+        sid = self.server_of(session)
+        return sid, self.connections(sid).get(session % (1 << 64))
+
     def server_of(self, session):
         """Return the server to which the client with this session id is connected."""
-        wanted = f"sid=0x{session % (1 << 64):x},"
         for sid in self.processes:
-            if wanted in self.word(sid, "cons"):
+            if session % (1 << 64) in self.connections(sid):
                 return sid
         raise AssertionError(f"no server has the session 0x{session:x}")
 
@@ -93,6 +102,15 @@ class Program:
     def end(self):
         self.process.kill()
         self.process.wait(10)
+
+
+def eventually(condition, description, limit=LIMIT):
+    """Wait until `condition` returns a true value, and return that value."""
+    deadline = time.monotonic() + limit
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"timed out after {limit} s waiting until {description}"
+        time.sleep(0.2)
+    return value
 
 
 def with_servers(binary, session, lines=lambda sid: []):

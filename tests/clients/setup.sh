@@ -31,3 +31,18 @@ venv() {
         touch "$VENV/complete"
     fi
 }
+
+# conda NAME PACKAGE...: sets PREFIX to a cached environment with these packages from conda-forge.
+conda() {
+    PREFIX="$CACHE/conda-$1"
+    shift
+    if ! [ -e "$PREFIX/complete" ]; then
+        if ! command -v micromamba > /dev/null; then
+            echo "error: cannot install $*; install micromamba first" >&2
+            exit 2
+        fi
+        echo "installing $* into $PREFIX"
+        micromamba create --quiet --yes --prefix "$PREFIX" --channel conda-forge "$@" > /dev/null
+        touch "$PREFIX/complete"
+    fi
+}

@@ -12,6 +12,10 @@ import sys
 import tempfile
 import time
 
+# The settings of ZooKeeper's sample configuration. As additional lines, they replace the shorter
+# timeouts and the frequent snapshots that the tests use.
+PRODUCTION_SETTINGS = ["tickTime=2000", "initLimit=10", "syncLimit=5", "snapCount=100000"]
+
 
 class Ensemble:
     """Servers 1..count, each a process with a directory of its own."""
@@ -47,6 +51,10 @@ class Ensemble:
     def home(self, sid):
         return os.path.join(self.dir, f"server-{sid}")
 
+    def command(self, config):
+        """Return the command that starts a server with this configuration file."""
+        return [self.binary, "server", "--config", config]
+
     def start(self, sid):
         home = self.home(sid)
         os.makedirs(home, exist_ok=True)
@@ -72,7 +80,7 @@ class Ensemble:
             file.write("\n".join(lines) + "\n")
         with open(os.path.join(home, "log"), "ab") as log:
             self.processes[sid] = subprocess.Popen(
-                [self.binary, "server", "--config", config],
+                self.command(config),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -122,6 +130,11 @@ class Ensemble:
             while data := connection.recv(65536):
                 response += data
         return response.decode()
+
+    def metrics(self, sid):
+        """Return the values that `mntr` reports, by name. A server without a leader has none."""
+        lines = [line.split("\t") for line in self.word(sid, "mntr").splitlines()]
+        return {line[0]: line[1] for line in lines if len(line) == 2}
 
     def mode(self, sid):
         """Return the mode that `srvr` reports, or None if the server does not serve clients."""

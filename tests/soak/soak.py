@@ -82,8 +82,7 @@ class Worker(threading.Thread):
 
 def metrics(ensemble, sid):
     """Return a server's `mntr` metrics and its memory in MB."""
-    lines = [line.split("\t") for line in ensemble.word(sid, "mntr").splitlines()]
-    found = {line[0]: line[1] for line in lines if len(line) == 2}
+    found = ensemble.metrics(sid)
     with open(f"/proc/{ensemble.processes[sid].pid}/status") as status:
         memory = next(int(line.split()[1]) for line in status if line.startswith("VmRSS"))
     return {

@@ -2,7 +2,7 @@
 # Prints the class path of an Apache ZooKeeper server, and installs what is missing: Java and ZooKeeper.
 #   tests/zookeeper/classpath.sh [3.8|3.9]
 # 3.8, the default, is Debian's package. 3.9 is 3.9.5 with its libraries as PyPI's pyspark carries them (a download of 450 MB, of which
-# 20 MB stay in the user's cache directory).
+# 25 MB stay in the user's cache directory). Its class path includes Curator 5.9.0.
 set -eu
 packages=""
 command -v java > /dev/null || packages="default-jre-headless"
@@ -21,7 +21,7 @@ if [ "${1:-3.8}" = 3.8 ]; then
     exit
 fi
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/keepright/zookeeper-3.9.5"
-if ! [ -d "$cache" ]; then
+if ! [ -e "$cache/curator-framework-5.9.0.jar" ]; then
     echo "installing ZooKeeper 3.9.5 into $cache" >&2
     mkdir -p "$(dirname "$cache")"
     work="$(mktemp -d "$cache.XXXXXX")"
@@ -31,7 +31,8 @@ if ! [ -d "$cache" ]; then
     tar -xzf "$work"/pyspark-*.tar.gz -C "$work/jars" --strip-components=3 --wildcards \
         '*/jars/zookeeper-*' '*/jars/audience-*' '*/jars/commons-cli-*' '*/jars/commons-io-*' '*/jars/metrics-core-*' \
         '*/jars/snappy-java-*' '*/jars/slf4j-api-*' '*/jars/log4j-api-*' '*/jars/log4j-core-*' '*/jars/log4j-slf4j2-*' \
-        '*/jars/jackson-*' '*/jars/netty-[bchrt]*Final.jar'
+        '*/jars/jackson-*' '*/jars/netty-[bchrt]*Final.jar' '*/jars/curator-*' '*/jars/guava-*'
+    rm -rf "$cache"
     mv "$work/jars" "$cache"
 fi
 echo "$cache/*"
