@@ -12,6 +12,8 @@ mod disks;
 mod execution;
 mod origin;
 mod step;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use disks::check_replacement;
@@ -105,5 +107,25 @@ impl<P: Payload> Monitor<P> {
         self.pending.extend(saves.iter().copied().cloned());
         self.state = Some(after.clone());
         verdict
+    }
+
+    /// Checks the storage that the server recovers after its last step. The crash may have
+    /// completed some pending saves, and it may have interrupted the next one.
+    ///
+    /// # Errors
+    /// Fails if no sequence of writes that the specification allows results in `found`.
+    pub fn check_recovery(&self, found: &Storage<P>) -> Verdict {
+        let (id, mut old) = (self.id, &self.disk);
+        for save in &self.pending {
+            if step::may_recover(id, old, save, found) {
+                return Ok(());
+            }
+            check_write(id, None, old, save, save)?;
+            old = save;
+        }
+        ensure(id, step::may_recover(id, old, old, found), || {
+            let [found, durable] = [found, &self.disk].map(step::describe);
+            format!("recovers {found}, but {durable} were durable")
+        })
     }
 }

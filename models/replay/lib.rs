@@ -12,7 +12,6 @@ mod observer;
 mod page;
 mod read;
 mod recorder;
-mod recovery;
 mod server;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,6 @@
 
 use super::error::Error;
 use super::read::{Journal, JournalRecord};
-use super::recovery;
 use journal::message_digest;
 use service::replica::State;
 use service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
@@ -128,11 +127,8 @@ impl Server {
     }
 
     fn on_start(&mut self, found: &Storage<ZooKeeper>) {
-        let had: Vec<_> = [&self.disk].into_iter().chain(&self.pending).collect();
-        if let Some(lost) = recovery::lost(&had, found)
-            && self.lost.is_none()
-        {
-            self.lost = Some(format!("server {}: {lost}", self.id()));
+        if let Err(violation) = self.monitor.check_recovery(found) {
+            self.lost.get_or_insert(violation.0);
         }
         self.starts += 1;
         self.disk = found.clone();

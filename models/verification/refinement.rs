@@ -3,14 +3,14 @@
 //! Spec: `spec/16-proof.md`.
 
 use crate::{CrashOutcome, Mutant, Process, Writes, torn};
-use proof::refinement::{Verdict, check_write};
+use proof::refinement::Verdict;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Command;
 use std::hash::{Hash, Hasher};
 use types::ServerId;
 use zab::{Message, Msg, Out, State, Storage, Zab};
 
-pub use proof::refinement::{Monitor, check_initial_message, check_replacement};
+pub use proof::refinement::{Monitor, Step, check_initial_message, check_replacement, check_write};
 
 /// The id of the invariant that every step refines the abstract specification.
 pub const ID: &str = "refinement";
@@ -58,7 +58,7 @@ pub(crate) fn check_handler(
             _ => {}
         }
     }
-    let step = proof::refinement::Step {
+    let step = Step {
         zab,
         id,
         disk,

@@ -439,7 +439,6 @@ fn lost_durable_state_is_reported(ensemble: &Ensemble, dirs: &[PathBuf], restart
     dirs[restarted - 1] = copied;
     let (passed, text) = replay(&dirs, &[]);
     assert!(!passed && text.contains("FAILED"), "{text}");
-    let line =
-        format!("LOST: server {restarted}: accepted epoch 1 was durable, but 0 was recovered");
+    let line = format!("LOST: server {restarted} recovers the epochs 0/0");
     assert!(text.contains(&line), "{text}");
 }

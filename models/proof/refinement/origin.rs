@@ -71,6 +71,14 @@ pub fn has<P: Payload>(history: &History<P>, previous: Zxid, entry: &Entry<P::Tx
         && earlier.next().map_or(history.start(), |it| it.zxid) == previous
 }
 
+/// Returns whether `part` is a prefix of `whole`. Only the transactions that both retain are
+/// compared.
+pub fn is_prefix<P: Payload>(part: &History<P>, whole: &History<P>) -> bool {
+    let (start, end) = (whole.start().max(part.start()), part.last_zxid());
+    let expected = whole.after(start).take_while(|entry| entry.zxid <= end);
+    whole.contains(end) && expected.eq(part.after(start))
+}
+
 /// Returns the newest transaction of `new` that is neither in `old` nor accepted by `is_given`. The
 /// search ends at the first transaction that `old` has, because its zxid identifies the rest.
 pub fn unexplained<P: Payload>(

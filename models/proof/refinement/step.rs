@@ -86,8 +86,8 @@ impl<'a, P: Payload> Step<'a, P> {
             claims::of_state(id, after, self.disk, &votes, claim);
         })?;
         self.check_buffers()?;
-        // No step leads to a state with an outdated promise. Only the normalization of the unbounded
-        // model does, after the epoch has begun, so the reports from such a state are irrelevant.
+        // Only the normalization of the unbounded model leads to an outdated promise. It does so
+        // after the epoch has begun, so the reports from such a state are irrelevant.
         let is_normalized = self.before.is_some_and(has_outdated_promise);
         ensure(id, is_normalized || !has_outdated_promise(after), || {
             "promises an epoch below its accepted epoch".to_owned()
@@ -363,12 +363,52 @@ impl<'a, P: Payload> Step<'a, P> {
 }
 
 /// Checks that a disk may change from `old` to `result` while it writes `save`, the oldest pending
-/// save of the server `id`. `result` differs from `save` if a crash interrupts the write. `state` is
-/// the state of the server, or `None` if it crashes.
+/// save of the server `id`. `result` differs from `save` if a crash interrupts the write. `state`
+/// is the state of the server, or `None` if it crashes.
 ///
 /// # Errors
 /// Describes the first guard that is false.
 pub fn check_write<P: Payload>(
+    id: ServerId,
+    state: Option<&State<P>>,
+    old: &Storage<P>,
+    save: &Storage<P>,
+    result: &Storage<P>,
+) -> Verdict {
+    execute_write(id, state, old, save, result)?;
+    if std::ptr::eq(result, save) {
+        return Ok(());
+    }
+    let is_written =
+        |it: &&Storage<P>| origin::is_same(it.history.snapshot(), result.history.snapshot());
+    ensure(id, [old, save].iter().any(is_written), || {
+        "has a torn snapshot on its disk".to_owned()
+    })?;
+    let is_saved = |previous, entry: &_| origin::has(&save.history, previous, entry);
+    check_origin(id, &old.history, &result.history, &is_saved)
+}
+
+/// Returns whether a real server may recover `found` after a crash during the write of `save`.
+///
+/// Unlike [`check_write`], this allows an earlier snapshot together with the log that follows it,
+/// because a real server writes its snapshots in the background.
+pub(super) fn may_recover<P: Payload>(
+    id: ServerId,
+    old: &Storage<P>,
+    save: &Storage<P>,
+    found: &Storage<P>,
+) -> bool {
+    let is_source = |it: &&Storage<P>| {
+        found.history.snapshot().zxid <= it.history.snapshot().zxid
+            && origin::is_prefix(&found.history, &it.history)
+    };
+    found.accepted_epoch <= save.accepted_epoch
+        && execute_write(id, None, old, save, found).is_ok()
+        && [old, save].iter().any(is_source)
+}
+
+/// Executes the actions that change a disk from `old` to `result` during the write of `save`.
+fn execute_write<P: Payload>(
     id: ServerId,
     state: Option<&State<P>>,
     old: &Storage<P>,
@@ -391,16 +431,7 @@ pub fn check_write<P: Payload>(
     if current != c {
         run.execute(Action::WriteEpoch, &[me, current])?;
     }
-    if std::ptr::eq(result, save) {
-        return Ok(());
-    }
-    let is_written =
-        |it: &&Storage<P>| origin::is_same(it.history.snapshot(), result.history.snapshot());
-    ensure(id, [old, save].iter().any(is_written), || {
-        "has a torn snapshot on its disk".to_owned()
-    })?;
-    let is_saved = |previous, entry: &_| origin::has(&save.history, previous, entry);
-    check_origin(id, &old.history, &result.history, &is_saved)
+    Ok(())
 }
 
 /// Checks a message that is in the network before any server has taken a step.
@@ -505,7 +536,7 @@ fn outline<P: Payload>(storage: &Storage<P>) -> ([Value; 3], Zxid, usize) {
     )
 }
 
-fn describe<P: Payload>(storage: &Storage<P>) -> String {
+pub(super) fn describe<P: Payload>(storage: &Storage<P>) -> String {
     let [current, accepted, last] = position(storage);
     format!(
         "the epochs {current}/{accepted} and a history up to {}",
