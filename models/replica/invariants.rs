@@ -11,6 +11,7 @@ use types::{Epoch, Zxid};
 use znode::TxnBody;
 
 pub(crate) const ZAB: &str = "zab_invariants_hold";
+pub(crate) const REFINEMENT: &str = "refinement";
 pub(crate) const COMMANDS: &str = "zab_commands_unchanged";
 pub(crate) const SYNCHRONIZED: &str = "serves_only_synchronized";
 pub(crate) const UNINTERRUPTED: &str = "serving_uninterrupted";
@@ -51,6 +52,9 @@ const fn invariant(
 pub const ALL: &[Invariant] = &[
     invariant(ZAB, "leader_replaced", |world| {
         world.observer.record.leaders.len() > 1
+    }),
+    invariant(REFINEMENT, "leader_established", |world| {
+        !world.observer.record.leaders.is_empty()
     }),
     invariant(COMMANDS, "replica_restarted", |world| {
         world.servers.iter().any(|server| server.starts > 1)

@@ -21,6 +21,7 @@ use std::time::Duration;
 #[expect(missing_docs, reason = "the specification describes them")]
 pub enum Mutant {
     SavesReportedEarly,
+    AckCoversAll,
     ZabTimersDropped,
     LagUnlimited,
     OldStreamRejected,
@@ -81,6 +82,9 @@ pub const ALL: &[Case] = &[
     case("saves_reported_early", Mutant::SavesReportedEarly)
         .within("recovery", &[])
         .violates("zab_invariants_hold"),
+    case("ack_covers_all", Mutant::AckCoversAll)
+        .within("first_start", &[])
+        .violates("refinement"),
     case("zab_timers_dropped", Mutant::ZabTimersDropped)
         .within("elections", &[Timeout])
         .violates("zab_commands_unchanged"),
@@ -158,6 +162,9 @@ impl Mutant {
     pub(crate) fn change_input(self, input: &mut Input, state: &State) {
         match (self, input) {
             (Self::SavesReportedEarly, Input::Saved(count)) => *count += 1,
+            (Self::AckCoversAll, Input::Peer(_, PeerMsg::Zab(zab::Message::Ack(ack)))) => {
+                ack.zxid = state.zab().storage().history.last_zxid();
+            }
             (Self::OldStreamRejected, Input::Peer(_, PeerMsg::StreamRejected { stream }))
             | (Self::OldStreamAcknowledged, Input::Peer(_, PeerMsg::Accepted { stream, .. })) => {
                 *stream = state.service().stream().unwrap_or(*stream);

@@ -3,7 +3,7 @@
 //! A step depends only on the server and the event, so the model computes and checks it once.
 
 use crate::Model;
-use crate::invariants::ZAB;
+use crate::invariants::{REFINEMENT, ZAB};
 use crate::monitor::{self, Monitor, Transition};
 use crate::state::{Envelope, Event, Server, Timers, Violation, intern, key, leak};
 use search::intern::{Interned, Interner};
@@ -19,6 +19,7 @@ use std::time::Duration;
 use types::ServerId;
 use verification::invariants::is_durable;
 use verification::obsolete::Sender;
+use verification::refinement;
 use zab::{DiskState, DurableMark, Entry, History, Snapshot, Storage, Zab};
 use znode::{SessionId, Tree, Txn, TxnBody};
 
@@ -231,7 +232,12 @@ impl Run<'_> {
         match input {
             Input::Saved(count) => {
                 let count = server.unsaved.len().min(*count);
-                if let Some(save) = server.unsaved.drain(..count).next_back() {
+                let state = server.state.as_ref().map(State::zab);
+                for save in server.unsaved.drain(..count) {
+                    let disk = &server.disk;
+                    let verdict = refinement::check_write(server.id, state, disk, &save, &save);
+                    self.violations
+                        .extend(verdict.err().map(|it| unrefined(it.0)));
                     server.disk = save;
                 }
             }
@@ -247,6 +253,10 @@ impl Run<'_> {
         let after = server.state.as_ref().expect("the server is running");
         let transition = Transition::new(actor, input, before.as_ref(), after, &outputs);
         self.violations.extend(server.monitor.check(&transition));
+        if self.model.checks(REFINEMENT) {
+            let found = check_refinement(actor, server, before.as_ref(), input, &outputs);
+            self.violations.extend(found);
+        }
         self.effects.committed.extend(transition.committed());
         for Entry { txn, .. } in transition.proposals() {
             if txn.cxid == NO_CXID && matches!(txn.body, TxnBody::CloseSession { .. }) {
@@ -312,6 +322,43 @@ impl Run<'_> {
             violations: self.violations,
         }
     }
+}
+
+/// Checks that the abstract specification allows the step that has led to the state of `server`.
+fn check_refinement(
+    actor: &Actor,
+    server: &Server,
+    before: Option<&State>,
+    input: &Input,
+    outputs: &[Output],
+) -> Option<Violation> {
+    let (mut saves, mut sent) = (Vec::new(), Vec::new());
+    for output in outputs {
+        match output {
+            Output::Save(save) => saves.push(save),
+            Output::Peer(to, PeerMsg::Zab(message)) => sent.push((*to, message)),
+            _ => {}
+        }
+    }
+    let step = refinement::Step {
+        zab: actor.replica.zab(),
+        id: server.id,
+        disk: &server.disk,
+        before: before.map(State::zab),
+        received: match input {
+            Input::Peer(from, PeerMsg::Zab(message)) => Some((*from, message)),
+            _ => None,
+        },
+        after: server.state.as_ref()?.zab(),
+        saves: &saves,
+        sent: &sent,
+    };
+    step.check().err().map(|violation| unrefined(violation.0))
+}
+
+fn unrefined(why: String) -> Violation {
+    let id = REFINEMENT;
+    Violation { id, why }
 }
 
 impl Step {

@@ -1,8 +1,8 @@
 //! The monitor of one server: rules that relate each input to the outputs and the next state.
 //!
 //! The monitor keeps its own ghost state, which it derives from the inputs and outputs. It cannot
-//! read the replica's private fields, so it does not inherit their mistakes. Each rule restates a
-//! sentence of `spec/5-service.md`, `spec/6-server.md` or `spec/9-reconfiguration.md`.
+//! read the replica's private fields, so it does not inherit their mistakes. Each check restates a
+//! rule of `spec/5-service.md`, `spec/6-server.md` or `spec/9-reconfiguration.md`.
 //!
 //! Spec: `spec/17-replica-model.md`.
 
