@@ -47,6 +47,16 @@ pub trait Io {
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
     /// Sets the servers to communicate with, after a change of membership.
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
+    /// Passes an input to the actor. The simulation overrides this method to check each step.
+    fn run_actor(
+        &mut self,
+        input: Input,
+        replica: &Replica,
+        state: &mut Option<State>,
+        out: &mut Out<Replica>,
+    ) {
+        input.run(replica, state, out);
+    }
     /// Observes the outcome of a protocol step, for metrics.
     fn on_step_outcome(&mut self, _: StepOutcome) {}
     /// Observes a message that the actor sends to a peer, for metrics.
@@ -146,7 +156,8 @@ impl<S: Io> EventLoop<S> {
         let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
         let mut out = Out::new();
         let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
-        input.run(&self.replica, &mut self.state, &mut out);
+        self.io
+            .run_actor(input, &self.replica, &mut self.state, &mut out);
         if let (Some(journal), Some(record)) = (&mut self.journal, record) {
             journal.end(record, &out);
         }

@@ -109,7 +109,7 @@ pub fn work(seed: u64, duration: Duration) -> Result<u64, Failure> {
         world.advance(duration);
         world.clients.iter().map(|client| client.completed).sum()
     };
-    simulate(seed, &of(Settings::PLAIN), act).map(|(completed, _)| completed)
+    simulate(seed, &of(Settings::PROFILED), act).map(|(completed, _)| completed)
 }
 
 /// Measures the latency before and while `loss` of 1,000 peer datagrams are lost.

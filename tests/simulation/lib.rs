@@ -157,7 +157,7 @@ fn simulate<T>(
     let run = || {
         let mut world = World::new(seed, options);
         let done = act(&mut world);
-        world.failure.take().map_or(Ok(done), Err)
+        world.conclude().map(|()| done)
     };
     let (done, log) = run_log::record(options.prints, || {
         // Unwinding is safe, because the world is dropped with the run.
@@ -271,6 +271,9 @@ struct World {
     /// Whether the load stays the same between faults.
     has_steady_load: bool,
     failure: Option<String>,
+    /// The first step that the abstract specification does not allow. The run continues, so that it
+    /// can show the consequences.
+    unrefined: Option<String>,
     recovered: Duration,
     leaderless: Duration,
     /// The most bytes that a server buffered for one peer.
@@ -354,6 +357,7 @@ impl World {
             think_time_ms: THINK_TIMES_MS[0],
             has_steady_load: false,
             failure: None,
+            unrefined: None,
             recovered: Duration::ZERO,
             leaderless: Duration::ZERO,
             kept: 0,
@@ -395,6 +399,14 @@ impl World {
     fn fail(&mut self, what: String) {
         self.note(|| what.clone());
         self.failure.get_or_insert(what);
+    }
+
+    /// Returns the first failure of the run, or else its first violation of the specification.
+    fn conclude(&mut self) -> Result<(), String> {
+        if let (None, Some(what)) = (&self.failure, self.unrefined.take()) {
+            self.fail(what);
+        }
+        self.failure.take().map_or(Ok(()), Err)
     }
 
     fn schedule(&mut self, after: Duration, event: Event) {
@@ -556,6 +568,11 @@ impl World {
             std::mem::take(&mut io.outputs),
         );
         let saves = std::mem::take(&mut io.saves);
+        if let (None, Some(violation)) = (&self.unrefined, io.unrefined.0.take()) {
+            let what = format!("refinement is violated: {violation}");
+            run_log::append(&what);
+            self.unrefined = Some(what);
+        }
         let snapshots = io.sent_snapshots.drain(..);
         self.limits.sent_snapshots.extend(snapshots);
         let (process_id, flush) = (process.process_id, machine.flush);

@@ -22,8 +22,10 @@ use server::event_loop::{EventLoop, Io};
 use server::journal::Journal;
 use server::rng::Rng;
 use service::clock::Time;
+use service::replica::State;
 use service::sessions::secret::SECRET_BYTES;
-use service::{ClientOutput, PeerMsg, Replica, ZooKeeper};
+use service::{ClientOutput, Input, PeerMsg, Replica, ZooKeeper};
+use stateright::actor::Out;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -34,6 +36,7 @@ use storage::testing::{Fault, Faults, Log, Plan, open};
 use storage::{Save, StorageError};
 use types::{Epoch, ServerId, Zxid};
 use verification::Mutant;
+use verification::refinement::{Monitor, Unrefined};
 use zab::{Difference, Message, StepOutcome, Storage};
 
 /// The interval at which the fsync of a hung disk or a paused server checks whether the fault has
@@ -87,6 +90,9 @@ pub struct Settings {
     pub autocreates: bool,
     /// The bug to inject into the protocol, if any.
     pub variant: Mutant,
+    /// Whether each step is checked against the abstract specification. The measurements of CPU
+    /// cost disable this.
+    pub checks_refinement: bool,
 }
 
 impl Settings {
@@ -108,6 +114,13 @@ impl Settings {
         memory_limit: None,
         autocreates: true,
         variant: Mutant::Unmodified,
+        checks_refinement: true,
+    };
+
+    /// Like [`Self::PLAIN`], but without the refinement check.
+    pub const PROFILED: Self = Self {
+        checks_refinement: false,
+        ..Self::PLAIN
     };
 
     /// Chooses random settings, except for those that `options` fixes.
@@ -176,6 +189,9 @@ pub struct Around {
     pub saves: Vec<Save<ZooKeeper>>,
     /// The snapshots that the actor has sent, each as its recipient and zxid.
     pub sent_snapshots: Vec<(ServerId, Zxid)>,
+    /// The first step that the abstract specification does not allow.
+    pub unrefined: Unrefined,
+    monitor: Option<Monitor<ZooKeeper>>,
 }
 
 impl Io for Around {
@@ -193,6 +209,25 @@ impl Io for Around {
 
     fn send(&mut self, datagrams: Datagrams<'_>) {
         self.sockets.send(&datagrams);
+    }
+
+    fn run_actor(
+        &mut self,
+        input: Input,
+        replica: &Replica,
+        state: &mut Option<State>,
+        out: &mut Out<Replica>,
+    ) {
+        let Some(monitor) = &mut self.monitor else {
+            return input.run(replica, state, out);
+        };
+        let received = input.protocol_message();
+        input.run(replica, state, out);
+        let after = state.as_ref().expect("the server has started").zab();
+        let received = received.as_ref().map(|(from, message)| (*from, message));
+        let (saves, sent) = Replica::protocol_outputs(out);
+        let verdict = monitor.check(replica.zab(), received, after, &saves, &sent);
+        self.unrefined.add(&verdict.into());
     }
 
     fn on_step_outcome(&mut self, reaction: StepOutcome) {
@@ -249,6 +284,8 @@ pub struct Machine {
     generation: u32,
     pub disk: Arc<Faults>,
     pub process: Option<Process>,
+    /// The monitor of the process that has ended, unless its data has been replaced since.
+    last_monitor: Option<Monitor<ZooKeeper>>,
     /// The machine is paused until this time.
     pub paused_until: Instant,
     /// Whether the process can neither open files nor accept clients.
@@ -296,6 +333,7 @@ impl Machine {
             generation: 0,
             disk: Arc::new(Faults::new(&dir, Plan::None)),
             process: None,
+            last_monitor: None,
             paused_until: now,
             lacks_descriptors: false,
             buffered: 0,
@@ -393,6 +431,11 @@ impl Machine {
         let transport = server::runtime::transport(&config, rng.next_u64(), quic_seed)
             .map_err(|error| error.to_string())?;
         let (wall, true_time) = times;
+        let recovered = self
+            .last_monitor
+            .take()
+            .map(|it| it.check_recovery(&storage));
+        let monitor = || Monitor::new(ServerId(self.sid), storage.clone());
         let io = Around {
             now,
             wall,
@@ -402,6 +445,8 @@ impl Machine {
             outputs: Vec::new(),
             saves: Vec::new(),
             sent_snapshots: Vec::new(),
+            unrefined: recovered.map(Unrefined::from).unwrap_or_default(),
+            monitor: self.settings.checks_refinement.then(monitor),
         };
         let throttling = &config.throttling;
         let scheduler = Scheduler::new(throttling.outstanding, throttling.max_concurrent_requests);
@@ -439,6 +484,7 @@ impl Machine {
             // The process is dead, so the result is irrelevant.
             let _ = process.log.save(process.queue.drain(..));
         }
+        self.last_monitor = process.event_loop.io.monitor;
         self.paused_until = process.event_loop.io.now;
         self.buffered = 0;
     }
@@ -447,6 +493,7 @@ impl Machine {
     pub fn stop(&mut self) {
         if let Some(process) = self.process.take() {
             let Process { mut log, queue, .. } = process;
+            self.last_monitor = process.event_loop.io.monitor;
             if log.save(queue.into_iter()).is_ok() {
                 log.close();
             }
@@ -469,12 +516,13 @@ impl Machine {
         let dir = self.root.join((self.generation + 1).to_string());
         fs::create_dir_all(&dir).expect("the run directory is writable");
         self.use_next(&dir);
-        self.has_data = false;
+        (self.has_data, self.last_monitor) = (false, None);
     }
 
     /// Treats the current content of the directory as durable, after a tool has changed it.
     pub fn remount(&mut self) {
         self.disk = Arc::new(Faults::new(&self.dir(), Plan::None));
+        self.last_monitor = None;
     }
 
     /// Copies the data of a stopped machine to a new directory.
@@ -487,7 +535,7 @@ impl Machine {
         let dir = self.root.join((self.generation + 1).to_string());
         copy(from, &dir).expect("the run directory is writable");
         self.use_next(&dir);
-        self.has_data = false;
+        (self.has_data, self.last_monitor) = (false, None);
     }
 
     /// Moves the data of a stopped machine away, as `keepright reset-data` does.

@@ -4,6 +4,8 @@ mod peer_links;
 mod progress;
 
 use super::*;
+use std::sync::Arc;
+use storage::testing::{Faults, Plan};
 
 fn short() -> Options {
     Options {
@@ -76,6 +78,33 @@ fn a_shrunk_run_fails_in_the_same_way() {
     assert!(smaller.faults.len() < failure.faults.len(), "{smaller:?}");
     let again = run(failure.seed, &shrunk).expect_err("the shrunk run fails");
     assert_eq!(again.what, smaller.what);
+}
+
+/// Without a crash, an early acknowledgement has no consequence that another check could detect.
+#[test]
+fn the_refinement_check_rejects_an_early_acknowledgement() {
+    let options = experiments::of(Settings {
+        variant: Mutant::AckBeforeSaved,
+        ..Settings::PLAIN
+    });
+    let failure = simulate(1, &options, |world| world.advance(Duration::from_secs(2)));
+    let what = failure.expect_err("the run fails").what;
+    assert!(what.starts_with("refinement is violated"), "{what}");
+}
+
+#[test]
+fn the_refinement_check_rejects_a_restart_that_loses_saves() {
+    let act = |world: &mut World| {
+        world.advance(Duration::from_secs(2));
+        world.kill(1);
+        let dir = world.machine(1).configure().data_dir;
+        std::fs::remove_dir_all(dir.join("version-2")).expect("the server has data");
+        world.machine(1).disk = Arc::new(Faults::new(&dir, Plan::None));
+        world.start(1);
+    };
+    let failure = simulate(1, &experiments::of(Settings::PLAIN), act);
+    let what = failure.expect_err("the run fails").what;
+    assert!(what.contains("server 1 recovers the epochs 0/0"), "{what}");
 }
 
 #[test]

@@ -67,7 +67,7 @@ struct Ensemble {
 /// Fails if the ensemble makes no progress, or a write fails.
 pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
     let (root, mut rng, now) = (scratch(), Rng::new(1), Instant::now());
-    let settings = Settings::PLAIN;
+    let settings = Settings::PROFILED;
     let mut servers = Vec::new();
     for sid in 1..=settings.servers {
         let mut machine = Machine::new(

@@ -97,7 +97,7 @@ impl Ensemble {
     /// Advances time, and panics if the simulation's own checks fail.
     fn run_ms(&mut self, ms: u64) {
         self.world.advance(Duration::from_millis(ms));
-        assert_eq!(self.world.failure, None);
+        assert_eq!(self.world.conclude(), Ok(()));
     }
 
     /// Pauses a server, starting now.
