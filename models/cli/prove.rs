@@ -45,15 +45,18 @@ pub fn run(options: &Options) -> Result<bool> {
     let spec = parse(
         Spec::default(),
         options.spec.as_deref(),
-        proof::SPECIFICATION,
+        ("the built-in specification", proof::SPECIFICATION),
         Spec::with_specification,
     )?;
     let spec = parse(
         spec,
         options.proof.as_deref(),
-        proof::PROOF,
+        ("the built-in proof", proof::PROOF),
         Spec::with_proof,
     )?;
+    if spec.theorems().count() == 0 {
+        return Err(Error::Usage("the specification has no theorem".to_owned()));
+    }
     let solvers = installed(options.solver.as_deref())?;
     let prover = |solver| Prover {
         spec: &spec,
@@ -83,14 +86,14 @@ pub fn run(options: &Options) -> Result<bool> {
     Ok(conclusion.is_passed())
 }
 
-/// Adds the items in `file`, or else the `built_in` ones.
+/// Adds the items in `file`, or else the `built_in` ones, which errors call `name`.
 fn parse(
     spec: Spec,
     file: Option<&Path>,
-    built_in: &str,
+    (name, built_in): (&str, &str),
     add: fn(Spec, &str) -> Result<Spec, proof::SyntaxError>,
 ) -> Result<Spec> {
-    let name = file.map_or("the built-in text".into(), Path::to_string_lossy);
+    let name = file.map_or(name.into(), Path::to_string_lossy);
     let text = file.map(std::fs::read_to_string).transpose();
     let text = text.map_err(Error::io(format!("cannot read {name}")))?;
     let spec = add(spec, text.as_deref().unwrap_or(built_in));
@@ -119,8 +122,8 @@ struct Prover<'a> {
 }
 
 impl Prover<'_> {
-    /// Returns a conclusion for each obligation that is not proved.
-    fn prove(&self, version: &str) -> Vec<Conclusion> {
+    /// Prints each counterexample. Returns a conclusion if some obligation is not proved.
+    fn prove(&self, version: &str) -> Option<Conclusion> {
         let (started, name, all) = (Instant::now(), self.solver.name(), self.spec.obligations());
         let failures = collect(&all, |query| match self.solver.prove(query, self.timeout) {
             Response::Unsatisfiable => None,
@@ -131,20 +134,26 @@ impl Prover<'_> {
             "{name} {version} proves {proved} of {} obligations in {time}.",
             all.len()
         );
-        let conclude = |(query, failure): (&Query, _)| match failure {
-            (Response::Unknown(output), None) => {
-                let reason = format!("{name} does not decide \"{}\" ({output})", query.name);
-                Conclusion::new(Verdict::Incomplete, reason)
+        let (mut refuted, mut undecided) = (Vec::new(), Vec::new());
+        for (query, failure) in failures {
+            match failure {
+                (Response::Unknown(output), None) => {
+                    undecided.push(format!("\"{}\" (its output is {output:?})", query.name));
+                }
+                (_, counterexample) => {
+                    outln!("{}", counterexample.unwrap_or_default());
+                    refuted.push(format!("\"{}\"", query.name));
+                }
             }
-            (_, counterexample) => {
-                outln!("{}", counterexample.unwrap_or_default());
-                Conclusion::new(
-                    Verdict::Failed,
-                    format!("{name} refutes \"{}\"", query.name),
-                )
-            }
+        }
+        let (verdict, verb, all) = if refuted.is_empty() {
+            (Verdict::Incomplete, "does not decide", undecided)
+        } else {
+            (Verdict::Failed, "refutes", refuted)
         };
-        failures.into_iter().map(conclude).collect()
+        let mut reason = format!("{name} {verb} {}", all.first()?);
+        reason.extend((all.len() > 1).then(|| format!(" and {} more", all.len() - 1)));
+        Some(Conclusion::new(verdict, reason))
     }
 
     /// Checks that the axioms and the guards are satisfiable, and that the proof needs each guard.
@@ -167,7 +176,7 @@ impl Prover<'_> {
             .map(|(it, ())| format!("no model was found for the {}", it.name));
         let needless = needless
             .iter()
-            .map(|(it, ())| format!("no obligation fails without {}", it.name));
+            .map(|(it, ())| format!("no counterexample was found without {}", it.name));
         let problems = impossible
             .chain(needless)
             .map(|it| Conclusion::new(Verdict::Failed, it));
@@ -188,7 +197,7 @@ impl Prover<'_> {
         let Some(query) = self.refuted(weakening) else {
             return Ok(Conclusion::new(
                 Verdict::Failed,
-                format!("no obligation fails without {guard}"),
+                format!("no counterexample was found without {guard}"),
             ));
         };
         outln!("{}", self.counterexample(query).unwrap_or_default());
@@ -209,7 +218,7 @@ impl Prover<'_> {
     fn counterexample(&self, query: &Query) -> Option<String> {
         let model = self.spec.counterexample(self.solver, query, self.timeout)?;
         Some(format!(
-            "Counterexample to \"{}\", which need not be reachable:\n{model}",
+            "Counterexample to \"{}\". Its state need not be reachable.\n{model}",
             query.name
         ))
     }

@@ -106,21 +106,25 @@ impl Model<'_> {
     fn describe(&self, query: &Query) -> String {
         let spec = self.spec;
         let constant = |(name, variable): &(String, usize)| {
-            format!("{name} = {}", self.value(name, spec.variables[*variable].1))
+            let value = self.value(name, spec.variables[*variable].1);
+            format!("{} = {value}", name.trim_end_matches('!'))
         };
-        let constants: Vec<_> = query.constants.iter().map(constant).collect();
-        let mut text = format!(
-            "  claim: {}\n  false for: {}\n",
-            query.text,
-            constants.join(", ")
-        );
-        text += "  in this state (epochs, zxids and memberships are numbered in their order):\n";
+        let mut constants: Vec<_> = query.constants.iter().map(constant).collect();
+        let mut text =
+            "  state (epochs, zxids and memberships are numbered in their order):\n".to_owned();
         for symbol in &query.symbols {
             let facts = self.tuples(*symbol).into_iter();
-            let facts: Vec<_> = facts.filter_map(|it| self.fact(*symbol, &it)).collect();
-            if !facts.is_empty() {
-                text += &format!("    {}: {}\n", spec.symbols[*symbol].name, facts.join(" "));
-            }
+            let facts = join(facts.filter_map(|it| self.fact(*symbol, &it)));
+            let facts = if facts.is_empty() { "none" } else { &facts };
+            text += &format!("    {}: {facts}\n", spec.symbols[*symbol].name);
+        }
+        if let Some((name, count)) = &query.action {
+            let arguments = Vec::from_iter(constants.drain(..*count));
+            text += &format!("  step: {name}({})\n", arguments.join(", "));
+        }
+        text += &format!("  violates {}\n", query.text);
+        if !constants.is_empty() {
+            text += &format!("  where {}\n", constants.join(", "));
         }
         text
     }

@@ -23,7 +23,10 @@ pub struct Query {
     pub script: String,
     /// The claim as it was written.
     pub(crate) text: String,
-    /// The name of each constant that a counterexample shows, with its variable.
+    /// The name of the action, if any, and the number of its parameters.
+    pub(crate) action: Option<(String, usize)>,
+    /// The name of each constant that a counterexample shows, with its variable. The parameters of
+    /// the action come first.
     pub(crate) constants: Vec<(String, VariableId)>,
     /// The symbols that a counterexample shows.
     pub(crate) symbols: Vec<SymbolId>,
@@ -177,6 +180,7 @@ impl Spec {
             name,
             script,
             text: String::new(),
+            action: action.map(|it| (it.name.clone(), it.parameters.len())),
             constants: Vec::new(),
             symbols: Vec::new(),
         };
@@ -309,7 +313,7 @@ impl Spec {
         query.text = statement.text.clone();
     }
 
-    /// Returns a statement for these arguments, or for all values if there are none.
+    /// Returns a statement for these arguments, or for all values without arguments.
     fn instance(&self, statement: &Statement, arguments: &[Expr]) -> String {
         let claim = self.claim(statement);
         if arguments.is_empty() {
