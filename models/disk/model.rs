@@ -131,7 +131,7 @@ impl Model {
         let can_write = state.budget.writes > 0;
         if can_write && server.queued_changes < self.bounds.options.group {
             let mut changes = Change::ALL.to_vec();
-            // Recovery cannot tell the two histories apart if the replacement marker is lost.
+            // Recovery cannot distinguish the two histories if the replacement marker is lost.
             changes.retain(|change| {
                 *change != Change::ReplaceWithOlder || !self.bounds.has_corruption()
             });

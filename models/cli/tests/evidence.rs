@@ -22,6 +22,7 @@ const THEOREMS: &[(&str, &[&str])] = &[
         "one_history",
         &["prefix_consistency", "agreement", "total_order"],
     ),
+    ("delivery_is_final", &["commit_never_decreases"]),
     (
         "primary_order",
         &["integrity", "local_primary_order", "global_primary_order"],
@@ -35,6 +36,53 @@ const THEOREMS: &[(&str, &[&str])] = &[
     ("server_is_up_to_date", &["up_to_date"]),
 ];
 
+/// The files that maintain each invariant whose mutants need no hook in the production code.
+const FILES: &[(&str, &[&str])] = &[
+    (
+        "reported_saves_survive",
+        &["storage/store", "storage/recovery"],
+    ),
+    ("restart_succeeds", &["storage/disk", "storage/recovery"]),
+    (
+        "reported_epochs_survive",
+        &["storage/high_water", "storage/recovery"],
+    ),
+    (
+        "empty_disk_does_not_vote",
+        &["storage/lineage", "storage/recovery"],
+    ),
+    ("recovery_is_idempotent", &["storage/recovery"]),
+    (
+        "snapshots_are_retained",
+        &["storage/snapshots", "storage/purge"],
+    ),
+    (
+        "corruption_is_detected",
+        &["storage/high_water", "storage/recovery"],
+    ),
+    (
+        "redundant_file_repaired",
+        &["storage/purge", "storage/recovery"],
+    ),
+    ("serves_only_synchronized", &["service/replica/lag"]),
+    ("serving_uninterrupted", &["service/replication"]),
+    ("connections_need_service", &["service/sessions/clients"]),
+    ("tree_matches_history", &["service/replication"]),
+    ("snapshots_on_schedule", &["service/replication"]),
+    ("writes_exactly_once", &["service/requests/forward"]),
+    ("responses_consistent", &["service/requests/commit"]),
+    (
+        "forwarding_exact",
+        &["service/requests/forward", "service/replica/resend"],
+    ),
+    ("session_gets_full_timeout", &["service/sessions/tracker"]),
+    ("reconfig_validated", &["service/leader/membership"]),
+    ("transfer_as_requested", &["service/leader/transfer"]),
+];
+
+/// The file for all other invariants of the replica model.
+const REPLICA: &str = "service/replica/mod";
+
 const INTRODUCTION: &str = "\
 # Evidence
 
@@ -44,8 +92,10 @@ This page lists the evidence for each guarantee. There are three levels.
 
 * **Proved for all sizes.** A theorem holds for the [abstract specification](../spec/16-proof.md),
   with any number of servers, epochs, transactions and reconfigurations. It assumes that no voter
-  loses its disk. The Rust code itself is not proved. The invariant `refinement` ties it to the
-  specification in the steps of the listed models and of replayed journals, and in no other step.
+  loses its disk. A row states the guarantee as the models check it, and the specification has the
+  [exact theorems](../spec/16-proof.md#what-is-proved). The Rust code itself is not proved. The
+  invariant `refinement` ties it to the specification, but only in the steps of the listed models,
+  of the simulation and of replayed journals.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
   the [recorded bounds](#recorded-bounds) of the listed models.
 * **Only simulated or tested.** No row below covers the peer transport, TLS, authentication, the
@@ -53,7 +103,8 @@ This page lists the evidence for each guarantee. There are three levels.
   them, and they also run larger ensembles and longer histories.
 
 A *witness* is a reachable state in which the premise of a guarantee is true. A *mutant* is a
-deliberate bug that violates it. The last column names the functions that these mutants change.
+deliberate bug that violates it. The last column names the functions that these mutants change. If a
+mutant changes only inputs or file operations, it names the files that maintain the guarantee.
 ";
 
 const HEADER: &str = "\
@@ -89,6 +140,8 @@ fn is_boundary(letter: char) -> bool {
 /// Returns the name and the text of each function in `source`.
 fn functions(source: &str) -> impl Iterator<Item = (&str, &str)> {
     let texts = source.split(" fn ").skip(1);
+    // The last function of a block must not include the items that follow that block.
+    let texts = texts.filter_map(|text| text.split("\n}\n").next());
     texts.filter_map(|text| Some((text.split(is_boundary).next()?, text)))
 }
 
@@ -103,17 +156,26 @@ impl Hooks {
     fn callers(&self, mutant: &str) -> Vec<String> {
         let of_bug = self.bugs.split_once(&format!("\"{mutant}\", Mutant::"));
         let variant = of_bug.and_then(|(_, rest)| rest.split(is_boundary).next());
-        let variant = variant.map_or(mutant.replace('_', ""), str::to_owned);
+        let variant = variant.map_or(mutant.replace('_', ""), str::to_lowercase);
         let names_it = |text: &str| {
             text.split(is_boundary)
                 .any(|it| it.eq_ignore_ascii_case(&variant))
         };
         let mut all = Vec::new();
-        for (hook, _) in functions(&self.implementations).filter(|(_, text)| names_it(text)) {
+        for (hook, text) in functions(&self.implementations).filter(|(_, text)| names_it(text)) {
+            let text = text.to_lowercase();
+            // All conditions of the service share one hook, whose argument identifies the caller.
+            let arm = format!("::{variant}, condition::");
+            let arms = text.split(&arm).skip(1);
+            let arguments = match hook {
+                "condition" => arms.filter_map(|it| it.split(')').next()).collect(),
+                _ => vec![""],
+            };
             let calls = |rest: &str| {
-                rest.split(';')
-                    .next()
-                    .is_some_and(|it| it.contains(&format!(" {hook}(")))
+                let call = rest.split(';').next().unwrap_or_default().to_lowercase();
+                arguments
+                    .iter()
+                    .any(|it| call.contains(&format!(" {hook}({it}")))
             };
             for (path, source) in &self.server {
                 let callers =
@@ -142,7 +204,13 @@ fn row(invariant: &Table, theorem: Option<&str>, hooks: &Hooks) -> String {
     };
     let models = Vec::from_iter(list("models").map(|model| format!("[{model}](#{model})")));
     let mutants = Vec::from_iter(list("mutants").map(|mutant| format!("`{mutant}`")));
-    let code: BTreeSet<_> = list("mutants").flat_map(|it| hooks.callers(it)).collect();
+    let mut code: BTreeSet<_> = list("mutants").flat_map(|it| hooks.callers(it)).collect();
+    let files = FILES.iter().find(|(id, _)| *id == text("id"));
+    let fallback = list("models").eq(["replica"]).then_some(&[REPLICA][..]);
+    for file in files.map(|it| it.1).or(fallback).unwrap_or_default() {
+        assert!(root().join(format!("src/{file}.rs")).exists(), "{file}");
+        code.insert(format!("[`{file}.rs`](../../../src/{file}.rs)"));
+    }
     let cells = [
         format!("`{}`: {}", text("id"), text("prose")),
         theorem.map_or("none".to_owned(), |name| format!("`{name}`")),
