@@ -91,6 +91,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 StepOutcome::Handled
             }
             (_, PeerState::Following(_) | PeerState::Leading { .. }) => {
+                self.repeat_follower_info(peer);
                 StepOutcome::Ignored(Ignored::BothDecided)
             }
         }
@@ -185,7 +186,7 @@ impl<P: Payload> Step<'_, '_, P> {
             Ordering::Greater if self.prefers(&vote, &own_vote) => self.change_vote(round, vote),
             Ordering::Greater => self.change_vote(round, own_vote),
             Ordering::Equal if self.prefers(&vote, &current_vote) => self.change_vote(round, vote),
-            Ordering::Equal => {}
+            Ordering::Equal => self.repeat_better_vote(peer, &vote),
             // Report the current round, so that the peer can catch up.
             Ordering::Less => {
                 let peer_state = if self.has_candidate() {
@@ -312,6 +313,7 @@ impl<P: Payload> Step<'_, '_, P> {
         self.set_timer(Timer::Establish);
         if leader == self.me {
             self.lead(round);
+            self.announce_victory();
         } else {
             self.follow(leader, round);
         }
@@ -334,7 +336,7 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Returns the notification that describes this server's role.
-    fn notification(&self) -> Message<P> {
+    pub(crate) fn notification(&self) -> Message<P> {
         let (round, peer_state) = match &self.state.role {
             Role::Looking(election) if self.has_candidate() => {
                 (election.round, PeerState::Looking(election.vote))
@@ -385,7 +387,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns false if this LOOKING server's vote is only a placeholder, because it names this
     /// server although this server is not eligible to lead.
-    fn has_candidate(&self) -> bool {
+    pub(crate) fn has_candidate(&self) -> bool {
         self.election().vote.leader != self.me || self.may_lead()
     }
 

@@ -16,13 +16,17 @@
 //! | An operator wants a different leader. | [`leadership_transfer`] |
 //! | A leader has stepped down, or cannot get a quorum. | [`notices`] |
 //! | Synchronization takes longer than initLimit. | [`state_transfer`] |
+//! | An election waits for a heartbeat. | [`early_repair`] |
+//! | A read must see every committed transaction. | [`read_index`] |
 
 pub mod bootstrap;
 pub mod disk_health;
 pub mod divergence;
+pub mod early_repair;
 pub mod leadership_transfer;
 pub mod links;
 pub mod notices;
+pub mod read_index;
 pub mod readiness;
 pub mod reconfiguration;
 pub mod recovering;
