@@ -50,6 +50,13 @@ impl Program {
         }
     }
 
+    /// Makes every read linearizable.
+    pub fn with_quorum_reads(mut self) -> Self {
+        self.name = format!("{}, readsThroughQuorum", self.name);
+        (self.arguments).insert(1, "-DreadsThroughQuorum=true".to_owned());
+        self
+    }
+
     /// Sets the number of threads for client connections.
     pub fn with_threads(mut self, threads: u8) -> Self {
         self.name = format!("{}, clientThreads={threads}", self.name);

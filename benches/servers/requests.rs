@@ -38,6 +38,9 @@ pub struct Options {
     /// Also measure this build with an ensemble key
     #[arg(long)]
     with_key: bool,
+    /// Also measure this build with linearizable reads (readsThroughQuorum)
+    #[arg(long)]
+    quorum_reads: bool,
     /// Also measure this build with these numbers of client threads
     #[arg(long, value_delimiter = ',')]
     threads: Vec<u8>,
@@ -108,6 +111,7 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     } = *options;
     let mut programs = options.others.programs()?;
     programs.extend(options.with_key.then(|| this_build().with_key()));
+    programs.extend((options.quorum_reads).then(|| this_build().with_quorum_reads()));
     let threads = options.threads.iter();
     programs.extend(threads.map(|threads| this_build().with_threads(*threads)));
     programs.extend(options.etcd.then(Program::etcd).transpose()?);

@@ -189,7 +189,7 @@ pub const ALL: &[Scenario] = &[
         about: "a write that has overtaken another one outlives its stream",
         workload: script::Scenario {
             znodes: &[],
-            ..clients(&[client(1, 2).sends(&[Sync("/"), Sync("/"), Sync("/")])])
+            ..clients(&[client(1, 2).sends(&[WRITE, WRITE, WRITE])])
         },
         unreliable: SERVICE,
         faulty: &[1],
@@ -308,6 +308,23 @@ pub const ALL: &[Scenario] = &[
         ..BASE
     },
     Scenario {
+        name: "rounds",
+        about: "the messages that confirm quorum reads arrive late, also after a restart",
+        configure: |service, _| service.reads_through_quorum = true,
+        workload: script::Scenario {
+            feature: Some(script::Feature::QuorumReads),
+            ..clients(&[
+                client(1, 2).sends(&[READ, READ]),
+                without_reconnect(3, 2).sends(&[READ, WRITE]),
+            ])
+        },
+        unreliable: SERVICE | COMMITS,
+        only_at: Some(1),
+        faulty: &[1],
+        faults: &[(Crash, 1), (Reconnect, 1)],
+        ..BASE
+    },
+    Scenario {
         name: "read_only",
         about: "an isolated server enters and leaves read-only mode",
         configure: |service, _| service.read_only_mode = true,
@@ -407,6 +424,19 @@ pub const ALL: &[Scenario] = &[
         only_at: Some(2),
         suspects: Suspects::Any,
         faults: &[(Timeout, 1), (Reconnect, 1)],
+        ..BASE
+    },
+    Scenario {
+        name: "stopping",
+        about: "with flow control, a server prepares to stop during leadership transfers",
+        configure: |_, zab| zab.flow_control = Some(FlowControl::default()),
+        workload: clients(&[operator(2, 1).sends(&[move_to(1), move_to(2)])]),
+        reports: || {
+            let links = [2, 3].map(ServerId).into_iter().collect();
+            vec![Input::Stopping, Input::Links(links)]
+        },
+        faulty: &[2],
+        faults: &[(Partition, 1), (Reconnect, 1), (Report, 2)],
         ..BASE
     },
     Scenario {

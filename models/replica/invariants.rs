@@ -20,6 +20,7 @@ pub(crate) const TREE: &str = "tree_matches_history";
 pub(crate) const SNAPSHOTS: &str = "snapshots_on_schedule";
 pub(crate) const EXACTLY_ONCE: &str = "writes_exactly_once";
 pub(crate) const RESPONSES: &str = "responses_consistent";
+pub(crate) const SYNCS: &str = "sync_sees_commits";
 pub(crate) const FORWARDING: &str = "forwarding_exact";
 pub(crate) const SESSIONS: &str = "session_gets_full_timeout";
 pub(crate) const RECONFIG: &str = "reconfig_validated";
@@ -87,6 +88,13 @@ pub const ALL: &[Invariant] = &[
     invariant(RESPONSES, "new_leader_responded", |world| {
         let status = world.status(0);
         status.is_open && status.waiting == 0 && write_epochs(world).any(|epoch| epoch > Epoch(1))
+    }),
+    invariant(SYNCS, "stale_leader_holds_sync", |world| {
+        let last = world.log().last().map(|entry| entry.zxid.epoch());
+        world.running().any(|(_, state)| {
+            let is_stale = state.zab().is_leading() && state.zab().epoch() < last;
+            is_stale && state.service().awaited_round().is_some()
+        })
     }),
     invariant(FORWARDING, "window_full", |world| {
         world.services().any(|service| {

@@ -12,9 +12,11 @@ use crate::step::Output;
 use crate::{Model, NAME, catalogue};
 use explore::exploration::{Exploration, MutantCase};
 use models::service::Mutant as ServiceMutant;
+use service::replica::read_index::{RoundId, RoundStep::Index};
 use service::replica::{State, Timer};
 use service::{ClientInput, ClientOutput, Input, PeerMsg};
 use std::time::Duration;
+use types::ServerId;
 
 /// A deliberate bug in the replica. `spec/invariants.toml` describes each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub enum Mutant {
     SnapshotsNeverDue,
     DuplicateForwardApplied,
     SyncNotForwarded,
+    StaleLeaderConfirms,
+    OldIndexAccepted,
     WindowIgnored,
     OldStreamAcknowledged,
     TouchIgnored,
@@ -107,8 +111,14 @@ pub const ALL: &[Case] = &[
         .within("streams", &[])
         .violates("writes_exactly_once"),
     case("sync_not_forwarded", Mutant::SyncNotForwarded)
-        .within("sync", &[])
+        .within("sync", &[Partition, Timeout, Timeout, Reconnect])
         .violates("responses_consistent"),
+    case("stale_leader_confirms", Mutant::StaleLeaderConfirms)
+        .within("sync", &[Partition, Timeout, Timeout, Reconnect])
+        .violates("sync_sees_commits"),
+    case("old_index_accepted", Mutant::OldIndexAccepted)
+        .within("rounds", &[])
+        .violates("sync_sees_commits"),
     case("window_ignored", Mutant::WindowIgnored)
         .within("window", &[])
         .violates("forwarding_exact"),
@@ -158,9 +168,20 @@ impl Mutant {
         }
     }
 
-    /// Changes an input before the replica receives it in `state`.
-    pub(crate) fn change_input(self, input: &mut Input, state: &State) {
+    /// Changes an input before the replica `id` receives it in `state`.
+    pub(crate) fn change_input(self, input: &mut Input, id: ServerId, state: &State) {
         match (self, input) {
+            (Self::StaleLeaderConfirms, input @ Input::Timeout(_)) if state.zab().is_leading() => {
+                let service = state.service();
+                if let (Some(number), Some(stream)) = (service.awaited_round(), service.stream()) {
+                    let round = RoundId {
+                        origin: id,
+                        incarnation: stream.incarnation,
+                        number,
+                    };
+                    *input = Input::Peer(id, PeerMsg::ReadIndex(round, Index(service.applied())));
+                }
+            }
             (Self::SavesReportedEarly, Input::Saved(count)) => *count += 1,
             (Self::AckCoversAll, Input::Peer(_, PeerMsg::Zab(zab::Message::Ack(ack)))) => {
                 ack.zxid = state.zab().storage().history.last_zxid();
@@ -168,6 +189,9 @@ impl Mutant {
             (Self::OldStreamRejected, Input::Peer(_, PeerMsg::StreamRejected { stream }))
             | (Self::OldStreamAcknowledged, Input::Peer(_, PeerMsg::Accepted { stream, .. })) => {
                 *stream = state.service().stream().unwrap_or(*stream);
+            }
+            (Self::OldIndexAccepted, Input::Peer(_, PeerMsg::ReadIndex(round, Index(_)))) => {
+                round.number = state.service().awaited_round().unwrap_or(round.number);
             }
             (Self::TouchIgnored, Input::Peer(_, PeerMsg::Touch { sessions, .. })) => {
                 sessions.clear()

@@ -6,7 +6,7 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use crate::Model;
-use crate::invariants::{EXACTLY_ONCE, RESPONSES, TREE};
+use crate::invariants::{EXACTLY_ONCE, RESPONSES, SYNCS, TREE};
 use crate::scenario::Start;
 use crate::state::{Envelope, Server, Violation, World, intern, key, leak};
 use crate::step::{Step, Transaction};
@@ -124,7 +124,7 @@ impl Model {
             let mut clients = observer.clients.get().clone();
             let mut inputs = match request {
                 Request::Connect => clients.connect(workload, client, server),
-                Request::Next => vec![clients.send(workload, client)],
+                Request::Next => vec![clients.send(workload, client, last_zxid(&observer.log))],
                 Request::Ping => {
                     let (xid, request) = (PING_XID, jute::Request::Ping);
                     vec![ClientInput::Request { xid, request }]
@@ -217,6 +217,12 @@ impl Model {
                 if let ClientOutput::Reply { reply, .. } = output {
                     if [PING_XID, SETUP_XID].contains(&reply.xid) {
                         continue;
+                    }
+                    let (floor, zxid) = (clients.floor(client, reply.xid), reply.zxid);
+                    if let Some(floor) = floor.filter(|it| zxid < *it && reply.result.is_ok()) {
+                        let why =
+                            format!("a sync that began after the commit of {floor} at {zxid}");
+                        violate(SYNCS, format!("server {server} completes {why}"));
                     }
                     let op = Clients::operation(script.ops, reply.xid);
                     let log = observer.log.get();

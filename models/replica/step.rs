@@ -246,7 +246,7 @@ impl Run<'_> {
         }
         let (before, mut received) = (server.state.clone(), input.clone());
         if let (Some(mutant), Some(state)) = (mutant, &before) {
-            mutant.change_input(&mut received, state);
+            mutant.change_input(&mut received, server.id, state);
         }
         let mut outputs = run(&actor.replica, &mut server.state, received);
         outputs.retain(|output| mutant.is_none_or(|mutant| mutant.keeps(output)));

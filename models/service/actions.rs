@@ -124,6 +124,9 @@ impl Model {
                 zxid: next.zxid,
             });
         }
+        if world.service(server).is_some_and(awaits_index) {
+            all.push(Action::Confirm(server));
+        }
         if self.may_follow(world, server) {
             all.push(Action::Follow(server));
         }
@@ -220,4 +223,9 @@ impl Model {
         };
         (is_up && may_learn).then_some(next)
     }
+}
+
+/// Returns whether a server can obtain a read index that it needs.
+pub(super) fn awaits_index(service: &Service) -> bool {
+    service.is_serving() && service.awaited_round().is_some()
 }

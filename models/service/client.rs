@@ -55,6 +55,16 @@ pub fn is_logged(ops: &[Op], number: u8) -> bool {
     }
 }
 
+/// Returns whether the response to `op` must show everything that was committed before it was sent.
+pub fn is_sync(scenario: &Scenario, op: Op) -> bool {
+    let reads_tree = || !matches!(op.request(0), Request::Ping | Request::AddWatch { .. });
+    match op {
+        Op::Sync(_) | Op::Other(Request::Sync { .. }) => true,
+        Op::Authenticate => false,
+        _ => scenario.feature == Some(Feature::QuorumReads) && op.is_read() && reads_tree(),
+    }
+}
+
 /// Returns the input with which the runtime reports a successful authentication.
 fn authentication() -> ClientInput {
     ClientInput::Auth {
@@ -97,6 +107,7 @@ impl Client {
             waiting.push(Waiting::SetWatches);
         }
         self.connects += 1;
+        self.floors.clear();
         self.connection = Some(Connection {
             id: Id::from(CONNECTIONS * (number + 1) + usize::from(self.connects)),
             server,
@@ -346,11 +357,13 @@ impl<'a> Receiver<'a> {
                 self.violate("session_reads_monotonic", how);
             }
         }
-        let is_of_connection = matches!(request, Request::Ping | Request::AddWatch { .. });
-        let needs_sync = self.scenario.feature == Some(Feature::QuorumReads) && !is_of_connection;
-        if needs_sync && self.txn_of(number).is_none_or(|sync| sync.zxid > zxid) {
-            let how = format!("reads at zxid {zxid} without the sync that each read must wait for");
-            self.violate("results_match_reference", how);
+        if let Some(&(_, floor)) = self.client.floors.first().filter(|it| it.0 == number) {
+            self.client.floors.remove(0);
+            if zxid < floor {
+                let op = describe_op(&op);
+                let how = format!("sends {op} after {floor} is committed, but reads at {zxid}");
+                self.violate("results_match_reference", how);
+            }
         }
         if zxid < own {
             let write = match own {
@@ -364,8 +377,10 @@ impl<'a> Receiver<'a> {
         }
         self.client.ghost.read = Some((xid(number), zxid));
         self.client.ghost.read_after_reconnect |= self.client.connects > 1;
+        // In the request log, a sync completes together with the read that follows it.
         if let Some(before) = number.checked_sub(1)
             && let Op::Sync(_) = self.script().ops[usize::from(before)]
+            && is_logged(self.script().ops, before)
             && self.client.completed & 1 << before != 0
         {
             let ret = Ret::of(&reply.result);
@@ -402,10 +417,7 @@ impl<'a> Receiver<'a> {
         if op == Op::Close {
             self.on_end();
         }
-        // A sync completes together with the read that follows it.
-        if !matches!(op, Op::Sync(_)) {
-            self.record.returned(index, Ret::of(&reply.result));
-        }
+        self.record.returned(index, Ret::of(&reply.result));
     }
 
     fn check_result(&mut self, op: Op, reply: &Reply, correct: &Result<Response, ErrorCode>) {

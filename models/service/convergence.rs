@@ -9,6 +9,7 @@
 //! Spec: `spec/5-service.md`.
 
 use super::Model;
+use super::actions::awaits_index;
 use super::explain::name;
 use super::state::{Client, Waiting, World};
 use super::successors::{ClientAction, has_unread};
@@ -151,6 +152,9 @@ impl Model {
         }
         for server in state.ids() {
             while self.notify_commit(state, server) {}
+            if state.service(server).is_some_and(awaits_index) {
+                self.input(state, server, Input::ReadIndex(state.log.last()));
+            }
         }
         for client in 0..state.clients.len() {
             self.run_client(state, client);

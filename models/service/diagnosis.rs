@@ -147,7 +147,6 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
             }
             last = cxid;
             if let Some((xid, seen)) = client.ghost.read
-                && cxid != xid // With `readsThroughQuorum`, the read has a transaction.
                 && (cxid < xid) != (entry.zxid <= seen)
             {
                 let (name, entry) = (name(index), describe_entry(entry));

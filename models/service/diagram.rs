@@ -106,6 +106,7 @@ fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
         | Action::Follow(server)
         | Action::InstallSnapshot(server)
         | Action::Restart(server)
+        | Action::Confirm(server)
         | Action::Retransmit(server) => (lane(server), Mark::Step),
         Action::LoseLeader(server) | Action::Tick(server) => (lane(server), Mark::Timeout),
         Action::Crash(server) => (lane(server), Mark::Fault),

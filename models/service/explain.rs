@@ -75,6 +75,7 @@ impl fmt::Debug for Action {
             Self::Restart(server) => write!(f, "server {server} starts"),
             Self::Expire(client) => write!(f, "the session of {} times out", name(*client)),
             Self::Sweep => write!(f, "time passes, and the leader sweeps for unused znodes"),
+            Self::Confirm(server) => write!(f, "server {server} obtains a read index"),
             Self::Retransmit(server) => write!(f, "server {server} retransmits forwarded writes"),
         }
     }

@@ -4,10 +4,10 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use jute::{Request, Response};
+use jute::Request;
 use service::hooks::{Condition, Hooks, watches_mut};
 use service::leader::LeaderState;
-use service::requests::classify::{Disposition, Read, ResponseKind, Write};
+use service::requests::classify::{Disposition, Read};
 use service::requests::forward::Forward;
 use service::watches::{WatchKind, Watches};
 use service::{Env, PeerMsg, Service};
@@ -187,12 +187,7 @@ impl Hooks for Mutant {
 
     fn classified(&self, disposition: Disposition) -> Disposition {
         match disposition {
-            Disposition::Write(Write::Sync, ResponseKind::Synced(path))
-                if *self == Self::SyncIsLocal =>
-            {
-                let response = path.map_or(Response::NoPath, Response::Path);
-                Disposition::Read(Read::Decided(Ok(response)))
-            }
+            Disposition::Sync(read) if *self == Self::SyncIsLocal => Disposition::Read(read),
             disposition => disposition,
         }
     }

@@ -117,6 +117,8 @@ pub enum Action {
     Tick(ServerId),
     /// Time passes, and the leader sweeps for unused container and TTL znodes.
     Sweep,
+    /// A server obtains the read index for its syncs, which is the last committed transaction.
+    Confirm(ServerId),
     /// A server retransmits its forwarded writes.
     Retransmit(ServerId),
 }

@@ -260,6 +260,7 @@ fn saved(action: &Action) -> Value {
         Action::Expire(client) => json!({ "expire": { "client": client + 1 } }),
         Action::Tick(server) => json!({ "tick": { "server": server } }),
         Action::Sweep => json!("sweep"),
+        Action::Confirm(server) => json!({ "confirm": { "server": server } }),
         Action::Retransmit(server) => json!({ "retransmit": { "server": server } }),
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::client::{Receiver, is_logged, xid};
+use super::client::{Receiver, is_logged, is_sync, xid};
 use super::committed::{Cause, CommittedHistory};
 use super::explain::client_line;
 use super::record::{RequestLog, expiry, slot};
@@ -137,15 +137,26 @@ impl Clients {
     }
 
     /// Returns the next request of the script, and records that `client` has sent it.
+    /// `committed` is the last committed transaction at that time.
     ///
     /// # Panics
     /// Panics if the client has sent its whole script.
-    pub fn send(&mut self, scenario: &Scenario, client: usize) -> ClientInput {
+    pub fn send(&mut self, scenario: &Scenario, client: usize, committed: Zxid) -> ClientInput {
         let (state, ops) = (&mut self.clients[client], scenario.clients[client].ops);
         if is_logged(ops, state.sent) {
             self.record.sent(slot(client, state.sent));
         }
+        if is_sync(scenario, ops[usize::from(state.sent)]) {
+            state.floors.push((state.sent, committed));
+        }
         state.send(client, ops, false) // Only a witness of the service model reads that flag.
+    }
+
+    /// If the request `cxid` of `client` is a sync without a response, returns the last transaction
+    /// that was committed when it was sent.
+    pub fn floor(&self, client: usize, cxid: i32) -> Option<Zxid> {
+        let mut floors = self.clients[client].floors.iter();
+        floors.find_map(|(number, floor)| (xid(*number) == cxid).then_some(*floor))
     }
 
     /// Returns the operation of `ops` that is sent with the xid `cxid`.

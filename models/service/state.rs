@@ -164,6 +164,9 @@ pub struct Client {
     pub completed: u8,
     /// The last zxid that the client has seen.
     pub seen: Zxid,
+    /// For each sync without a response, its index in the script and the last transaction that was
+    /// committed when it was sent. Only the invariants read it.
+    pub floors: Vec<(u8, Zxid)>,
     /// The registered watches.
     pub watches: BTreeSet<Watch>,
     /// The change that the last watch event reported, if it is later than `seen`.

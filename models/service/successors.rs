@@ -3,7 +3,7 @@
 //! Spec: `spec/5-service.md`.
 
 use super::cache::key;
-use super::client::{Receiver, is_logged};
+use super::client::{Receiver, is_logged, is_sync};
 use super::committed::deletes_unused;
 use super::explain::name;
 use super::oracle::{Log, Transaction};
@@ -17,7 +17,7 @@ use super::{Action, Model, SWEEP_MS};
 use search::intern::Interned;
 use service::leader::NO_CXID;
 use service::{ClientInput, ClientOutput, PeerMsg};
-use types::{Epoch, ServerId};
+use types::{Epoch, ServerId, Zxid};
 use znode::TxnBody;
 
 /// A step that changes only one client.
@@ -34,6 +34,8 @@ pub(super) enum ClientAction {
     DetectCrash,
     /// This server crashes.
     Sever(ServerId),
+    /// The client's next request is a sync, which must see this transaction.
+    Expect(Zxid),
     ClearGhost,
 }
 
@@ -91,6 +93,9 @@ impl Model {
             Action::Expire(client) => self.expire(world, client),
             Action::Tick(server) => self.tick(world, server),
             Action::Sweep => self.sweep(world),
+            Action::Confirm(server) => {
+                self.input(world, server, Input::ReadIndex(world.log.last()))
+            }
             Action::Retransmit(server) => self.input(world, server, Input::Retransmits),
         }
         self.settle(world);
@@ -171,6 +176,7 @@ impl Model {
             PeerMsg::DigestMismatch { .. }
             | PeerMsg::LeaderAddress { .. }
             | PeerMsg::DeclineLeadership { .. }
+            | PeerMsg::ReadIndex(..)
             | PeerMsg::Zab(_) => true,
         }
     }
@@ -196,6 +202,7 @@ impl Model {
             ClientAction::DetectCrash => key(5, 0_u8),
             ClientAction::Sever(server) => key(6, server.0),
             ClientAction::ClearGhost => key(7, 0_u8),
+            ClientAction::Expect(zxid) => key(8, zxid.0),
         };
         let compute = || &*Box::leak(Box::new(self.client_step(world, client, action)));
         let step = world.clients[client].get().cache.0.get(key, compute);
@@ -250,7 +257,8 @@ impl Model {
                     .iter_mut()
                     .for_each(|c| c.severed |= c.server == server);
             }
-            ClientAction::ClearGhost => client.ghost = Ghost::default(),
+            ClientAction::Expect(zxid) => client.floors.push((client.sent, zxid)),
+            ClientAction::ClearGhost => (client.ghost, client.floors) = (Ghost::default(), vec![]),
         }
         let end = late_end.or(client.connection.as_ref().map(|c| (c.server, c.id)));
         let address =
@@ -393,6 +401,10 @@ impl Model {
 
     pub(super) fn send(&self, world: &mut World, client: usize) {
         self.record_requests(world, client, 1);
+        let op = self.ops(world, client)[usize::from(world.clients[client].sent)];
+        if is_sync(world.scenario, op) {
+            self.change(world, client, ClientAction::Expect(world.log.last()));
+        }
         self.reset_timers(world, Some(client));
         self.change(world, client, ClientAction::Send);
     }
@@ -522,7 +534,11 @@ fn may_close(world: &World, id: ServerId, input: Input, index: usize) -> bool {
         | Input::Looks
         | Input::InstallsSnapshot(_)
         | Input::Crashes => true,
-        Input::Starts(_) | Input::Sweeps(_) | Input::Clock(_) | Input::Retransmits => false,
+        Input::Starts(_)
+        | Input::Sweeps(_)
+        | Input::Clock(_)
+        | Input::Retransmits
+        | Input::ReadIndex(_) => false,
     }
 }
 

@@ -51,6 +51,8 @@ pub enum Input {
     Clock(u32),
     /// The retransmission timer fires.
     Retransmits,
+    /// The server obtains this read index for the round that its syncs wait for.
+    ReadIndex(Zxid),
 }
 
 impl Input {
@@ -73,6 +75,7 @@ impl Input {
             Self::Sweeps(now_ms) => key(12, now_ms),
             Self::Clock(now_ms) => key(13, now_ms),
             Self::Retransmits => 14,
+            Self::ReadIndex(index) => key(15, index.0),
         }
     }
 }
@@ -255,6 +258,11 @@ fn take(server: &mut Server, env: &mut Env, input: Input) {
             service.sweep(env.config);
         }
         Input::Clock(now_ms) => service.on_clock(time(now_ms)),
+        Input::ReadIndex(index) => {
+            if let Some(round) = service.awaited_round() {
+                service.on_read_index(env, round, index);
+            }
+        }
         Input::Retransmits => service.on_retransmit_timeout(env),
     }
     rest(server, env);

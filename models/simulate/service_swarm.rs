@@ -26,6 +26,7 @@ kinds! {
     step Tick: "a session tick passes",
     step Restart: "a server starts",
     step Retransmit: "a server retransmits",
+    step Confirm: "a server obtains a read index",
     step DetectCrash: "a client detects a crashed server",
     fault Disconnect: "a client drops its connection",
     fault Lose: "a Touch is lost",
@@ -99,7 +100,7 @@ impl RandomWalk for Model {
                 | PeerMsg::DigestMismatch { .. }
                 | PeerMsg::LeaderAddress { .. }
                 | PeerMsg::DeclineLeadership { .. } => Event::Touch,
-                PeerMsg::Zab(_) => Event::Zab,
+                PeerMsg::Zab(_) | PeerMsg::ReadIndex(..) => Event::Zab,
             },
             Action::Commit(_) => Event::Commit,
             Action::LearnCommit { .. } => Event::LearnCommit,
@@ -111,6 +112,7 @@ impl RandomWalk for Model {
             Action::Restart(_) => Event::Restart,
             Action::Expire(_) => Event::Expire,
             Action::Sweep => Event::Sweep,
+            Action::Confirm(_) => Event::Confirm,
             Action::Retransmit(_) => Event::Retransmit,
         };
         name as usize
@@ -129,6 +131,7 @@ impl RandomWalk for Model {
             | Action::Crash(server)
             | Action::Restart(server)
             | Action::Tick(server)
+            | Action::Confirm(server)
             | Action::Retransmit(server) => [server.0, 0],
             _ => [0, 0],
         }

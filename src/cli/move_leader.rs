@@ -93,20 +93,27 @@ pub fn run(options: &Options) -> Result<()> {
         }
         Ok(())
     };
-    // A sync is ordered with the writes but changes nothing, so it shows when writes resume.
+    // A sync needs an established leader and changes nothing, so it shows when writes resume.
     while session.call(Request::Sync { path: None }).is_err() {
         check_timeout()?;
     }
     let pause = start.elapsed().as_secs_f64();
     session.close();
     let (new_id, new_name) = loop {
-        match status::leader(&discover()?.servers) {
+        let servers = discover()?.servers;
+        match status::leader(&servers) {
             Some(leader) if leader.epoch > old.epoch => break (leader.id, leader.name()),
+            // Without client ports in the member list, the new leader cannot be queried.
+            None if servers.iter().any(|it| it.address.is_none())
+                && (servers.iter()).any(|it| it.role.serves() && it.epoch > old.epoch) =>
+            {
+                break (None, "a server whose client address is unknown".to_owned());
+            }
             _ => check_timeout()?,
         }
     };
     match options.id {
-        Some(id) if new_id != Some(id) => {
+        Some(id) if new_id.is_some_and(|new| new != id) => {
             bail!("{new_name} was elected instead of server {id}; try again")
         }
         None if new_name == old_name => bail!("{old_name} was elected again; try again"),

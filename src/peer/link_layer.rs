@@ -146,6 +146,7 @@ impl LinkLayer {
     /// [`Self::deadline`]. The backlog of any server that is not in `partners` is dropped.
     pub fn transmit(&mut self, now: Instant, partners: ServerSet, emit: impl FnMut(Datagrams<'_>)) {
         let mut transport = self.transport();
+        transport.partners = partners;
         let connections = transport.connections.values_mut();
         for it in connections.filter(|it| it.outgoing.bytes() > 0 || it.outgoing.has_transfer()) {
             let is_partner = it.peer.is_some_and(|peer| partners.contains(peer));

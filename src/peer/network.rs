@@ -31,6 +31,8 @@ use types::ServerId;
 /// The interval at which names are resolved while an address may be wrong. Other names of peers are
 /// resolved every 60 intervals, and the server's own names every 5.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time by which a heartbeat may be late before the keepalive thread sends it.
+const KEEPALIVE_DELAY: Duration = Duration::from_millis(25);
 /// The requested size of the kernel's socket buffers. The kernel may grant less.
 const SOCKET_BUFFER_BYTES: usize = 8 << 20;
 /// The number of receive buffers, which one system call can fill, and the size of each.
@@ -311,10 +313,10 @@ impl Network {
             let (transport, mut sockets) = (self.transport.lock(), self.sockets.lock());
             sockets.retain(|id, _| matches!(id, Socket::Listening(_)) || transport.uses(*id));
             let open = Vec::from_iter(sockets.iter().map(|(id, it)| (*id, Arc::clone(&it.0))));
-            let has_started = transport.own.tick > 0;
+            let due = transport.next_tick.map(|at| at + KEEPALIVE_DELAY);
             drop((transport, sockets));
-            let late = self.last_iteration.lock().elapsed();
-            if has_started && late > 2 * HEARTBEAT_INTERVAL && late < limit {
+            let wait = due.map(|due| due.saturating_duration_since(Instant::now()));
+            if wait == Some(Duration::ZERO) && self.last_iteration.lock().elapsed() < limit {
                 for (id, udp) in &open {
                     (0..8).all(|_| self.receive(*id, udp));
                 }
@@ -322,7 +324,8 @@ impl Network {
                 transport.transmit(Instant::now(), |datagrams| self.send(datagrams));
             }
             drop(open);
-            thread::sleep(HEARTBEAT_INTERVAL);
+            let wait = wait.filter(|wait| !wait.is_zero());
+            thread::sleep(wait.unwrap_or(HEARTBEAT_INTERVAL + KEEPALIVE_DELAY));
         }
     }
 }

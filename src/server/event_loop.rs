@@ -210,6 +210,7 @@ impl<S: Io> EventLoop<S> {
                     | Msg::Disk(_)
                     | Msg::Transferring(_)
                     | Msg::Congested(_)
+                    | Msg::Stopping
                     | Msg::Client(_),
                 ) => {}
                 Command::SetTimer(timer, range) if range.end.is_zero() => {
@@ -317,6 +318,13 @@ impl<S: Io> EventLoop<S> {
         let deadlines = [self.timers.next(), link_layer];
         let idle = now + Duration::from_secs(60);
         deadlines.into_iter().flatten().min().unwrap_or(idle)
+    }
+
+    /// Returns whether a leadership transfer is in progress and can succeed. After
+    /// [`Input::Stopping`], the server keeps running while this is true.
+    pub fn awaits_successor(&self) -> bool {
+        let state = self.state().zab();
+        state.yields && self.replica.zab().may_lead(self.me, state)
     }
 
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.

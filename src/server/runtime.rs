@@ -49,6 +49,8 @@ use znode::acl::Schemes;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
+/// The longest time for which a leader that is stopping waits for its successor.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -269,8 +271,12 @@ async fn run_loop(
     // Client requests can be slow. After each batch of them, all other work gets up to the same
     // amount of time, which also lets the connections send their responses.
     let mut pause_until = Instant::now();
+    let mut stop_at = None;
     loop {
         end_iteration(&mut server);
+        if stop_at.is_some_and(|at| at <= Instant::now() || !server.awaits_successor()) {
+            break;
+        }
         let requests_paused = port.has_requests() && Instant::now() < pause_until;
         if requests_paused {
             yield_now().await;
@@ -308,7 +314,11 @@ async fn run_loop(
                 // The requester may have disconnected.
                 Event::Status(reply) => drop(reply.send(status(&server))),
                 Event::Report => tracing::info!("status report for SIGQUIT:\n{}", port.report(&status(&server))),
-                Event::Stop => break,
+                Event::Stop if stop_at.is_some() => break,
+                Event::Stop => {
+                    stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
+                    server.step(Input::Stopping);
+                }
             },
         }
     }
@@ -317,7 +327,6 @@ async fn run_loop(
     if config.audit {
         audit::on_server("serverStop");
     }
-    server.end_iteration();
     server.send_shutdown_notice();
     drop(server);
     Ok(())

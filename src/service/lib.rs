@@ -52,10 +52,12 @@ use crate::digest::Digests;
 use crate::hooks::Hooks;
 use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
+use crate::leader::transfer::Transfer;
 
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{self, Outbox, StreamId};
+use crate::requests::sync::Rounds;
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::secret;
@@ -115,7 +117,7 @@ pub struct Config {
     /// Whether exceeding a hard quota fails, and exceeding a soft quota logs a warning
     /// (`enforceQuota`).
     pub enforce_quota: bool,
-    /// Whether each read is preceded by a sync, so that it sees every acknowledged write
+    /// Whether each read waits like a sync, so that it sees every acknowledged write
     /// (`readsThroughQuorum`).
     pub reads_through_quorum: bool,
     /// Whether new sessions are local to this server (`localSessionsEnabled`).
@@ -260,6 +262,8 @@ pub struct Service {
     /// The connections with a pending handshake, by the cxid of its transaction.
     pending_connects: OrdMap<i32, Id>,
     watches: Watches,
+    /// The rounds for which syncs wait.
+    rounds: Rounds,
     /// The number of session ids generated since startup.
     session_counter: u64,
     /// A wrapping counter of handshakes, from which their cxids are derived.
@@ -277,6 +281,8 @@ pub struct Service {
     leaderless: u8,
     /// The epoch of a leadership transfer in which this server yields to another one.
     yielding: Option<Epoch>,
+    /// The transfer that this server has proposed as the leader, until its next serving period.
+    announced: Option<Transfer>,
 }
 
 /// The role in which a server serves clients. A *serving period* is an uninterrupted time in which

@@ -6,6 +6,7 @@
 
 use crate::clock::Time;
 use crate::payload::ZooKeeper;
+use crate::replica::read_index::{RoundId, RoundStep};
 use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response, WatchEvent};
@@ -37,6 +38,8 @@ pub enum Msg {
     Transferring(ServerSet),
     /// From the runtime: the servers to which it is still sending a large amount of earlier data.
     Congested(ServerSet),
+    /// From the runtime: the server is about to stop.
+    Stopping,
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// To the runtime: a warning to log.
@@ -106,6 +109,8 @@ pub enum PeerMsg {
         /// The address that the sender uses.
         used: Address,
     },
+    /// A step of the round in which a server obtains a read index.
+    ReadIndex(RoundId, RoundStep),
 }
 
 impl Display for PeerMsg {
@@ -121,6 +126,9 @@ impl Display for PeerMsg {
             Self::DigestMismatch { zxid } => write!(f, "DigestMismatch(since {zxid})"),
             Self::Touch { sessions, .. } => write!(f, "Touch({} sessions)", sessions.len()),
             Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
+            Self::ReadIndex(RoundId { origin, number, .. }, step) => {
+                write!(f, "ReadIndex(round {number} of server {origin}, {step})")
+            }
             Self::DeclineLeadership { epoch } => {
                 write!(f, "DeclineLeadership(after epoch {epoch})")
             }

@@ -61,6 +61,7 @@ pub fn settle(
     loop {
         catch_up(service, env, replication, since_snapshot);
         update_period(service, env, replication);
+        service.complete_round(env);
         if !propose(service, env, replication) {
             return;
         }

@@ -3,6 +3,7 @@
 use super::ensemble::Ensemble;
 use super::operators::run;
 use super::*;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 const PROOF: &str = "digest super:test";
@@ -67,4 +68,15 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
     server.process.wait().unwrap();
     let (_, error, code) = ask(&["3"], PROOF);
     assert!(code == 1 && error.contains("server 3"), "{error}");
+}
+
+#[test]
+fn leader_transfers_its_leadership_before_it_stops() {
+    let mut ensemble = Ensemble::start_with_client_ports_and("tickTime=1000\n");
+    ensemble.all_serve();
+    let old = leader(&format!("127.0.0.1:{}", ensemble.servers[0].port));
+    let server = &mut ensemble.servers[old as usize - 1];
+    server.restart(Signal::SIGTERM);
+    let log = server.log();
+    assert!(log.contains("leadership is being transferred"), "{log}");
 }

@@ -327,6 +327,9 @@ impl Oracle {
             return wrong("its zxid is not committed");
         };
         let Commit { entry, tree, .. } = &self.commits[index];
+        if matches!(request, Request::Sync { .. }) && zxid < floor {
+            return wrong(&format!("it was sent after a client had seen zxid {floor}"));
+        }
         if !is_write(request) {
             return match read(tree, request) {
                 Some(expected) if expected != reply.result => {
@@ -375,7 +378,6 @@ pub fn is_write(request: &Request) -> bool {
             | Request::Delete { .. }
             | Request::SetData { .. }
             | Request::Multi(_)
-            | Request::Sync { .. }
             | Request::CloseSession
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }

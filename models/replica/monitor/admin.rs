@@ -28,6 +28,8 @@ pub struct Admin {
     probe: Option<(Zxid, u8)>,
     /// The transaction at whose commit this leader must step down.
     transfer: Option<Zxid>,
+    /// The epoch of the transfer that this server has proposed, and the voters that must yield.
+    announced: Option<(Epoch, ServerSet)>,
     /// The epoch of the transfer in which this server yields.
     yields: Option<Epoch>,
 }
@@ -43,7 +45,13 @@ struct Context<'a> {
 impl Admin {
     pub fn check(&mut self, t: &Transition<'_>, connections: &Connections) -> Verdict {
         self.receive(t, connections);
-        let mut must_yield = ServerSet::EMPTY;
+        let mut must_yield = match (t.input, self.announced) {
+            (Input::Links(links), Some((_, others))) => {
+                let known = t.before.zab().links().unwrap_or_default();
+                others.intersection(&links.difference(&known))
+            }
+            _ => ServerSet::EMPTY,
+        };
         let verdict = t
             .proposals()
             .try_for_each(|entry| self.check_proposal(t, entry, &mut must_yield));
@@ -52,6 +60,7 @@ impl Admin {
             .transfer
             .take_if(|zxid| *zxid <= t.after.service().applied());
         self.yields = committed.map(Zxid::epoch).or(self.yields);
+        let epoch = self.announced.map(|(epoch, _)| epoch);
         let waited = self.probe.map_or(0, |(_, ticks)| ticks);
         if t.changes_period() {
             let is_over = |since: &Epoch| {
@@ -60,6 +69,7 @@ impl Admin {
             let yields = self.yields.filter(|since| !is_over(since));
             *self = Self {
                 yields,
+                announced: self.announced.filter(|_| !t.after.service().is_serving()),
                 ..Self::default()
             };
         }
@@ -69,7 +79,7 @@ impl Admin {
             waited < MAX_DELAY_TICKS || zab.next_zxid().is_none(),
             "server {id} still delays a reconfiguration after {waited} ticks"
         );
-        let epoch = zab.storage().current_epoch;
+        let epoch = epoch.unwrap_or(zab.storage().current_epoch);
         let asked = t
             .sent()
             .filter(|(_, it)| **it == PeerMsg::DeclineLeadership { epoch });
@@ -105,6 +115,14 @@ impl Admin {
         }
         if !t.leads(t.before) {
             return;
+        }
+        if *t.input == Input::Stopping {
+            let (zab, state) = (t.actor.replica.zab(), t.before.zab());
+            let mut others = zab.up_to_date_servers(state, t.id);
+            others.remove(t.id);
+            if zab.voter_config(state).is_quorum(&others) {
+                self.yields = Some(state.storage().current_epoch);
+            }
         }
         if let (Some((_, ticks)), true) = (&mut self.probe, t.is_tick()) {
             *ticks += 1;
@@ -195,6 +213,7 @@ impl Admin {
                     expected.err()
                 );
                 if let Ok(others) = expected {
+                    self.announced = Some((zxid.epoch(), others));
                     (self.transfer, *must_yield) = (Some(*zxid), must_yield.union(&others));
                 }
             }

@@ -31,7 +31,11 @@ pub fn run_zab<'a>(
         Input::Contact(contact) => receive(id, Msg::Contact(contact)),
         Input::Timeout(Timer::Zab(timer)) => zab.on_timeout(id, &mut state, &timer, &mut out),
         Input::Start(storage) => state = Cow::Owned(zab.on_start(id, &Some(*storage), &mut out)),
-        Input::Peer(..) | Input::Client(..) | Input::Timeout(_) | Input::Clock(_) => {}
+        Input::Peer(..)
+        | Input::Client(..)
+        | Input::Timeout(_)
+        | Input::Clock(_)
+        | Input::Stopping => {}
     }
     let convert = |command| match command {
         Command::Send(to, Msg::Peer(message)) => Some(Output::Peer(

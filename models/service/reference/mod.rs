@@ -152,7 +152,6 @@ impl ReferenceTree {
             return Err(ErrorCode::SessionExpired);
         }
         Ok(match request {
-            Request::Sync { path } => path.clone().map_or(Response::NoPath, Response::Path),
             Request::CloseSession => {
                 self.close(caller.session);
                 Response::Empty

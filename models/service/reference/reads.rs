@@ -56,6 +56,7 @@ impl ReferenceTree {
             watches.extend(is_wanted.then_some(Watch { kind, path }));
         };
         Ok(match request {
+            Request::Sync { path } => path.clone().map_or(Response::NoPath, Response::Path),
             Request::Exists { path, .. } if path.contains('\0') => {
                 return Err(ErrorCode::BadArguments);
             }

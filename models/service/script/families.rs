@@ -255,7 +255,7 @@ pub fn batches() -> Vec<Scenario> {
     })
 }
 
-/// One write of each kind. Any two of them conflict or depend on their order.
+/// One write of each kind, and a sync. Any two of them conflict or depend on their order.
 const WRITES: [Op; 8] = [
     Create("/a/n", PERSISTENT),
     Create("/a/n", CreateMode::EphemeralSequential),

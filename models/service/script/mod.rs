@@ -116,11 +116,11 @@ pub struct MembershipChange {
 }
 
 impl Op {
-    /// Returns whether the client's server handles the operation without the leader.
+    /// Returns whether the client's server handles the operation without a transaction.
     pub fn is_read(&self) -> bool {
-        use Op::{Authenticate, Children, Exists, Get, Watch};
+        use Op::{Authenticate, Children, Exists, Get, Sync, Watch};
         match self {
-            Get(..) | Exists(..) | Children(..) | Watch(..) | Authenticate => true,
+            Get(..) | Exists(..) | Children(..) | Watch(..) | Sync(_) | Authenticate => true,
             Self::Other(request) => !is_write(request),
             _ => false,
         }
@@ -194,7 +194,7 @@ impl Op {
 
 /// Returns whether `request` is valid and needs a transaction.
 fn is_write(request: &Request) -> bool {
-    use Request::{Check, CloseSession, Create, Delete, KeeperWrite, SetAcl, SetData, Sync};
+    use Request::{Check, CloseSession, Create, Delete, KeeperWrite, SetAcl, SetData};
     let changes = |request: &Request| {
         matches!(
             request,
@@ -205,7 +205,7 @@ fn is_write(request: &Request) -> bool {
         Request::Multi(parts) => parts
             .iter()
             .all(|part| changes(part) || matches!(part, Check { .. })),
-        _ => changes(request) || matches!(request, Sync { .. } | CloseSession),
+        _ => changes(request) || matches!(request, CloseSession),
     }
 }
 

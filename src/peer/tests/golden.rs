@@ -8,6 +8,7 @@
 use crate::encoding::encode;
 use crate::transport::links::Heartbeat;
 use jute::{CreateMode, Reconfiguration};
+use service::replica::read_index::{RoundId, RoundStep};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, StreamId};
 use service::{PeerMsg, ZooKeeper};
@@ -122,7 +123,6 @@ fn writes() -> Vec<Write> {
         Write::CreateSession { timeout_ms },
         Write::Resume { timeout_ms },
         Write::CloseSession,
-        Write::Sync,
         Write::Operation(create(CreateMode::Persistent)),
         Write::Multi(operations),
         Write::Reconfigure(Reconfiguration::default()),
@@ -302,6 +302,17 @@ fn messages() -> Vec<PeerMsg> {
             used: client_address("10.0.0.1"),
         },
     ];
+    let round = RoundId {
+        origin: ServerId(2),
+        incarnation: 7,
+        number: 4,
+    };
+    let steps = [
+        RoundStep::Confirm(EPOCH),
+        RoundStep::Query,
+        RoundStep::Index(ZXID),
+    ];
+    let others = (others.into_iter()).chain(steps.map(|step| PeerMsg::ReadIndex(round, step)));
     let zab = zab_messages().into_iter().map(PeerMsg::Zab);
     zab.chain(forwards).chain(others).collect()
 }
@@ -322,6 +333,7 @@ fn envelopes() -> [String; 2] {
         is_admitted: false,
         tick: 5,
         receives_from: [1, 3].map(ServerId).into_iter().collect(),
+        suspect: Some(ServerId(3)),
     };
     let heartbeat = postcard::to_stdvec(&heartbeat).expect("in memory");
     let frame = encode(&PeerMsg::DeclineLeadership { epoch: EPOCH }).expect("in memory");

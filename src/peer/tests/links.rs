@@ -8,6 +8,7 @@ use zab::{Follower, Role, State, StateSummary, Storage, Zab};
 #[test]
 fn silent_peer_is_down_after_half_a_second_and_returns() {
     let mut net = Net::empty().connect();
+    net.partners = ids([]);
     net.drops = |from, to| from == 3 || to == 3;
     net.run(400);
     assert_eq!(net.lost(1), ids([]));
@@ -19,6 +20,66 @@ fn silent_peer_is_down_after_half_a_second_and_returns() {
     net.drops = |_, _| false;
     net.run(300);
     assert_eq!((net.links(3), net.problem(1, 3)), (ids([1, 2]), None));
+}
+
+#[test]
+fn hung_partner_is_down_after_a_quarter_of_a_second() {
+    let mut net = Net::empty().connect();
+    net.pause(3, 140);
+    assert_eq!([net.lost(1), net.lost(2)], [ids([]); 2]);
+    net.pause(3, 125);
+    assert_eq!([net.lost(1), net.lost(2)], [ids([3]); 2]);
+}
+
+#[test]
+fn suspicion_of_one_server_does_not_take_a_link_down() {
+    let mut net = Net::empty().connect();
+    net.drops = |from, to| (from, to) == (3, 1);
+    net.run(400);
+    assert_eq!(net.transport(1).own.suspect, Some(ServerId(3)));
+    assert_eq!(net.lost(1), ids([]));
+}
+
+#[test]
+fn short_outage_of_the_whole_network_raises_no_suspicion() {
+    for millis in (100..400).step_by(35) {
+        let mut net = Net::empty().connect();
+        net.drops = |_, _| true;
+        net.run(millis);
+        net.drops = |from, _| from == 3;
+        net.run(50);
+        net.drops = |_, _| false;
+        net.run(300);
+        assert_eq!([1, 2, 3].map(|host| net.lost(host)), [ids([]); 3]);
+    }
+}
+
+#[test]
+fn only_a_suspicion_that_was_too_early_makes_the_next_one_later() {
+    for (first_ms, second) in [(350, ids([])), (1000, ids([3]))] {
+        let mut net = Net::empty().connect();
+        net.pause(3, first_ms);
+        net.run(3000);
+        assert_eq!((net.lost(1), net.links(1)), (ids([3]), ids([2, 3])));
+        net.pause(3, 350);
+        assert_eq!(net.lost(1), second);
+    }
+}
+
+#[test]
+fn unacknowledged_message_reveals_the_end_of_a_process_to_all_peers() {
+    let mut net = Net::empty().connect();
+    // Server 3 sends messages to server 1 on an accepted connection, which gets no ICMP errors.
+    // The regular heartbeats are postponed, so only probes can reveal the failure.
+    net.run(5);
+    (net.has_icmp, _) = (true, net.hosts.remove(&1));
+    let later = Some(net.now + Duration::from_secs(1));
+    for host in [2, 3] {
+        net.transport(host).next_tick = later;
+    }
+    net.host(3).send(ServerId(1), &ack(1));
+    net.run(150);
+    assert_eq!([net.lost(2), net.lost(3)], [ids([1]); 2]);
 }
 
 #[test]
@@ -35,7 +96,7 @@ fn outage_of_the_whole_network_for_a_second_costs_no_link() {
     net.drops = |_, _| true;
     net.run(1000);
     net.drops = |from, to| from == 3 || to == 3;
-    net.run(200);
+    net.run(100);
     net.drops = |_, _| false;
     net.run(600);
     assert_eq!([1, 2, 3].map(|host| net.lost(host)), [ids([]); 3]);
@@ -57,6 +118,7 @@ fn configured_timeout_replaces_the_adaptive_one() {
 fn peer_that_has_paused_gets_more_time_but_lost_heartbeats_give_none() {
     for is_paused in [true, false] {
         let mut net = Net::empty().connect();
+        net.partners = ids([]);
         for millis in [350, 700] {
             let paused = is_paused.then(|| net.hosts.remove(&3)).flatten();
             net.drops = |from, _| from == 3;

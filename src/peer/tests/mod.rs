@@ -107,14 +107,20 @@ impl Net {
     /// Connects the three members, and pauses server 3 until its failure timeout is at the maximum.
     fn after_long_pauses() -> Self {
         let mut net = Self::empty().connect();
+        net.partners = ids([]);
         for millis in [350, 850] {
-            let paused = net.hosts.remove(&3).unwrap();
-            net.run(millis);
-            net.hosts.insert(3, paused);
+            net.pause(3, millis);
             net.run(100);
         }
         assert_eq!(net.lost(1), ids([]));
         net
+    }
+
+    /// Stops the process on a host for this time.
+    fn pause(&mut self, host: u8, millis: u64) {
+        let paused = self.hosts.remove(&host).unwrap();
+        self.run(millis);
+        self.hosts.insert(host, paused);
     }
 
     /// Starts a new process on a host, without notice to the peers of the previous one.

@@ -105,9 +105,12 @@ impl Transport {
         self.connection(handle).is_confirmed |= heartbeat.is_admitted;
         self.contacts.insert(id, heartbeat.has_data);
         if let Some(link) = &mut self.peers.entry(id).or_default().link {
-            link.on_heartbeat(self.settings.id, heartbeat);
+            for lost in link.on_heartbeat(self.settings.id, heartbeat).iter() {
+                self.probe(lost);
+            }
         }
         self.update_link(id);
+        self.disconnect_if_hung(now);
         if let Some(problem) = self.compare_ensembles(&heartbeat) {
             self.report(Some(id), Some(handle), problem);
         }
@@ -175,6 +178,9 @@ impl Transport {
             let peer = self.peers.entry(id).or_default();
             let link = peer.link.insert(Link::default());
             (link.latest, link.fixed) = (heartbeat, self.settings.failure_timeout.map(ticks));
+            if let Some(hang) = peer.hang.take() {
+                link.learn_from(hang, self.own.tick);
+            }
             peer.backoff = 0;
         }
         self.own.receives_from.insert(id);
@@ -217,8 +223,12 @@ impl Transport {
         connection.close(now, &Close::Unused);
         let Some(id) = id else { return };
         // A peer that is still running also forgets outdated and silent connections.
-        if let Some(link) = &mut self.peers.entry(id).or_default().link {
-            link.has_ended |= has_ended && is_current && quiet < link.timeout();
+        if let Some(link) = &mut self.peers.entry(id).or_default().link
+            && (has_ended && !link.has_ended && is_current && quiet < link.timeout())
+        {
+            link.has_ended = true;
+            // The next heartbeat makes the other peers probe the process, so send it now.
+            self.next_tick = Some(now);
         }
         self.update_link(id);
     }

@@ -73,6 +73,8 @@ pub(crate) struct Connection {
     /// The ticks since the connection was opened or closed, and since its last authentic packet.
     pub(super) age: u32,
     pub(super) quiet: u32,
+    /// The time at which a packet last arrived, or at which the lack of one caused a probe.
+    pub(super) active_at: Option<Instant>,
     /// The age at which the connection is closed, because its credentials or its address are
     /// outdated.
     pub(super) expires: Option<u32>,
@@ -99,6 +101,7 @@ impl Connection {
             is_confirmed: false,
             age: 0,
             quiet: 0,
+            active_at: None,
             expires: None,
             outgoing: Outgoing::default(),
             incoming: Vec::new(),

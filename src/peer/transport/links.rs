@@ -6,6 +6,11 @@
 //! A pause of this server must not look like silence of its peers. Time is therefore measured in
 //! *ticks*, which are this server's own heartbeat intervals. A pause counts as one tick.
 //!
+//! The timeout must tolerate bad paths, so it is too long for a hung leader. A learner therefore
+//! *suspects* its leader much sooner, and reports that in its heartbeats. A suspicion alone has no
+//! effect. The link goes down only if all other peers from which the learner receives agree. One
+//! slow server or one bad path then cannot cause an election.
+//!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +24,11 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 /// replace a failed leader within two seconds.
 pub(crate) const MIN_TIMEOUT_TICKS: u32 = 10;
 const MAX_TIMEOUT_TICKS: u32 = 30;
+/// The silence after which a peer is suspected, if it has not paused recently: 200 to 250 ms.
+const MIN_SUSPICION_TICKS: u32 = 5;
+/// The longest silence of a peer that counts as a witness. Heartbeats and ticks are not aligned, so
+/// one tick can pass without a packet.
+const MAX_WITNESS_TICKS: u32 = 2;
 /// The time by which the adaptive timeout grows while all peers are silent. In total it outlasts an
 /// outage of one second, and an isolated leader still steps down within a second of its
 /// replacement.
@@ -46,6 +56,8 @@ pub(crate) struct Heartbeat {
     /// The sender's tick. It lets the receiver distinguish lost heartbeats from a pause.
     pub(crate) tick: u32,
     pub(crate) receives_from: ServerSet,
+    /// A partner of the sender that has been silent for suspiciously long.
+    pub(crate) suspect: Option<ServerId>,
 }
 
 /// The link to one process of a peer. It exists while a connection to that process is admitted.
@@ -60,6 +72,9 @@ pub(super) struct Link {
     /// The ticks since the peer's last heartbeat, and since its last packet of any kind.
     silent: u32,
     quiet: u32,
+    /// The part of `quiet` during which another peer kept sending. An outage of the whole network
+    /// must not make the peer that recovers last look hung.
+    quiet_alone: u32,
     /// The peer's longest recent pause, in ticks.
     pause: u32,
     /// The number of consecutive heartbeats that omitted this server.
@@ -68,6 +83,16 @@ pub(super) struct Link {
     pub(super) has_ended: bool,
     /// Whether the link has outlived its timeout because all peers are silent.
     is_held: bool,
+}
+
+/// The record of a link that went down because its peer seemed to hang.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hang {
+    /// The peer's last heartbeat, and this server's tick at its arrival.
+    latest: Heartbeat,
+    at: u32,
+    /// The peer's longest recent pause before that, in ticks.
+    pause: u32,
 }
 
 /// Converts a duration to ticks, rounding down.
@@ -102,11 +127,49 @@ impl Link {
         self.quiet >= self.timeout() && !self.is_held
     }
 
-    /// Processes a heartbeat for the server `me`. Each one arrives on up to two connections.
-    pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) {
+    /// Returns whether the peer alone has been silent for twice as long as in any recent pause.
+    pub(super) fn is_suspected(&self) -> bool {
+        let limit = (MIN_SUSPICION_TICKS + 2 * self.rtt).max(2 * self.pause);
+        self.fixed.is_none() && self.quiet_alone.min(self.quiet) >= limit
+    }
+
+    /// Returns whether the peer's latest heartbeat is recent enough to count as evidence.
+    pub(super) fn is_witness(&self) -> bool {
+        !self.has_ended && self.quiet <= MAX_WITNESS_TICKS
+    }
+
+    /// Returns whether the peer has reported that it does not receive from `server` either.
+    pub(super) fn confirms_silence_of(&self, server: ServerId) -> bool {
+        self.latest.suspect == Some(server) || !self.latest.receives_from.contains(server)
+    }
+
+    /// Returns the record of a hang that is detected at the tick `now`.
+    pub(super) fn hang(&self, now: u32) -> Hang {
+        Hang {
+            latest: self.latest,
+            at: now.wrapping_sub(self.silent),
+            pause: self.pause,
+        }
+    }
+
+    /// Adapts a new link to the process that seemed to hang. If it had only paused for less than
+    /// the failure timeout, the suspicion was too early, and the next one waits longer.
+    pub(super) fn learn_from(&mut self, hang: Hang, now: u32) {
+        if hang.latest.incarnation == self.latest.incarnation {
+            let elapsed = self.latest.tick.wrapping_sub(hang.latest.tick);
+            let pause = now.wrapping_sub(hang.at).saturating_sub(elapsed) + 1;
+            self.pause = hang
+                .pause
+                .max(u32::from(pause <= MIN_TIMEOUT_TICKS) * pause);
+        }
+    }
+
+    /// Processes a heartbeat for the server `me`. Each one arrives on up to two connections. Returns
+    /// the servers from which the peer has just stopped receiving.
+    pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) -> ServerSet {
         let elapsed = heartbeat.tick.wrapping_sub(self.latest.tick);
         if elapsed.cast_signed() <= 0 {
-            return;
+            return ServerSet::EMPTY;
         }
         if self.is_receiving() {
             self.pause = self.pause.max(self.silent.saturating_sub(elapsed - 1));
@@ -114,7 +177,8 @@ impl Link {
         (self.silent, self.quiet, self.has_ended) = (0, 0, false);
         let is_omitted = !heartbeat.receives_from.contains(me);
         self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(1);
-        self.latest = heartbeat;
+        let before = std::mem::replace(&mut self.latest, heartbeat);
+        before.receives_from.difference(&heartbeat.receives_from)
     }
 
     /// Advances to the tick `now`. `quiet` is the number of ticks since the last packet on any
@@ -126,6 +190,15 @@ impl Link {
         if now.is_multiple_of(PAUSE_DECAY_TICKS) {
             self.pause /= 2;
         }
+    }
+}
+
+/// Counts a tick for each peer that is silent while another one is not.
+pub(super) fn count_lone_silence(links: &mut [&mut Link]) {
+    let witnesses = links.iter().filter(|it| it.is_witness()).count();
+    for link in links {
+        let has_witness = witnesses > usize::from(link.is_witness());
+        link.quiet_alone = u32::from(has_witness) * link.quiet.min(link.quiet_alone + 1);
     }
 }
 

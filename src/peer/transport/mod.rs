@@ -13,6 +13,7 @@
 
 mod admission;
 mod connection;
+mod evidence;
 pub(crate) mod links;
 pub(crate) mod outgoing;
 mod upkeep;
@@ -21,7 +22,7 @@ use crate::identity::Identity;
 use crate::status::{PeerStatus, Problem};
 use connection::{Close, Connection, MAX_LOOPBACK_PAYLOAD_BYTES};
 pub use links::HEARTBEAT_INTERVAL;
-use links::{Heartbeat, Link};
+use links::{Hang, Heartbeat, Link};
 use quinn_proto::{ConnectionHandle as Handle, DatagramEvent, Endpoint, EndpointConfig};
 use quinn_proto::{RandomConnectionIdGenerator, Transmit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,7 @@ pub use upkeep::Resolved;
 
 /// The ALPN identifier on which two servers agree in their handshake: the name and the version of
 /// the format of heartbeats and frames.
-pub const PROTOCOL: &[u8] = b"keepright/10";
+pub const PROTOCOL: &[u8] = b"keepright/11";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
@@ -99,10 +100,12 @@ pub struct Transport {
     /// This server's next heartbeat.
     pub(crate) own: Heartbeat,
     /// The time of the next tick, or `None` before the first.
-    next_tick: Option<Instant>,
+    pub(crate) next_tick: Option<Instant>,
     /// The peers whose links are up, and those whose links went down since the actor's last report.
     up: ServerSet,
     pub(crate) lost: ServerSet,
+    /// The peers with which the actor exchanges transactions. Only they can be suspected.
+    pub(crate) partners: ServerSet,
     /// The unprocessed reports of whether other servers have data.
     pub(crate) contacts: BTreeMap<ServerId, bool>,
     /// The kinds of problem that were logged for each peer in this minute.
@@ -124,6 +127,8 @@ struct Peer {
     /// The incarnation that last responded at one of the addresses.
     located: Option<u64>,
     link: Option<Link>,
+    /// The hang that ended the previous link, if there was one.
+    hang: Option<Hang>,
     /// The connection for new messages.
     primary: Option<Handle>,
     /// The latest problem. While the link is up, it is removed after a short time.
@@ -155,6 +160,7 @@ impl Transport {
             next_tick: None,
             up: ServerSet::EMPTY,
             lost: ServerSet::EMPTY,
+            partners: ServerSet::EMPTY,
             contacts: BTreeMap::new(),
             logged: BTreeSet::new(),
             responses: Vec::new(),
@@ -169,7 +175,9 @@ impl Transport {
             let (bytes, mut out) = (datagram.into(), Vec::new());
             match (self.endpoint).handle(now, remote, local_ip, None, bytes, &mut out) {
                 Some(DatagramEvent::ConnectionEvent(handle, event)) => {
-                    self.connection(handle).quic.handle_event(event);
+                    let connection = self.connection(handle);
+                    connection.quic.handle_event(event);
+                    connection.active_at = Some(now);
                     self.process_events(now, handle);
                 }
                 Some(DatagramEvent::NewConnection(incoming)) => self.accept(now, socket, incoming),
@@ -192,6 +200,7 @@ impl Transport {
         }
         let is_due = |it: &Connection| it.deadline.is_some_and(|at| at <= now);
         for handle in self.handles(is_due) {
+            self.probe_if_unresponsive(now, handle);
             self.connection(handle).quic.handle_timeout(now);
             self.process_events(now, handle);
         }

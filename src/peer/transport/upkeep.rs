@@ -3,7 +3,7 @@
 //! Spec: `spec/6-server.md`.
 
 use super::connection::{Close, Connection, parameters};
-use super::links::{Link, hold_while_isolated, ticks};
+use super::links::{Link, count_lone_silence, hold_while_isolated, ticks};
 use super::{Handle, Identity, Problem, Socket, Transport};
 use std::time::{Duration, Instant};
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -103,7 +103,11 @@ impl Transport {
             }
         }
         let links = self.peers.values_mut().filter_map(|it| it.link.as_mut());
-        hold_while_isolated(links.collect());
+        let mut links = Vec::from_iter(links);
+        count_lone_silence(&mut links);
+        hold_while_isolated(links);
+        self.update_suspect();
+        self.disconnect_if_hung(now);
         self.own.receives_from = ServerSet::EMPTY;
         for id in self.peers.keys().copied().collect::<ServerSet>().iter() {
             self.tick_peer(now, id);

@@ -364,7 +364,6 @@ impl LeaderState {
             // connection.
             _ if !is_open || !is_owner => return None,
             Write::CloseSession => return self.close(session),
-            Write::Sync => Ok(TxnBody::Error(None)),
             Write::Operation(operation) => prepare::operation(&self.tree, requester, operation),
             Write::Multi(operations) => Ok(prepare::multi(&self.tree, zxid, requester, operations)),
             Write::MoveLeader { to } => transfer::validate(&self.tree, requester, ensemble(), to)

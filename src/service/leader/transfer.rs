@@ -54,11 +54,19 @@ pub(crate) fn validate(
 
 impl Service {
     /// If the transaction `proposed` is a leadership transfer, asks the other voters to yield.
-    pub(crate) fn announce_transfer(&self, env: &mut Env, proposed: Zxid) {
-        if let Some(pending_transfer) = self.transfer_at(proposed) {
-            let epoch = proposed.epoch();
-            for other in pending_transfer.others.iter() {
-                env.send_to_peer(other, PeerMsg::DeclineLeadership { epoch });
+    pub(crate) fn announce_transfer(&mut self, env: &mut Env, proposed: Zxid) {
+        if let Some(transfer) = self.transfer_at(proposed) {
+            self.announced = Some(transfer);
+            self.repeat_transfer(env, transfer.others);
+        }
+    }
+
+    /// Asks those of `peers` to yield that must do so in this server's transfer. The replica calls
+    /// this for each new link, because a server that was down would otherwise be able to win.
+    pub(crate) fn repeat_transfer(&self, env: &mut Env, peers: ServerSet) {
+        if let Some(Transfer { at, others }) = self.announced {
+            for other in others.intersection(&peers).iter() {
+                env.send_to_peer(other, PeerMsg::DeclineLeadership { epoch: at.epoch() });
             }
         }
     }
@@ -78,6 +86,7 @@ impl Service {
     /// Stops yielding if `epoch`, the epoch of the current leader, is newer than the transfer.
     pub(crate) fn stop_yielding_before(&mut self, epoch: Epoch) {
         self.yielding = self.yielding.filter(|since| epoch <= *since);
+        self.announced = None;
     }
 
     /// Returns whether this server should lose the next election because of a transfer.

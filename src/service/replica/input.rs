@@ -40,6 +40,8 @@ pub enum Input {
     Congested(ServerSet),
     /// Another server has contacted this one, and has reported whether it has data.
     Contact(zab::Contact),
+    /// The server is about to stop. If it leads, it transfers the leadership.
+    Stopping,
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -96,6 +98,7 @@ impl Input {
             Self::Disk(health) => (id, Msg::Disk(health)),
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
+            Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
         replica.handle(id, state, src, msg, out);
@@ -123,6 +126,7 @@ impl Input {
                 let data = if *has_data { "has data" } else { "is empty" };
                 format!("server {server} learns that server {peer} {data}")
             }
+            Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {
                 format!("server {server} has no working links")

@@ -7,11 +7,13 @@
 
 pub(crate) mod input;
 mod lag;
+pub mod read_index;
 mod resend;
 
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
+use crate::replica::read_index::ReadIndexes;
 use crate::replica::resend::{Resend, Unaccepted};
 use crate::replication::{self, Replication};
 use crate::stats::{Mode, Stats};
@@ -48,6 +50,7 @@ pub struct State {
     /// The tree at the end of the recovered history. It is kept until that history is committed.
     end: Option<Snapshot<Tree>>,
     forwarding: Forwarding,
+    reads: ReadIndexes,
 }
 
 /// The timing of forwarded writes and of their acknowledgements.
@@ -175,6 +178,7 @@ impl Actor for Replica {
             lag: Lag::default(),
             end: None,
             forwarding: Forwarding::default(),
+            reads: ReadIndexes::default(),
         };
         ActorStep::new(self, id, &mut state, o).finish();
         state
@@ -211,6 +215,8 @@ impl Replica {
                 step.replication.on_msg(id, zab::Msg::Contact(contact));
             }
             Msg::Links(links) => {
+                let before = step.replication.state.links().unwrap_or_default();
+                (step.service).repeat_transfer(&mut step.env, links.difference(&before));
                 step.replication.on_msg(id, zab::Msg::Links(links));
             }
             Msg::Disk(health) => {
@@ -222,6 +228,7 @@ impl Replica {
             Msg::Congested(peers) => {
                 step.replication.on_msg(id, zab::Msg::Congested(peers));
             }
+            Msg::Stopping => step.on_stopping(),
             Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
             Msg::Clock(_) => unreachable!("handled above"),
             Msg::ToClient(_) | Msg::Warning(_) | Msg::Outcome(_) => {} // These are outputs.
@@ -234,6 +241,9 @@ impl Replica {
         let mut step = ActorStep::new(self, id, state, o);
         match timer {
             Timer::Zab(timer) => {
+                if *timer == zab::Timer::Heartbeat {
+                    step.reads.requested = None; // The request or its response may have been lost.
+                }
                 step.replication
                     .step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
             }
@@ -261,6 +271,7 @@ struct ActorStep<'a> {
     since_snapshot: &'a mut u64,
     end: &'a mut Option<Snapshot<Tree>>,
     forwarding: &'a mut Forwarding,
+    reads: &'a mut ReadIndexes,
     env: Env<'a>,
     replication: ZabLayer<'a>,
 }
@@ -371,6 +382,7 @@ impl<'a> ActorStep<'a> {
             since_snapshot: &mut state.since_snapshot,
             end: &mut state.end,
             forwarding: &mut state.forwarding,
+            reads: &mut state.reads,
             env: Env::new(&replica.config),
             replication,
         }
@@ -392,6 +404,7 @@ impl<'a> ActorStep<'a> {
                     self.replication.lag.on_commit(zxid);
                 }
             }
+            PeerMsg::ReadIndex(round, step) => self.on_round_step(from, round, step),
             message => {
                 let is_accepted = matches!(message, PeerMsg::Accepted { .. });
                 self.service.on_peer(&mut self.env, from, message);
@@ -400,6 +413,16 @@ impl<'a> ActorStep<'a> {
                     self.retransmit();
                 }
             }
+        }
+    }
+
+    /// Starts a leadership transfer if this server leads, and the others can continue without it.
+    fn on_stopping(&mut self) {
+        let (zab, state) = (self.replication.actor, &*self.replication.state);
+        let mut others = zab.up_to_date_servers(state, self.replication.me);
+        others.remove(self.replication.me);
+        if state.serving() && zab.is_quorum(zab.voter_config(state), &others) {
+            self.service.yielding = Some(self.replication.epoch());
         }
     }
 
@@ -432,7 +455,8 @@ impl<'a> ActorStep<'a> {
             Some(_) => replication.lag.on_progress(replication.state.committed()),
             None => *replication.lag = Lag::default(),
         }
-        let (service, env, since_snapshot) = (self.service, &mut self.env, self.since_snapshot);
+        let (service, env) = (&mut *self.service, &mut self.env);
+        let since_snapshot = &mut *self.since_snapshot;
         if let Some(end) = self.end.take() {
             *self.end =
                 replication::skip_to_recovered(service, env, replication, since_snapshot, end);
@@ -444,6 +468,8 @@ impl<'a> ActorStep<'a> {
             // A leader that yields steps down, so its serving period must end in the same step.
             replication::settle(service, env, replication, since_snapshot);
         }
+        self.request_read_index();
+        let (service, replication) = (self.service, self.replication);
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
         let (out, forwarding) = (&mut *replication.out, self.forwarding);

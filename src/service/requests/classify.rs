@@ -45,8 +45,6 @@ pub enum Write {
     },
     /// Closes the session and deletes its ephemerals.
     CloseSession,
-    /// Changes nothing. A read that follows it sees everything that was committed before it.
-    Sync,
     /// Performs one operation on the tree.
     Operation(Operation),
     /// Performs several operations atomically.
@@ -167,10 +165,6 @@ pub enum ResponseKind {
     PathAndStat,
     /// The stat of the changed znode.
     Stat,
-    /// The path from the sync request, if it had one.
-    Synced(Option<String>),
-    /// The result of this read, which waited for an implicit sync.
-    Read(Read),
     /// The new membership, and the stat of `/zookeeper/config`.
     Members,
     /// A result for each operation.
@@ -190,15 +184,17 @@ pub enum Disposition {
     Write(Write, ResponseKind),
     /// This server handles the request by itself.
     Read(Read),
+    /// This server handles the request when it has everything that was committed before.
+    Sync(Read),
 }
 
 impl Disposition {
-    /// Inserts a sync before a read of the tree. The read then sees every write that any server
+    /// Turns a read of the tree into a sync. The read then sees every write that any server
     /// acknowledged before the read was sent.
     pub fn through_quorum(self) -> Self {
         match self {
             Self::Read(Read::Request(request)) if reads_tree(&request) => {
-                Self::Write(Write::Sync, ResponseKind::Read(Read::Request(request)))
+                Self::Sync(Read::Request(request))
             }
             disposition => disposition,
         }
@@ -211,7 +207,10 @@ impl Disposition {
             // The runtime verifies credentials and sends `ClientInput::Auth` instead of these.
             Request::Auth { .. } | Request::Sasl { .. } => reject(ErrorCode::AuthFailed),
             Request::CloseSession => Self::Write(Write::CloseSession, ResponseKind::Closed),
-            Request::Sync { path } => Self::Write(Write::Sync, ResponseKind::Synced(path)),
+            Request::Sync { path } => {
+                let response = path.map_or(Response::NoPath, Response::Path);
+                Self::Sync(Read::Decided(Ok(response)))
+            }
             Request::Multi(requests) => match requests.into_iter().map(operation).collect() {
                 Some((operations, forms)) => {
                     Self::Write(Write::Multi(operations), ResponseKind::Multi(forms))

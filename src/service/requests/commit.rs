@@ -6,7 +6,6 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
-use crate::requests::classify::ResponseKind;
 use crate::requests::{response, visible};
 use crate::sessions::connection::{Pending, Waiting};
 use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper};
@@ -30,6 +29,7 @@ impl Service {
             "{zxid} delivered after {}",
             self.applied
         );
+        self.serve_syncs_before(env, txn);
         mutant!(env.config.hooks, return before_apply(self, env, zxid, txn));
         let applied = self.tree.apply(zxid, txn);
         self.on_applied(env, zxid, txn, applied);
@@ -193,23 +193,19 @@ impl Service {
         let Some(connection) = self.connections.get_mut(&id) else {
             return false;
         };
-        let (form, auth) = match connection.pending.front() {
+        let form = match connection.pending.front() {
             Some(Pending {
                 xid,
-                auth,
                 request: Waiting::ForTransaction(form),
-            }) if *xid == cxid => (form.clone(), auth.clone()),
+                ..
+            }) if *xid == cxid => form.clone(),
             _ => return false,
         };
         let closed = connection.is_closing() && connection.pending.len() == 1;
         connection.pending.pop_front();
         let session = connection.session;
-        if let ResponseKind::Read(read) = form {
-            self.serve_queued_read(env, id, cxid, &auth, read);
-        } else {
-            let (xid, zxid, result) = (cxid, self.applied, response::written(form, outcome));
-            env.reply(id, session, Reply { xid, zxid, result });
-        }
+        let (xid, zxid, result) = (cxid, self.applied, response::written(form, outcome));
+        env.reply(id, session, Reply { xid, zxid, result });
         if closed {
             self.close(env, id);
         } else {

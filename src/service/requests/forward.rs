@@ -248,7 +248,7 @@ mod tests {
     use znode::SessionId;
 
     fn write(cxid: i32) -> Arc<Submission> {
-        of(cxid, Write::Sync)
+        of(cxid, Write::CloseSession)
     }
 
     fn of(cxid: i32, write: Write) -> Arc<Submission> {

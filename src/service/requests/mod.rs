@@ -12,6 +12,7 @@
 pub mod classify;
 pub mod forward;
 pub mod long_read;
+pub mod sync;
 pub mod view;
 
 pub(crate) mod commit;

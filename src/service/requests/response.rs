@@ -330,9 +330,6 @@ pub fn written(
             Response::Stat(stat)
         }
         (ResponseKind::Members, Outcome::Reconfigured(data, stat)) => Response::Data(data, stat),
-        (ResponseKind::Synced(path), Outcome::Synced) => {
-            path.map_or(Response::NoPath, Response::Path)
-        }
         (ResponseKind::Empty, Outcome::Deleted | Outcome::Checked | Outcome::Synced)
         | (ResponseKind::Closed, Outcome::SessionClosed) => Response::Empty,
         (ResponseKind::Multi(forms), Outcome::Multi(outcomes)) => {

@@ -169,6 +169,9 @@ impl Service {
         if self.local.contains(session) {
             disposition = self.adjust_for_local(env, id, session, disposition);
         }
+        if self.is_read_only() && matches!(disposition, Disposition::Sync(_)) {
+            disposition = Disposition::Read(Read::Decided(Err(ErrorCode::NotReadOnly)));
+        }
         mutant!(env.config.hooks, disposition = classified());
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -181,6 +184,9 @@ impl Service {
                 self.serve_read(env, id, xid, &auth, read)
             }
             Disposition::Read(read) => connection.wait(xid, Waiting::ForEarlierRequests(read)),
+            Disposition::Sync(read) => {
+                connection.wait(xid, Waiting::ForRound(self.rounds.join(id), read));
+            }
             // Outside a serving period, only read-only mode has connections.
             Disposition::Write(write, _) if matches!(self.role, ServingRole::NotServing) => {
                 self.reply_read_only(env, id, session, xid, &write);
@@ -233,8 +239,13 @@ impl Service {
         self.touch(env.config, session);
     }
 
-    /// Serves the queued reads up to the connection's next pending write.
+    /// Serves the queued reads up to the connection's next pending write or incomplete sync.
     pub(crate) fn serve_queued_reads(&mut self, env: &mut Env, id: Id) {
+        self.serve_reads_through(env, id, self.rounds.completed);
+    }
+
+    /// Serves the queued reads up to the next pending write, or the next sync after `last_round`.
+    pub(crate) fn serve_reads_through(&mut self, env: &mut Env, id: Id, last_round: u64) {
         while let Some(connection) = self.connections.get_mut(&id) {
             match connection.pending.pop_front() {
                 Some(Pending {
@@ -242,7 +253,12 @@ impl Service {
                     auth,
                     request: Waiting::ForEarlierRequests(read),
                 }) => self.serve_queued_read(env, id, xid, &auth, read),
-                Some(write) => return connection.pending.push_front(write),
+                Some(Pending {
+                    xid,
+                    auth,
+                    request: Waiting::ForRound(round, read),
+                }) if round <= last_round => self.serve_queued_read(env, id, xid, &auth, read),
+                Some(other) => return connection.pending.push_front(other),
                 None => return,
             }
         }

@@ -32,7 +32,7 @@ pub struct Connection {
     /// successful authentication request.
     pub auth: Identities,
     /// Requests without a response, oldest first. Once the session is open, the first is always a
-    /// write.
+    /// write or a sync.
     pub pending: Vector<Pending>,
 }
 
@@ -66,6 +66,8 @@ pub enum Waiting {
     ForTransaction(ResponseKind),
     /// A read waits for the handshake or for earlier writes on the connection.
     ForEarlierRequests(Read),
+    /// A sync also waits for the [round](crate::requests::sync) with this number.
+    ForRound(u64, Read),
 }
 
 impl Connection {

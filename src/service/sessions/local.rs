@@ -156,7 +156,7 @@ impl Service {
                 }
                 Disposition::Write(write, form)
             }
-            Disposition::Write(..) | Disposition::Read(_) => disposition,
+            Disposition::Write(..) | Disposition::Read(_) | Disposition::Sync(_) => disposition,
         }
     }
 

@@ -356,7 +356,7 @@ fn only_the_last_and_duplicate_acknowledgements_of_a_batch_are_sent() {
         is_local: false,
         cxid: 1,
         auth: [].into(),
-        write: Write::Sync,
+        write: Write::CloseSession,
     });
     let mut sent = Vec::new();
     for first in [1, 2, 2, 3] {

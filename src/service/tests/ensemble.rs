@@ -334,7 +334,7 @@ fn added_observer_joins_and_stays_a_member_after_a_restart() {
     ensemble.start(4, &four, Storage::default());
     // Write until snapshots have replaced the reconfiguration's transaction.
     for _ in 0..60 {
-        ensemble.call(leader, client, sync("/"));
+        ensemble.call(leader, client, set("/", "x", -1));
         ensemble.advance(20);
     }
     let disks = [1, 2, 3, 4].map(|sid| (sid, ensemble.stop(sid)));

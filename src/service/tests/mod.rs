@@ -24,6 +24,7 @@ mod requests;
 mod sessions;
 mod start;
 mod stats;
+mod syncs;
 mod transfer;
 mod views;
 mod watches;
@@ -148,6 +149,14 @@ impl Harness {
                     self.at(sid, |service, env| service.apply(env, zxid, &txn));
                 }
             }
+            // The read index includes the proposals, so that a test can delay a sync.
+            let index = self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+            self.at(sid, |service, env| {
+                service.complete_round(env);
+                while let Some(round) = service.awaited_round() {
+                    service.on_read_index(env, round, index);
+                }
+            });
         }
     }
 

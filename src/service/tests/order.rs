@@ -177,13 +177,7 @@ fn writes_beyond_the_window_are_sent_without_a_timer() {
     let client = harness.connect(2, 1);
     let count = crate::requests::forward::WINDOW_WRITES as i32 + 10;
     for xid in 1..=count {
-        harness.send(
-            client.id,
-            xid,
-            Request::Sync {
-                path: Some("/".into()),
-            },
-        );
+        harness.send(client.id, xid, set("/", "x", -1));
     }
     harness.settle();
     assert_eq!(harness.receive(client.id).len(), count as usize);
@@ -193,17 +187,7 @@ fn writes_beyond_the_window_are_sent_without_a_timer() {
 fn late_acknowledgement_of_an_earlier_stream_is_ignored() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
-    assert!(
-        harness
-            .call(
-                &client,
-                1,
-                Request::Sync {
-                    path: Some("/".into())
-                }
-            )
-            .is_ok()
-    );
+    assert!(harness.call(&client, 1, set("/", "x", -1)).is_ok());
     let earlier = harness.service(2).stream().unwrap();
     harness.at(2, |service, env| {
         service.begin_following(env, ServerId(LEADER), Epoch(1));

@@ -181,40 +181,6 @@ fn who_am_i_omits_passwords() {
     );
 }
 
-#[test]
-fn quorum_read_waits_for_its_own_sync() {
-    let mut harness = Harness::new(3);
-    let client = harness.connect(2, 1);
-    assert!(
-        harness
-            .call(&client, 1, create("/a", CreateMode::Persistent))
-            .is_ok()
-    );
-    for (config, _) in harness.servers.values_mut() {
-        config.reads_through_quorum = true;
-    }
-    harness.commits = false;
-    harness.send(client.id, 2, exists("/a", false));
-    harness.send(client.id, -2, Request::Ping);
-    harness.settle();
-    assert_eq!(harness.receive(client.id), []);
-    // The read's sync is committed after all earlier proposals.
-    let before = harness.log.len();
-    harness.commits = true;
-    harness.settle();
-    let received = harness.receive(client.id);
-    let [
-        ClientOutput::Reply { reply, .. },
-        ClientOutput::Reply { .. },
-    ] = &received[..]
-    else {
-        panic!("{received:?}");
-    };
-    assert!(matches!(reply.result, Ok(Response::Stat(_))));
-    assert_eq!((reply.xid, reply.zxid), (2, harness.log[before - 1].0));
-    assert_eq!(harness.log[before - 1].1.body, znode::TxnBody::Error(None));
-}
-
 /// A client can authenticate while its earlier requests are pending.
 #[test]
 fn read_uses_the_identities_from_when_it_was_sent() {

@@ -54,6 +54,19 @@ fn leader_steps_down_at_commit_and_other_voters_yield_earlier() {
 }
 
 #[test]
+fn voter_that_was_down_yields_when_its_link_comes_up() {
+    let (mut harness, client) = harness();
+    assert!(harness.call(&client, 1, to(2)).is_ok());
+    harness.at(3, |service, _| {
+        *service = Service::new(service.tree.clone(), service.applied)
+    });
+    let links = [2, 3].map(ServerId).into_iter().collect();
+    harness.at(1, |service, env| service.repeat_transfer(env, links));
+    harness.settle();
+    assert_eq!(yielding_servers(&harness), [1, 3]);
+}
+
+#[test]
 fn yielding_ends_with_a_new_epoch() {
     let (mut harness, client) = harness();
     assert!(harness.call(&client, 1, to(2)).is_ok());

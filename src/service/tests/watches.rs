@@ -28,13 +28,13 @@ fn event_precedes_any_response_that_shows_the_change() {
     );
     let received = harness.receive(watcher.id);
     assert_eq!(received[0], event(EventType::Created, "/a", 3));
-    assert_eq!(received[1], watcher.reply(2, 4, path("/")));
+    assert_eq!(received[1], watcher.reply(2, 3, path("/")));
     assert_eq!(received.len(), 3);
     // A watch fires once; this one was set by the second exists.
     assert_eq!(harness.call(&writer, 3, delete("/a")), Ok(Response::Empty));
     assert_eq!(
         harness.receive(watcher.id),
-        [event(EventType::Deleted, "/a", 5)]
+        [event(EventType::Deleted, "/a", 4)]
     );
     assert_eq!(
         harness.call(&writer, 4, create("/a", CreateMode::Persistent)),

@@ -3,7 +3,7 @@
 
 use super::{Ensemble, NETWORK};
 use crate::Settings;
-use service::PeerMsg;
+use service::{Input, PeerMsg};
 use types::{Epoch, ServerId};
 use zab::{Message, Notice};
 
@@ -27,24 +27,75 @@ fn immediate_restart_costs_no_more_than_an_election() {
     }
 }
 
-#[test]
-fn dead_or_hung_leader_is_replaced_within_a_second() {
-    for hangs in [false, true] {
-        let mut ensemble = Ensemble::with_client(NETWORK, 12);
-        let leader = ensemble.leader();
-        if hangs {
-            ensemble.pause_ms(leader, 60_000);
-        } else {
-            ensemble.world.kill(leader);
+impl Ensemble {
+    /// Returns the simulated milliseconds until all servers except `old` serve in a later epoch.
+    fn time_to_replace(&mut self, old: u8, epoch: Option<Epoch>) -> u64 {
+        for elapsed_ms in 1..2_000 {
+            self.run_ms(1);
+            let mut others = self
+                .sids()
+                .filter(|sid| *sid != old)
+                .map(|it| self.state(it));
+            if others.all(|state| state.serving() && state.zab().epoch() > epoch) {
+                return elapsed_ms;
+            }
         }
-        ensemble.run_ms(1_000);
-        let leaders = ensemble.leaders();
-        let new = leaders.iter().find(|sid| **sid != leader);
-        assert!(
-            new.is_some_and(|new| ensemble.can_commit(*new)),
-            "{leaders:?}"
-        );
+        panic!("server {old} is not replaced");
     }
+}
+
+/// The limits leave no time for a heartbeat of the protocol or for the wait for a better vote.
+#[test]
+fn failed_or_stopping_leader_is_replaced_without_a_timer_of_the_election() {
+    type Fault = fn(&mut Ensemble, u8);
+    let faults: [(Fault, u64); 2] = [
+        (|it, leader| it.pause_ms(leader, 60_000), 290),
+        (
+            |it, leader| it.world.iterate(leader, |it| it.step(Input::Stopping)),
+            40,
+        ),
+    ];
+    const FIVE: Settings = Settings {
+        servers: 5,
+        ..NETWORK
+    };
+    for (fault, limit_ms) in faults {
+        for (seed, settings) in (0..9).zip([NETWORK, WITH_OBSERVER, FIVE].into_iter().cycle()) {
+            let mut ensemble = Ensemble::with_client(settings, seed);
+            ensemble.run_ms(1_000 + 7 * seed);
+            let leader = ensemble.leader();
+            let epoch = ensemble.state(leader).zab().epoch();
+            fault(&mut ensemble, leader);
+            let elapsed_ms = ensemble.time_to_replace(leader, epoch);
+            assert!(elapsed_ms <= limit_ms, "seed {seed}: {elapsed_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn dead_leader_is_replaced_within_a_third_of_a_second() {
+    let mut ensemble = Ensemble::with_client(NETWORK, 12);
+    let leader = ensemble.leader();
+    let epoch = ensemble.state(leader).zab().epoch();
+    ensemble.world.kill(leader);
+    assert!(ensemble.time_to_replace(leader, epoch) < 333);
+    assert!(ensemble.can_commit(ensemble.leader()));
+}
+
+#[test]
+fn short_pauses_and_one_bad_path_cause_no_election() {
+    let mut ensemble = Ensemble::with_client(NETWORK, 15);
+    let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
+    let epoch = ensemble.state(leader).zab().epoch();
+    // Each pause of the leader lets it pause for longer.
+    for (sid, pause_ms) in [(follower, 400), (leader, 140), (leader, 190), (leader, 280)] {
+        ensemble.pause_ms(sid, pause_ms);
+        ensemble.run_ms(1_000);
+    }
+    ensemble.world.network.cut.insert((leader, follower));
+    ensemble.run_ms(5_000);
+    assert_eq!(ensemble.state(leader).zab().epoch(), epoch);
+    assert!(ensemble.can_commit(leader));
 }
 
 #[test]

@@ -1,0 +1,153 @@
+//! The messages with which a server obtains a [read index](zab::extensions::read_index).
+//!
+//! ```text
+//! origin                    leader                 other followers
+//!   |------- Confirm -------->|                           |
+//!   |                         |--------- Query ---------->|  only if the origin and the
+//!   |                         |<-------- Confirm ---------|  leader are not a quorum
+//!   |<------- Index ----------|                           |
+//! ```
+//!
+//! Each message names its [round](crate::requests::sync). That id did not exist before the reads
+//! began, so no delayed or duplicated message can confirm a later round. The origin repeats its
+//! message on each heartbeat and in each new epoch.
+//!
+//! Spec: `spec/5-service.md`.
+
+use super::ActorStep;
+use crate::{Msg, PeerMsg};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
+use types::quorum::ServerSet;
+use types::{Epoch, ServerId, Zxid};
+
+/// Identifies a round of syncs across the whole ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoundId {
+    /// The server whose clients wait for the round.
+    pub origin: ServerId,
+    /// The random id of that server's process.
+    pub incarnation: u64,
+    /// The number of the round in that process.
+    pub number: u64,
+}
+
+/// A step of a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoundStep {
+    /// To the leader: the sender's accepted epoch. From the origin, it also requests the index.
+    Confirm(Epoch),
+    /// From the leader: the recipient must report its accepted epoch.
+    Query,
+    /// To the origin: the read index.
+    Index(Zxid),
+}
+
+impl Display for RoundStep {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
+            Self::Query => f.write_str("query"),
+            Self::Index(zxid) => write!(f, "index {zxid}"),
+        }
+    }
+}
+
+/// The rounds that one server takes part in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct ReadIndexes {
+    /// The round whose index this server has requested since its last heartbeat, and the epoch in
+    /// which it did so.
+    pub(super) requested: Option<(u64, Epoch)>,
+    /// On the leader, the latest incomplete round of each origin, and the servers that confirmed it.
+    open: BTreeMap<ServerId, (RoundId, ServerSet)>,
+}
+
+impl ActorStep<'_> {
+    /// Requests the index for the service's round, unless the request is in flight.
+    pub(super) fn request_read_index(&mut self) {
+        let (state, config) = (&*self.replication.state, self.env.config);
+        if !state.is_leading() && !self.reads.open.is_empty() {
+            self.reads.open.clear();
+        }
+        let epoch = state.storage().current_epoch;
+        let leader = state.leader(config.sid).filter(|_| state.serving());
+        // A sole voter completes a round at once, which may start the next one.
+        while let (Some(number), Some(leader)) = (self.service.awaited_round(), leader)
+            && self.reads.requested.replace((number, epoch)) != Some((number, epoch))
+        {
+            let round = RoundId {
+                origin: config.sid,
+                incarnation: config.incarnation,
+                number,
+            };
+            self.confirm(leader, round);
+        }
+        if self.service.awaited_round().is_none() {
+            self.reads.requested = None;
+        }
+    }
+
+    /// Handles a step of a round from the server `from`, which may be this server.
+    pub(super) fn on_round_step(&mut self, from: ServerId, round: RoundId, step: RoundStep) {
+        let (state, config) = (&*self.replication.state, self.env.config);
+        match step {
+            RoundStep::Confirm(epoch) if state.is_leading() => self.on_confirm(from, round, epoch),
+            RoundStep::Query if state.following() == Some(from) => self.confirm(from, round),
+            RoundStep::Index(index)
+                if (round.origin, round.incarnation) == (config.sid, config.incarnation) =>
+            {
+                (self.service).on_read_index(&mut self.env, round.number, index);
+            }
+            RoundStep::Confirm(_) | RoundStep::Query | RoundStep::Index(_) => {}
+        }
+    }
+
+    /// Reports this server's accepted epoch to `leader`. A server that is not synchronized sends
+    /// nothing, because the leader may not know yet that it has lost its disk.
+    fn confirm(&mut self, leader: ServerId, round: RoundId) {
+        let state = &self.replication.state;
+        if state.serving() {
+            let epoch = state.storage().accepted_epoch;
+            self.send_round_step(leader, round, RoundStep::Confirm(epoch));
+        }
+    }
+
+    /// Leader: sends the index if a quorum has confirmed the round. Otherwise a request from the
+    /// origin makes it query the followers that have not.
+    fn on_confirm(&mut self, from: ServerId, round: RoundId, epoch: Epoch) {
+        let (zab, me) = (self.replication.actor, self.replication.me);
+        let state = &*self.replication.state;
+        let is_request = from == round.origin;
+        let mut confirmed = match self.reads.open.get(&round.origin) {
+            Some((open, confirmed)) if *open == round => *confirmed,
+            _ if is_request => ServerSet::EMPTY,
+            _ => return, // The round is complete, or a later one has replaced it.
+        };
+        if state.epoch() == Some(epoch) {
+            confirmed.insert(from);
+        }
+        if let Some(index) = zab.read_index(me, state, confirmed) {
+            self.reads.open.remove(&round.origin);
+            return self.send_round_step(round.origin, round, RoundStep::Index(index));
+        }
+        self.reads.open.insert(round.origin, (round, confirmed));
+        if is_request {
+            let voters = zab.voter_config(state).voters();
+            let followers = state.partners().intersection(&voters);
+            for peer in followers.difference(&confirmed).iter() {
+                self.send_round_step(peer, round, RoundStep::Query);
+            }
+        }
+    }
+
+    fn send_round_step(&mut self, to: ServerId, round: RoundId, step: RoundStep) {
+        if to == self.replication.me {
+            self.on_round_step(to, round, step);
+        } else {
+            let message = Msg::Peer(PeerMsg::ReadIndex(round, step));
+            self.replication.out.send(to.into(), message);
+        }
+    }
+}

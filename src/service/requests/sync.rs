@@ -1,0 +1,95 @@
+//! Syncs: reads that see everything that was committed before they arrived.
+//!
+//! A sync writes nothing to the log. It waits for a *round* that starts after its arrival. In a
+//! round, the server obtains a [read index](zab::extensions::read_index) from the leader, and
+//! applies the transactions up to it. One round is in flight at a time, and all syncs that arrive
+//! meanwhile share the next one.
+//!
+//! A read index never becomes wrong, so a round continues across elections and snapshots.
+//!
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
+
+use crate::sessions::connection::{Pending, SessionStage, Waiting};
+use crate::{Env, Service};
+use stateright::actor::Id;
+use types::Zxid;
+use types::persistent::OrdSet;
+use znode::Txn;
+
+/// The rounds of one server. They are numbered from 1 in each process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Rounds {
+    /// The last round that is complete.
+    pub(crate) completed: u64,
+    /// The connections that wait for the round in flight. The set is empty if there is none.
+    current: OrdSet<Id>,
+    /// The read index of that round, once it is known.
+    index: Option<Zxid>,
+    /// The connections that wait for the round after it.
+    next: OrdSet<Id>,
+}
+
+impl Rounds {
+    /// Registers a sync of the connection `id`, and returns the round that it must wait for.
+    pub(crate) fn join(&mut self, id: Id) -> u64 {
+        // The round in flight may have been confirmed before this sync arrived.
+        let (waiting, ahead) = match self.current.is_empty() {
+            true => (&mut self.current, 1),
+            false => (&mut self.next, 2),
+        };
+        if !waiting.contains(&id) {
+            waiting.insert(id);
+        }
+        self.completed + ahead
+    }
+}
+
+impl Service {
+    /// Returns the number of the round that needs a read index, if there is one.
+    pub fn awaited_round(&self) -> Option<u64> {
+        let rounds = &self.rounds;
+        (!rounds.current.is_empty() && rounds.index.is_none()).then_some(rounds.completed + 1)
+    }
+
+    /// Provides the read index for `round`. It must cover everything that was committed when
+    /// [`Self::awaited_round`] first returned that round.
+    pub fn on_read_index(&mut self, env: &mut Env, round: u64, index: Zxid) {
+        if self.awaited_round() == Some(round) {
+            self.rounds.index = Some(index);
+            self.complete_round(env);
+        }
+    }
+
+    /// If the tree has reached the read index, serves the syncs of the round and starts the next.
+    pub fn complete_round(&mut self, env: &mut Env) {
+        if !self.rounds.index.is_some_and(|it| it <= self.applied) || !self.is_serving() {
+            return;
+        }
+        let rounds = &mut self.rounds;
+        (rounds.completed, rounds.index) = (rounds.completed + 1, None);
+        for id in std::mem::replace(&mut rounds.current, std::mem::take(&mut rounds.next)) {
+            let connection = self.connections.get(&id);
+            if connection.is_some_and(|it| it.stage == SessionStage::Open) {
+                self.serve_queued_reads(env, id);
+            }
+        }
+    }
+
+    /// If `txn` is a write of a client whose earlier syncs still wait, serves them now, because
+    /// they must not see that write. They need no round: the write was proposed after they arrived,
+    /// so it follows everything that was committed before.
+    pub(crate) fn serve_syncs_before(&mut self, env: &mut Env, txn: &Txn) {
+        if self.rounds.current.is_empty() {
+            return;
+        }
+        let Some(&id) = self.sessions.get(&txn.session) else {
+            return;
+        };
+        let is_write = |it: &&Pending| matches!(it.request, Waiting::ForTransaction(..));
+        let connection = self.connections.get(&id);
+        let write = connection.and_then(|it| it.pending.iter().find(is_write));
+        if write.is_some_and(|write| write.xid == txn.cxid) {
+            self.serve_reads_through(env, id, u64::MAX);
+        }
+    }
+}
