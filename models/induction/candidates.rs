@@ -106,7 +106,8 @@ impl StepCheck<'_> {
             self.found(cache, "durable_before_sent", None);
         }
         if let Some(violation) = &self.step.unrefined.0 {
-            self.found(cache, verification::refinement::ID, Some(violation));
+            let subject = format!("this step: {violation}");
+            self.found(cache, verification::refinement::ID, Some(&subject));
         }
         let next = (self.step.after != self.number).then(|| self.next_ghost(cache));
         let Some(next) = next.filter(|next| *next != self.before.facts.ghost) else {

@@ -169,6 +169,12 @@ fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
 }
 
 #[test]
+fn a_step_that_the_specification_forbids_breaks_the_induction() {
+    let violated = violated_by(Mutant::CurrentWithoutAccepted, SMALL);
+    assert!(violated.contains("refinement"), "{violated:?}");
+}
+
+#[test]
 fn other_mutants_break_the_induction_too() {
     let of_two = Universe {
         epochs: 1,

@@ -1,4 +1,4 @@
-//! Tests that abridging a long history does not hide violations.
+//! Tests that the observer reports violations, even if it abridges a long history.
 
 use super::observer::Observer;
 use super::window::WINDOW_TXNS;
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
+use verification::refinement::Monitor;
 use zab::{Entry, Snapshot, Storage, Zab};
 use znode::{SessionId, Tree, Txn, TxnBody};
 
@@ -51,12 +52,19 @@ fn committed(entries: impl Iterator<Item = Entry<Arc<Txn>>>) -> Storage<ZooKeepe
     storage
 }
 
+fn actor() -> Zab<ZooKeeper> {
+    let voters = [FIRST, SECOND].into_iter().collect();
+    Zab::new(zab::Config::new(Membership::majority(voters)))
+}
+
+fn new_observer() -> Observer {
+    let disks: BTreeMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
+    Observer::new(actor(), disks)
+}
+
 /// Lets one of two servers restart with `disk`, and reports that to the observer.
 fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storage<ZooKeeper>) {
-    let zab = Zab::new(zab::Config::new(Membership::majority(
-        [1, 2].map(ServerId).into_iter().collect(),
-    )));
-    let state = zab.on_start(server.into(), &Some(disk.clone()), &mut Out::new());
+    let state = actor().on_start(server.into(), &Some(disk.clone()), &mut Out::new());
     observer.on_down(number, server, disk);
     observer.on_step(number, server, Some(&state), disk, &[]);
 }
@@ -64,11 +72,7 @@ fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storag
 /// Lets the first server deliver every transaction, and then restarts the second with the history
 /// `second`. Returns the invariants that this violates.
 fn violations(second: impl Iterator<Item = Entry<Arc<Txn>>>) -> Vec<&'static str> {
-    let zab = Zab::new(zab::Config::new(Membership::majority(
-        [1, 2].map(ServerId).into_iter().collect(),
-    )));
-    let disks: BTreeMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
-    let mut observer = Observer::new(zab, disks);
+    let mut observer = new_observer();
     observer.window.propose_given(
         (1..=LENGTH)
             .map(|counter| entry(counter, 0))
@@ -94,6 +98,16 @@ fn all() -> impl Iterator<Item = Entry<Arc<Txn>>> {
 fn delivering_the_same_transactions_later_violates_nothing() {
     assert_eq!(violations(all()), Vec::<&str>::new());
     assert_eq!(violations(all().take(5)), Vec::<&str>::new());
+}
+
+#[test]
+fn commit_point_without_a_commit_violates_refinement() {
+    let (disk, mut observer) = (Storage::default(), new_observer());
+    let mut state = actor().on_start(FIRST.into(), &Some(disk.clone()), &mut Out::new());
+    state.committed = zxid(1);
+    let verdict = Monitor::new(FIRST, disk).check(&actor(), None, &state, &[], &[]);
+    observer.on_refinement_checked(1, &verdict.into());
+    assert_eq!(Vec::from_iter(observer.violated_by(1)), ["refinement"]);
 }
 
 #[test]
