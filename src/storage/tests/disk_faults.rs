@@ -167,6 +167,44 @@ fn reported_saves_survive_any_failure_of_any_call() {
     }
 }
 
+/// Kills the server at each call while it writes `saves`, and returns each recovered state.
+fn recovered_after_each_call(saves: &[Storage<Numbers>]) -> Vec<Storage<Numbers>> {
+    let calls = Run::new(Plan::None, saves, 1).faults.calls();
+    let recover = |at| {
+        let run = Run::new(Plan::Last(at, Fault::Fails), saves, 1);
+        assert_eq!(run.check_power_cut(at as u64, false), Ok(()), "call {at}");
+        run.faults.arm(Plan::None);
+        let opened = run.open().unwrap_or_else(|it| panic!("call {at}: {it}"));
+        assert!(run.explains(opened.storage()), "call {at}");
+        opened.storage().clone()
+    };
+    (0..calls).map(recover).collect()
+}
+
+/// The truncation spans two log files, and a crash must not leave a gap between them.
+#[test]
+fn server_starts_after_an_interrupted_truncation() {
+    let found = recovered_after_each_call(&script(&[
+        Op::Append(3),
+        Op::Compact(1, 0),
+        Op::Append(2),
+        Op::TruncateAndAppend(1, 1),
+    ]));
+    // The second log is gone, but the first one is still complete.
+    let is_between = |it: &Storage<Numbers>| {
+        it.accepted_epoch == Epoch(2) && it.history.last_zxid() == Zxid::new(Epoch(1), 3)
+    };
+    assert!(found.iter().any(is_between));
+}
+
+/// ZOOKEEPER-1653: the snapshot of a new epoch is written before the current epoch.
+#[test]
+fn server_starts_with_a_snapshot_ahead_of_its_epoch() {
+    let saves = script(&[Op::AcceptEpoch, Op::AdoptEpoch, Op::Replace(0, true)]);
+    let is_ahead = |it: &Storage<Numbers>| it.history.snapshot().zxid.epoch() > it.current_epoch;
+    assert!(recovered_after_each_call(&saves).iter().any(is_ahead));
+}
+
 /// The log is long enough to be preallocated, and its flushes span many sectors, both before and
 /// after a truncation.
 #[test]
