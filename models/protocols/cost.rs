@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use super::environment::{Action, Ensemble, Envelope, World, client};
+use super::environment::{Action, Ensemble, World, client};
 use super::protocol::Protocol;
 use serde::Serialize;
 
@@ -35,7 +35,7 @@ fn drive<P: Protocol>(model: &Ensemble<P>, world: &mut World<P>, command: u8) ->
     let (src, earlier) = (client(), model.protocol.requests(command - 1).len());
     let send_requests = |waiting: &mut Vec<_>| {
         for (dst, message) in model.protocol.requests(command).into_iter().skip(earlier) {
-            waiting.push(Action::Deliver(Envelope { src, dst, message }));
+            waiting.push(Action::Deliver(model.envelope(src, dst, message)));
         }
     };
     let (mut cost, mut rounds, mut waiting) = (Cost::default(), 0, Vec::new());
@@ -75,7 +75,7 @@ fn take<P: Protocol>(
     let mut deliveries = Vec::new();
     if let Some(next) = model.step(world, action) {
         for envelope in next.sent_since(world).filter(|sent| sent.dst != client()) {
-            deliveries.push(Action::Deliver(envelope.clone()));
+            deliveries.push(Action::Deliver(envelope));
         }
         cost.messages += deliveries.len();
         for id in world.ids() {

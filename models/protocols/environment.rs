@@ -8,11 +8,10 @@
 
 use super::bounds::Bounds;
 use super::protocol::Protocol;
+use search::intern::{Images, Interned, Interner, fingerprint};
 use search::memo::Memo;
 use stateright::actor::{Command, Id, Out};
 use std::borrow::Cow;
-
-use std::sync::Arc;
 
 /// A message with its sender and its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,25 +41,26 @@ pub struct Budget {
     pub fault_free: bool,
 }
 
-/// The global state of the model.
+/// The global state of the model. Many states share each server, message and ghost state, so these
+/// parts are interned.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World<P: Protocol> {
-    /// The servers. Unchanged servers are shared between states, which makes comparisons cheap.
-    pub nodes: Vec<Arc<Node<P>>>,
+    /// The servers, indexed by their ids.
+    pub nodes: Vec<Interned<Node<P>>>,
     /// The sorted messages that may still have an effect, and all responses to clients.
-    pub network: Vec<Envelope<P::Msg>>,
+    pub network: Vec<Interned<Envelope<P::Msg>>>,
     /// The server that is partitioned from the others, if any.
     pub isolated: Option<Id>,
     pub left: Budget,
     /// The ghost state that the invariants need.
-    pub ghost: P::Ghost,
+    pub ghost: Interned<P::Ghost>,
 }
 
 /// One step of the model.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 pub enum Action<P: Protocol> {
     /// A message is delivered. It stays in the network and may be delivered again.
-    Deliver(Envelope<P::Msg>),
+    Deliver(Interned<Envelope<P::Msg>>),
     /// A timer of a server fires.
     Timeout(Id, P::Timer),
     /// A server crashes and loses its volatile state.
@@ -85,6 +85,51 @@ pub struct Ensemble<P: Protocol> {
     pub witnesses: bool,
     /// A cache that records for each state and goal whether the goal is reachable.
     pub reachability: Memo<bool>,
+    /// The interned parts of the states, and the cached changes of those parts.
+    pub parts: Parts<P>,
+}
+
+/// The interned parts of the states of one model, and the cached changes of those parts.
+pub struct Parts<P: Protocol> {
+    nodes: Interner<Node<P>>,
+    envelopes: Interner<Envelope<P::Msg>>,
+    ghosts: Interner<P::Ghost>,
+    /// The effect of an action on a server, or `None` if the server ignores the action.
+    effects: Memo<Option<&'static Effect<P>>>,
+    /// The ghost state after a step, keyed by the previous one and by the servers.
+    next_ghosts: Memo<Interned<P::Ghost>>,
+}
+
+impl<P: Protocol> Default for Parts<P> {
+    fn default() -> Self {
+        Self {
+            nodes: Interner::default(),
+            envelopes: Interner::default(),
+            ghosts: Interner::default(),
+            effects: Memo::default(),
+            next_ghosts: Memo::default(),
+        }
+    }
+}
+
+/// A server after an action, and the messages that it has sent.
+struct Effect<P: Protocol> {
+    node: Interned<Node<P>>,
+    sent: Vec<Interned<Envelope<P::Msg>>>,
+}
+
+impl<P: Protocol> Action<P> {
+    /// Returns the server at which the action happens.
+    pub fn server(&self) -> Id {
+        match *self {
+            Self::Deliver(envelope) => envelope.dst,
+            Self::Timeout(id, _)
+            | Self::Crash(id)
+            | Self::Restart(id)
+            | Self::Isolate(id)
+            | Self::Rejoin(id) => id,
+        }
+    }
 }
 
 /// Returns the id of the client, which is not a member of the ensemble.
@@ -145,55 +190,30 @@ impl<P: Protocol> World<P> {
     }
 
     /// Iterates over the messages in the network that are not in the network of `before`.
-    pub fn sent_since(&self, before: &Self) -> impl Iterator<Item = &Envelope<P::Msg>> {
-        let all = self.network.iter();
-        all.filter(|envelope| before.network.binary_search(envelope).is_err())
+    pub fn sent_since(&self, before: &Self) -> impl Iterator<Item = Interned<Envelope<P::Msg>>> {
+        let all = self.network.iter().copied();
+        all.filter(|envelope| !before.network.contains(envelope))
     }
 
-    /// Returns a copy without disks and ghost state, neither of which affects a fault-free run.
-    pub fn volatile(&self) -> Self {
-        let mut copy = self.clone();
-        copy.ghost = P::Ghost::default();
-        self.ids().for_each(|id| copy.node_mut(id).disk = None);
-        copy
-    }
-
-    pub fn node_mut(&mut self, id: Id) -> &mut Node<P> {
-        Arc::make_mut(&mut self.nodes[usize::from(id)])
-    }
-
-    /// Applies the result of a handler that ran on the server `src`.
-    fn apply(&mut self, src: Id, state: Cow<'_, P::State>, out: Out<P>) {
-        if let Cow::Owned(state) = state {
-            let node = self.node(src);
-            self.nodes[usize::from(src)] = Arc::new(Node {
-                disk: node.disk.clone(),
-                state: Some(state),
-                timers: node.timers.clone(),
-            });
-        }
-        for command in out {
-            match command {
-                Command::Send(dst, message) => {
-                    insert_sorted(&mut self.network, Envelope { src, dst, message })
-                }
-                Command::Save(storage) => self.node_mut(src).disk = Some(storage),
-                Command::SetTimer(timer, _) => insert_sorted(&mut self.node_mut(src).timers, timer),
-                Command::CancelTimer(timer) => self.cancel(src, &timer),
-                Command::ChooseRandom(..) => unreachable!("the protocols use no random choices"),
-            }
+    /// Applies the effect of an action on the server `id`.
+    fn apply(&mut self, id: Id, effect: &Effect<P>) {
+        self.nodes[usize::from(id)] = effect.node;
+        for envelope in &effect.sent {
+            self.send(*envelope);
         }
     }
 
-    fn cancel(&mut self, id: Id, timer: &P::Timer) {
-        self.node_mut(id).timers.retain(|other| other != timer);
+    fn send(&mut self, new: Interned<Envelope<P::Msg>>) {
+        if let Err(index) = self.network.binary_search_by(|old| old.get().cmp(&new)) {
+            self.network.insert(index, new);
+        }
     }
 }
 
 impl<P: Protocol> Ensemble<P> {
     /// Returns the initial state: all servers are up, and the client's requests are in flight.
     pub fn first(&self) -> World<P> {
-        let down = Arc::new(Node {
+        let down = self.intern_node(Node {
             disk: None,
             state: None,
             timers: Vec::new(),
@@ -203,14 +223,15 @@ impl<P: Protocol> Ensemble<P> {
             network: Vec::new(),
             isolated: None,
             left: self.budget(),
-            ghost: P::Ghost::default(),
+            ghost: self.intern_ghost(P::Ghost::default()),
         };
         for id in world.ids() {
-            self.start(&mut world, id);
+            let started = self.effect(&world, &Action::Restart(id));
+            world.apply(id, started.expect("a server can always start"));
         }
         let src = client();
         for (dst, message) in self.protocol.requests(self.bounds.writes) {
-            insert_sorted(&mut world.network, Envelope { src, dst, message });
+            world.send(self.envelope(src, dst, message));
         }
         world
     }
@@ -233,10 +254,11 @@ impl<P: Protocol> Ensemble<P> {
     /// Returns the candidate actions in a state. Some of them may have no effect.
     pub fn candidate_actions(&self, world: &World<P>) -> Vec<Action<P>> {
         let (left, mut actions) = (world.left, Vec::new());
-        for envelope @ &Envelope { src, dst, .. } in &world.network {
+        for &envelope in &world.network {
+            let Envelope { src, dst, .. } = *envelope;
             let is_partitioned = world.isolated.is_some_and(|id| id == src || id == dst);
             if dst != client() && world.is_up(dst) && !is_partitioned {
-                actions.push(Action::Deliver(envelope.clone()));
+                actions.push(Action::Deliver(envelope));
             }
         }
         // In a synchronous network, timers wait until no message in flight has an effect.
@@ -268,13 +290,20 @@ impl<P: Protocol> Ensemble<P> {
 
     /// Applies an action and removes obsolete messages. Returns `None` if the action has no effect.
     pub fn act(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
+        // Most deliveries only repeat a response, which is detected without a copy of the state.
+        if let Action::Deliver(envelope) = action {
+            let Effect { node, sent } = self.effect(world, action)?;
+            let is_old = |sent: &Interned<_>| {
+                world.network.contains(sent) || self.is_obsolete(&world.nodes, sent)
+            };
+            if *node == world.nodes[usize::from(envelope.dst)] && sent.iter().all(is_old) {
+                return None;
+            }
+        }
         let mut next = self.step(world, action)?;
         // Removing messages that can no longer have an effect merges states and loses no behaviour.
-        next.network.retain(|envelope| {
-            let receiver = next.nodes.get(usize::from(envelope.dst));
-            let state = receiver.and_then(|node| node.state.as_ref());
-            !state.is_some_and(|state| self.protocol.is_obsolete(state, envelope))
-        });
+        next.network
+            .retain(|envelope| !self.is_obsolete(&next.nodes, envelope));
         let same = next.nodes == world.nodes && next.network == world.network;
         if same && matches!(action, Action::Timeout(..)) {
             return None; // The timeout causes nothing new, so it uses no budget.
@@ -282,60 +311,130 @@ impl<P: Protocol> Ensemble<P> {
         (next != *world).then_some(next)
     }
 
+    fn is_obsolete(&self, nodes: &[Interned<Node<P>>], envelope: &Envelope<P::Msg>) -> bool {
+        let receiver = nodes.get(usize::from(envelope.dst));
+        let state = receiver.and_then(|node| node.state.as_ref());
+        state.is_some_and(|state| self.protocol.is_obsolete(state, envelope))
+    }
+
     /// Applies an action and keeps obsolete messages. Returns `None` if the action is a message
     /// that its receiver ignores, or needs a server that is down.
     pub fn step(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
-        // Most deliveries are ignored, so the world is cloned only when it is modified.
-        let mut next = Cow::Borrowed(world);
+        let effect = self.effect(world, action)?;
+        let mut next = world.clone();
+        next.apply(action.server(), effect);
         match *action {
-            Action::Deliver(ref envelope @ Envelope { src, dst, .. }) => {
-                let before = world.state(dst)?;
-                let (mut state, mut out) = (Cow::Borrowed(before), Out::new());
-                let message = envelope.message.clone();
-                self.protocol
-                    .on_msg(dst, &mut state, src, message, &mut out);
-                if out.is_empty() && *state == *before {
+            Action::Deliver(_) | Action::Restart(_) => {}
+            Action::Timeout(..) => next.left.timeouts -= 1,
+            Action::Crash(id) => {
+                next.left.crashes -= 1;
+                if self.bounds.timely {
+                    // A synchronous network delivers every message before the next timeout. Drop
+                    // the crashed server's messages to other servers, so that a crash can interrupt
+                    // a broadcast.
+                    next.network.retain(|e| e.src != id || e.dst == client());
+                }
+            }
+            Action::Isolate(id) => {
+                next.left.partitions -= 1;
+                next.isolated = Some(id);
+            }
+            Action::Rejoin(_) => next.isolated = None,
+        }
+        let key = (next.ghost.number().into(), fingerprint(&next.nodes));
+        next.ghost = self.parts.next_ghosts.get(key, || {
+            let mut ghost = next.ghost.get().clone();
+            self.protocol.update_ghost(&next, &mut ghost);
+            self.intern_ghost(ghost)
+        });
+        Some(next)
+    }
+
+    /// Returns the effect of an action on its server. A handler sees only that server, so it runs
+    /// once for all states that contain the server.
+    fn effect(&self, world: &World<P>, action: &Action<P>) -> Option<&'static Effect<P>> {
+        let node = world.nodes[usize::from(action.server())];
+        let key = (node.number().into(), fingerprint(action));
+        let find = || Some(&*Box::leak(Box::new(self.run_handler(&node, action)?)));
+        self.parts.effects.get(key, find)
+    }
+
+    fn run_handler(&self, before: &Node<P>, action: &Action<P>) -> Option<Effect<P>> {
+        let (id, mut node, mut out) = (action.server(), before.clone(), Out::new());
+        match action {
+            Action::Deliver(envelope) => {
+                let mut state = Cow::Borrowed(before.state.as_ref()?);
+                let Envelope { src, message, .. } = envelope.get().clone();
+                self.protocol.on_msg(id, &mut state, src, message, &mut out);
+                node.state = Some(state.into_owned());
+                if out.is_empty() && node == *before {
                     return None;
                 }
-                next.to_mut().apply(dst, state, out);
             }
-            Action::Timeout(id, ref timer) => {
-                let (mut state, mut out) = (Cow::Borrowed(world.state(id)?), Out::new());
+            Action::Timeout(_, timer) => {
+                let mut state = Cow::Borrowed(before.state.as_ref()?);
                 self.protocol.on_timeout(id, &mut state, timer, &mut out);
-                let next = next.to_mut();
-                next.left.timeouts -= 1;
-                next.cancel(id, timer);
-                next.apply(id, state, out);
+                node.state = Some(state.into_owned());
+                node.timers.retain(|other| other != timer);
             }
-            Action::Crash(id) => self.crash(next.to_mut(), id),
-            Action::Restart(id) => self.start(next.to_mut(), id),
-            Action::Isolate(id) => {
-                next.to_mut().left.partitions -= 1;
-                next.to_mut().isolated = Some(id);
+            Action::Crash(_) => (node.state, node.timers) = (None, Vec::new()),
+            Action::Restart(_) => {
+                node.state = Some(self.protocol.on_start(id, &before.disk, &mut out));
             }
-            Action::Rejoin(_) => next.to_mut().isolated = None,
+            Action::Isolate(_) | Action::Rejoin(_) => {}
         }
-        self.protocol.update_ghost(next.to_mut());
-        Some(next.into_owned())
+        let mut sent = Vec::new();
+        for command in out {
+            match command {
+                Command::Send(dst, message) => sent.push(self.envelope(id, dst, message)),
+                Command::Save(storage) => node.disk = Some(storage),
+                Command::SetTimer(timer, _) => insert_sorted(&mut node.timers, timer),
+                Command::CancelTimer(timer) => node.timers.retain(|other| *other != timer),
+                Command::ChooseRandom(..) => unreachable!("the protocols use no random choices"),
+            }
+        }
+        let node = self.intern_node(node);
+        Some(Effect { node, sent })
     }
 
-    fn crash(&self, world: &mut World<P>, id: Id) {
-        world.left.crashes -= 1;
-        let node = world.node_mut(id);
-        node.state = None;
-        node.timers.clear();
-        if self.bounds.timely {
-            // A synchronous network delivers every message before the next timeout. Drop the
-            // crashed server's messages to other servers, so that a crash can interrupt a
-            // broadcast.
-            world.network.retain(|e| e.src != id || e.dst == client());
+    /// Returns a copy without disks and ghost state, neither of which affects a fault-free run.
+    /// Applies `change` to each server and `keep` to each message, and drops the messages for which
+    /// `keep` returns false. Returns `None` if a server is down.
+    pub fn volatile(
+        &self,
+        world: &World<P>,
+        change: &dyn Fn(&mut P::State),
+        keep: &dyn Fn(&mut Envelope<P::Msg>) -> bool,
+    ) -> Option<World<P>> {
+        let mut copy = world.clone();
+        copy.ghost = self.intern_ghost(P::Ghost::default());
+        for old in &mut copy.nodes {
+            let mut node = old.get().clone();
+            node.disk = None;
+            change(node.state.as_mut()?);
+            *old = self.intern_node(node);
         }
+        copy.network.clear();
+        for old in &world.network {
+            let mut new = old.get().clone();
+            if keep(&mut new) {
+                copy.send(self.envelope(new.src, new.dst, new.message));
+            }
+        }
+        Some(copy)
     }
 
-    /// Starts a server from its durable state.
-    fn start(&self, world: &mut World<P>, id: Id) {
-        let mut out = Out::new();
-        let state = self.protocol.on_start(id, &world.node(id).disk, &mut out);
-        world.apply(id, Cow::Owned(state), out);
+    /// Interns a message.
+    pub fn envelope(&self, src: Id, dst: Id, message: P::Msg) -> Interned<Envelope<P::Msg>> {
+        let envelope = Envelope { src, dst, message };
+        self.parts.envelopes.intern(envelope, |_| Images::new())
+    }
+
+    fn intern_node(&self, node: Node<P>) -> Interned<Node<P>> {
+        self.parts.nodes.intern(node, |_| Images::new())
+    }
+
+    fn intern_ghost(&self, ghost: P::Ghost) -> Interned<P::Ghost> {
+        self.parts.ghosts.intern(ghost, |_| Images::new())
     }
 }

@@ -22,7 +22,8 @@ fn name<P: Protocol>(protocol: &P, id: Id) -> String {
 /// Describes an action in one line.
 pub fn describe_action<P: Protocol>(protocol: &P, action: &Action<P>) -> String {
     let event = match action {
-        Action::Deliver(Envelope { src, message, .. }) => {
+        Action::Deliver(envelope) => {
+            let Envelope { src, message, .. } = envelope.get();
             let (message, sender) = (P::message(message), name(protocol, *src));
             &format!("receives {message} from {sender}")
         }
@@ -32,23 +33,22 @@ pub fn describe_action<P: Protocol>(protocol: &P, action: &Action<P>) -> String 
         Action::Isolate(_) => "is partitioned from the others",
         Action::Rejoin(_) => "is reconnected",
     };
-    format!("{} {event}", protocol.name_of(place(action).0))
+    format!("{} {event}", protocol.name_of(action.server()))
 }
 
-/// Returns the server at which an action happens, and its symbol in a diagram.
-fn place<P: Protocol>(action: &Action<P>) -> (Id, Mark) {
+/// Returns the symbol of an action in a diagram.
+fn mark<P: Protocol>(action: &Action<P>) -> Mark {
     match action {
-        Action::Deliver(envelope) => (envelope.dst, Mark::Step),
-        Action::Restart(id) | Action::Rejoin(id) => (*id, Mark::Step),
-        Action::Timeout(id, _) => (*id, Mark::Timeout),
-        Action::Crash(id) | Action::Isolate(id) => (*id, Mark::Fault),
+        Action::Deliver(_) | Action::Restart(_) | Action::Rejoin(_) => Mark::Step,
+        Action::Timeout(..) => Mark::Timeout,
+        Action::Crash(_) | Action::Isolate(_) => Mark::Fault,
     }
 }
 
 /// Encodes an action for a trace file.
 pub fn saved<P: Protocol>(action: &Action<P>) -> Value {
     match action {
-        Action::Deliver(Envelope { src, dst, message }) => saved_delivery(*src, *dst, message),
+        Action::Deliver(sent) => saved_delivery(sent.src, sent.dst, &sent.message),
         Action::Timeout(id, timer) => saved_local("timeout", *id, Some(timer)),
         Action::Crash(id) => saved_local("crash", *id, None),
         Action::Restart(id) => saved_local("restart", *id, None),
@@ -93,7 +93,7 @@ pub fn lines<P: Protocol>(protocol: &P, before: &World<P>, world: &World<P>) -> 
 pub fn sent<P: Protocol>(protocol: &P, before: &World<P>, after: &World<P>) -> Vec<String> {
     let (mut messages, mut lines) = (Vec::new(), Vec::new());
     for envelope in after.sent_since(before) {
-        insert_sorted(&mut messages, &envelope.message);
+        insert_sorted(&mut messages, &envelope.get().message);
     }
     for message in messages {
         let mut receivers = Vec::new();
@@ -113,7 +113,7 @@ pub fn diagram<P: Protocol>(protocol: &P, path: &[(World<P>, Option<Action<P>>)]
     }
     diagram.lanes.push("client".to_owned());
     let lane = |id: Id| usize::from(id).min(path[0].0.nodes.len());
-    let mut taken = None;
+    let mut taken: Option<&Action<P>> = None;
     for (number, (world, next)) in path.iter().enumerate() {
         let mut row = Row {
             number: number as u64,
@@ -121,9 +121,8 @@ pub fn diagram<P: Protocol>(protocol: &P, path: &[(World<P>, Option<Action<P>>)]
             ..Row::default()
         };
         if let Some(action) = taken {
-            let (id, mark) = place(action);
             row.text = describe_action(protocol, action);
-            row.marks.push((lane(id), mark));
+            row.marks.push((lane(action.server()), mark(action)));
         }
         if let Some(Action::Deliver(envelope)) = taken {
             row.arrow = messages.arrive(&fingerprint(envelope));

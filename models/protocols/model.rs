@@ -1,7 +1,7 @@
 //! Implements the traits of stateright and of the checker for a protocol's model.
 
 use super::bounds::Bounds;
-use super::environment::{Action, Ensemble, World};
+use super::environment::{Action, Ensemble, Parts, World};
 use super::explain;
 use super::protocol::{Invariant, Protocol};
 use display::svg::Diagram;
@@ -31,6 +31,7 @@ impl<P: Protocol> Ensemble<P> {
             ids,
             witnesses,
             reachability: Memo::default(),
+            parts: Parts::default(),
         }
     }
 

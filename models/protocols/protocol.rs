@@ -83,8 +83,9 @@ pub trait Protocol:
         false
     }
 
-    /// Updates the ghost state after a step.
-    fn update_ghost(&self, _world: &mut World<Self>) {}
+    /// Updates the ghost state after a step. The result is cached, so it must depend only on the
+    /// servers of `world` and on `ghost`.
+    fn update_ghost(&self, _world: &World<Self>, _ghost: &mut Self::Ghost) {}
 }
 
 /// The description of a protocol.

@@ -23,7 +23,7 @@ pub fn all_done<P: Protocol>(model: &Ensemble<P>, world: &World<P>) -> bool {
 /// A function that normalizes ballots or terms and drops obsolete messages. Two states with the
 /// same normal form behave identically. It returns `None` for a state that cannot be part of the
 /// cycle.
-pub type Shape<P> = fn(&World<P>) -> Option<World<P>>;
+pub type Shape<P> = fn(&Ensemble<P>, &World<P>) -> Option<World<P>>;
 
 /// There can be infinitely many normal forms, so the search for a cycle restarts with these growing
 /// limits on states.
@@ -73,7 +73,7 @@ impl<P: Protocol> Ensemble<P> {
     /// which is a livelock.
     pub fn comes_back(&self, world: &World<P>, shape: Shape<P>) -> Option<Vec<String>> {
         let mut graph = FaultFree { model: self, shape };
-        let start = shape(&graph.with_one_timeout(world))?;
+        let start = shape(self, &graph.with_one_timeout(world))?;
         let cycle = CYCLE_SEARCH_LIMITS
             .into_iter()
             .find_map(|limit| graph.cycle(&start, limit))?;
@@ -82,7 +82,7 @@ impl<P: Protocol> Ensemble<P> {
         let replay = |form: World<P>| {
             let (action, next) = graph
                 .successors(&world)
-                .find(|(_, next)| shape(next).as_ref() == Some(&form))?;
+                .find(|(_, next)| shape(self, next).as_ref() == Some(&form))?;
             world = next;
             Some(describe_action(&self.protocol, &action))
         };
@@ -151,7 +151,7 @@ impl<P: Protocol> Branching for FaultFree<'_, P> {
         let step = |(action, next)| {
             let class = Class::new(0).filter(|_| matches!(action, Action::Timeout(..)));
             Some(Step {
-                to: (self.shape)(&next)?,
+                to: (self.shape)(self.model, &next)?,
                 class: class.map(Class::strong),
                 is_progress: false,
             })

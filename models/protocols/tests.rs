@@ -204,7 +204,7 @@ fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
                 continue;
             }
             for envelope in &obsolete {
-                let after = model.act(&world, &Action::Deliver(envelope.clone()));
+                let after = model.act(&world, &Action::Deliver(*envelope));
                 assert_eq!(after, None, "{envelope:?} in {world:?}");
                 asked += 1;
             }

@@ -126,10 +126,10 @@ pub fn count_commits(outcomes: &Outcomes) -> usize {
 }
 
 /// Records the first outcome of each participant in the ghost state.
-pub fn update_ghost(world: &mut World<impl Commit>) {
+pub fn update_ghost(world: &World<impl Commit>, ghost: &mut Outcomes) {
     for id in world.ids() {
         if let Some(&State::Participant(Phase::Ended(outcome))) = world.state(id) {
-            world.ghost.entry(id).or_insert(outcome);
+            ghost.entry(id).or_insert(outcome);
         }
     }
 }
@@ -154,7 +154,11 @@ pub fn too_early<P: Commit>(model: &Ensemble<P>, world: &World<P>) -> Option<Str
 /// Describes a violation if a running participant no longer has its first outcome.
 pub fn changed<P: Commit>(model: &Ensemble<P>, world: &World<P>) -> Option<String> {
     phases(world).find_map(|(id, now)| {
-        let first = world.ghost.get(&id).filter(|o| now != Phase::Ended(**o))?;
+        let first = world
+            .ghost
+            .get()
+            .get(&id)
+            .filter(|o| now != Phase::Ended(**o))?;
         let name = model.protocol.name_of(id);
         Some(format!("{name} had ended with {first}; now: {now}"))
     })

@@ -222,10 +222,10 @@ impl Protocol for MultiPaxos {
         }
     }
 
-    fn update_ghost(&self, world: &mut World<Self>) {
+    fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
         for (index, node) in world.nodes.iter().enumerate() {
             for (slot, vote) in node.state.iter().flat_map(|state| &state.disk.votes) {
-                let accepted = world.ghost.entry((*slot, *vote)).or_default();
+                let accepted = ghost.entry((*slot, *vote)).or_default();
                 accepted.insert(Id::from(index));
             }
         }

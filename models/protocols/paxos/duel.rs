@@ -31,7 +31,7 @@ pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {
 /// Normalizes a state by shifting all ballots down, because only their order matters. Messages of
 /// abandoned ballots are dropped. Returns `None` once a value is accepted, because the search looks
 /// only for cycles in which no value is accepted.
-fn shape(world: &World<Paxos>) -> Option<World<Paxos>> {
+fn shape(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<World<Paxos>> {
     if !world.ghost.votes.is_empty() {
         return None;
     }
@@ -51,21 +51,17 @@ fn shape(world: &World<Paxos>) -> Option<World<Paxos>> {
         ballot.round = ballot.round.saturating_sub(shift);
         is_current
     };
-    let mut shape = world.volatile();
-    shape.network.retain_mut(shift_if_current);
-    for id in world.ids() {
-        match shape.node_mut(id).state.as_mut()? {
-            State::Proposer(proposer) => {
-                proposer.round = proposer.round.saturating_sub(shift);
-                if let Stage::Accepting(vote, _) = &mut proposer.stage {
-                    vote.ballot.round -= shift;
-                }
-            }
-            State::Acceptor(Acceptor { promised, .. }) => {
-                let current = promised.filter(|ballot| ballot.round > shift);
-                *promised = current.map(|old| Ballot::new(old.round - shift, old.proposer));
+    let shift_server = |state: &mut State| match state {
+        State::Proposer(proposer) => {
+            proposer.round = proposer.round.saturating_sub(shift);
+            if let Stage::Accepting(vote, _) = &mut proposer.stage {
+                vote.ballot.round -= shift;
             }
         }
-    }
-    Some(shape)
+        State::Acceptor(Acceptor { promised, .. }) => {
+            let current = promised.filter(|ballot| ballot.round > shift);
+            *promised = current.map(|old| Ballot::new(old.round - shift, old.proposer));
+        }
+    };
+    model.volatile(world, &shift_server, &shift_if_current)
 }

@@ -176,17 +176,17 @@ impl Protocol for Paxos {
         }
     }
 
-    fn update_ghost(&self, world: &mut World<Self>) {
+    fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
         for id in world.ids() {
             match world.state(id) {
                 Some(State::Acceptor(acceptor)) => {
                     if let Some(vote) = acceptor.accepted {
-                        world.ghost.votes.entry(vote).or_default().insert(id);
+                        ghost.votes.entry(vote).or_default().insert(id);
                     }
                 }
                 Some(State::Proposer(proposer)) => {
                     if let Stage::Accepting(vote, _) = proposer.stage {
-                        world.ghost.proposed.insert(vote);
+                        ghost.proposed.insert(vote);
                     }
                 }
                 None => {}

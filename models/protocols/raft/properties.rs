@@ -220,8 +220,7 @@ impl Protocol for Raft {
         }
     }
 
-    fn update_ghost(&self, world: &mut World<Self>) {
-        let ghost = &mut world.ghost;
+    fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
         for (index, node) in world.nodes.iter().enumerate() {
             let Some(state) = &node.state else { continue };
             let (id, Disk { term, vote, log }) = (Id::from(index), &state.disk);

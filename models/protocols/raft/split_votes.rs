@@ -22,7 +22,7 @@ pub fn split_votes(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<String
 
 /// Normalizes a state by shifting all terms down and dropping stale messages. Returns `None` once a
 /// server has led or is down, because no such cycle can follow.
-fn shape(world: &World<Raft>) -> Option<World<Raft>> {
+fn shape(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<World<Raft>> {
     if world.down() > 0 || !world.ghost.leaders.is_empty() {
         return None;
     }
@@ -37,10 +37,6 @@ fn shape(world: &World<Raft>) -> Option<World<Raft>> {
         Msg::Request(_) => true,
         Msg::Append(..) | Msg::Appended(..) | Msg::Committed(..) | Msg::Done(_) => false,
     };
-    let mut shape = world.volatile();
-    shape.network.retain_mut(shift_if_current);
-    for id in world.ids() {
-        shape.node_mut(id).state.as_mut()?.disk.term.0 -= shift;
-    }
-    Some(shape)
+    let shift_server = |state: &mut State| state.disk.term.0 -= shift;
+    model.volatile(world, &shift_server, &shift_if_current)
 }

@@ -87,9 +87,9 @@ impl Protocol for SchemeOne {
         choice::requests(&self.proposers, writes, Msg::Request)
     }
 
-    fn update_ghost(&self, world: &mut World<Self>) {
+    fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
         let value = acceptor(world).and_then(|acceptor| acceptor.value);
-        world.ghost.extend(value);
+        ghost.extend(value);
     }
 }
 

@@ -93,9 +93,9 @@ impl Protocol for SchemeTwo {
         choice::requests(&self.proposers, writes, Msg::Request)
     }
 
-    fn update_ghost(&self, world: &mut World<Self>) {
+    fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
         let vote = acceptor(world).and_then(|acceptor| acceptor.accepted);
-        world.ghost.extend(vote.map(|vote| vote.value));
+        ghost.extend(vote.map(|vote| vote.value));
     }
 }
 

@@ -112,8 +112,8 @@ impl Protocol for ThreePhase {
         self.requests_with(writes, Msg::Request, Msg::Conflict)
     }
 
-    fn update_ghost(&self, world: &mut World<Self>) {
-        transaction::update_ghost(world);
+    fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
+        transaction::update_ghost(world, ghost);
     }
 }
 
