@@ -197,6 +197,7 @@ impl Assumptions {
         process: Interned<CachedProcess>,
         budget: &Budget,
         action: Action,
+        has_effect: bool,
         epochs: &dyn Fn() -> u64,
     ) -> Option<&'static Broken> {
         let repeater = self.repeater.as_ref()?;
@@ -221,6 +222,7 @@ impl Assumptions {
                 process,
                 budget,
                 action,
+                has_effect,
             };
             self.compare(&step, epochs())
         })
@@ -307,7 +309,8 @@ impl Assumptions {
             action,
             ..
         } = *step;
-        let actual = step.run(&process, action);
+        let actual = step.has_effect.then(|| step.run(&process, action));
+        let actual = actual.flatten();
         let same = |epoch| epoch;
         let to = Renumbering {
             cut: Zxid::ZERO,
@@ -376,13 +379,16 @@ struct Repeated<'a> {
     process: Interned<CachedProcess>,
     budget: &'a Budget,
     action: Action,
+    /// Whether the action has an effect on the canonical server.
+    has_effect: bool,
 }
 
 impl Repeated<'_> {
     /// Runs the handlers. Returns `None` if they have no effect.
     fn run(&self, process: &Process, action: Action) -> Option<Step> {
         // Most messages are ignored, and detecting that does not need a copy of the server.
-        if let (Action::Deliver(envelope), Some(state)) = (action, &process.state)
+        if !self.has_effect
+            && let (Action::Deliver(envelope), Some(state)) = (action, &process.state)
             && handle(self.repeater, state, &envelope) == (None, false, false)
         {
             return None;

@@ -8,6 +8,7 @@ use super::action::{Action, RoleLoss};
 use super::assumptions::{Assumptions, Broken};
 use super::bounds::Bounds;
 use super::draft::{Draft, MAX_SERVERS, Member, MessageSet, id_at, key};
+use super::recent::RecentStates;
 use super::stable_prefix::StablePrefix;
 use crate::zab::model::Environment;
 use crate::zab::properties::EvaluationCache;
@@ -40,6 +41,7 @@ macro_rules! caches {
         pub struct SearchCache {
             pub(super) bounded: SuccessorCache,
             pub(super) verdicts: EvaluationCache,
+            pub(super) recent: RecentStates,
             $($(#[$meta])* pub(super) $name: Cache<$value>,)*
         }
 
@@ -48,6 +50,7 @@ macro_rules! caches {
             pub fn grow(&mut self) {
                 <Environment as search::engine::Expand>::grow_caches(&mut self.bounded);
                 self.verdicts.grow();
+                self.recent.grow();
                 $(self.$name.grow();)*
             }
         }
@@ -187,18 +190,13 @@ impl Quotient<'_> {
         }
     }
 
-    /// Converts a draft to a state without computing its fingerprint.
+    /// Converts a draft to a state.
     pub fn world(&self, draft: &Draft) -> World {
         let mut nodes = SmallVec::new();
         for index in 0..draft.size {
             nodes.push(self.node(id_at(index), draft.members[index]));
         }
-        World {
-            nodes,
-            record: draft.record,
-            budget: draft.budget,
-            fingerprint: 0,
-        }
+        World::new(nodes, draft.record, draft.budget)
     }
 
     fn member(&self, node: Interned<Node>) -> Member {
@@ -274,13 +272,14 @@ impl Quotient<'_> {
     }
 }
 
-/// The changes that [`Quotient::changed_process`] caches besides renumbering.
+/// The cached changes of a server or an inbox besides renumbering.
 #[derive(Clone, Copy)]
 pub enum Change {
     AcceptedEpoch = 1,
     ActiveLearner,
     EndedPhase,
     Gap,
+    OnlyAcks,
     Renaming,
 }
 

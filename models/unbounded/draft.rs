@@ -69,12 +69,14 @@ impl Draft {
         self.budget.timeouts == 0
     }
 
-    /// Returns whether two drafts describe the same state.
+    /// Returns the cache key for a function of this state and of the value that `by` identifies.
     #[inline]
-    pub fn is_same(&self, other: &Self) -> bool {
-        (0..self.size).all(|index| self.members[index] == other.members[index])
-            && self.record == other.record
-            && self.budget == other.budget
+    pub fn key(&self, by: u64) -> u64 {
+        let own = mix(key(self.record, by), self.budget.code());
+        let members = self.members().iter().zip(0..);
+        members.fold(own, |sum, (member, index)| {
+            sum.wrapping_add(member.key(index))
+        })
     }
 
     /// Returns to the state `earlier`, but remembers a broken assumption.

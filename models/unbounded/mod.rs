@@ -31,6 +31,7 @@ pub(crate) mod model;
 mod normalize;
 mod probes;
 pub(crate) mod quotient;
+mod recent;
 mod representative;
 mod responses;
 mod stable_prefix;

@@ -98,40 +98,49 @@ impl Unbounded {
     }
 
     /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
-    /// bounds. A broken assumption always results in a state, whose record reports it.
-    fn successor(&self, quotient: &Quotient, before: &Draft, action: Action) -> Option<World> {
-        let mut draft = *before;
-        if self.transition(quotient, &mut draft, action).is_none() {
-            draft.broken?;
-            draft.restore(before);
-        }
+    /// bounds. A broken assumption always results in a state, whose record reports it. `draft` must
+    /// be the draft of `before`, or of a renaming if the action starts an epoch.
+    fn successor(
+        &self,
+        quotient: &Quotient,
+        before: &World,
+        mut draft: Draft,
+        action: Action,
+    ) -> Option<World> {
+        let mut next = self.transition(quotient, &mut draft, action);
         if let Some(broken) = draft.broken {
-            draft.record = self
-                .environment
-                .intern_record(broken.recorded_in(&draft.record));
+            let next = next.get_or_insert_with(|| before.clone());
+            let record = broken.recorded_in(&next.record);
+            next.record = self.environment.intern_record(record);
+            next.seal();
         }
-        if draft.is_same(before) {
-            return None;
-        }
-        let mut next = quotient.world(&draft);
-        next.seal();
-        Some(next)
+        next.filter(|next| next != before)
     }
 
-    /// Applies an action, and converts the result to normalized canonical form. Returns `None` if
-    /// the action has no effect or exceeds the bounds.
+    /// Applies an action, and returns the result in normalized canonical form. Returns `None` if
+    /// the action has no effect or exceeds the bounds. Afterwards, only [`Draft::broken`] is
+    /// meaningful.
     pub(super) fn transition(
         &self,
         quotient: &Quotient,
         draft: &mut Draft,
         action: Action,
-    ) -> Option<()> {
+    ) -> Option<World> {
         quotient.take(draft, action)?;
         if self.bounds.election {
-            return Some(());
+            return Some(quotient.world(draft));
         }
-        quotient.normalize(draft);
-        self.canonical(quotient, draft)
+        let next = cached(quotient, Stage::Taken, draft, |draft| {
+            quotient.normalize(draft);
+            cached(quotient, Stage::Normalized, draft, |draft| {
+                self.canonical(quotient, draft)?;
+                Some(quotient.world(draft))
+            })
+        });
+        if next.is_none() {
+            self.pruned_steps.fetch_add(1, Relaxed);
+        }
+        next
     }
 
     /// Converts a normalized state to canonical form. Returns `None` if the state exceeds the limit
@@ -144,7 +153,6 @@ impl Unbounded {
             numbering = quotient.canonical(draft, quotient.retain());
         }
         if numbering.live_epochs() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
-            self.pruned_steps.fetch_add(1, Relaxed);
             return None;
         }
         // Give the next write a different payload if it reuses a zxid, so that the invariants see
@@ -152,6 +160,30 @@ impl Unbounded {
         draft.budget.writes = self.environment.bounds.writes - u8::from(repeats_a_zxid(draft));
         Some(())
     }
+}
+
+/// The points at which a transition looks for its result in the cache.
+enum Stage {
+    Taken,
+    Normalized,
+}
+
+/// Returns the state that `finish` makes of a draft at this stage. The result is cached unless an
+/// assumption is broken, because the cache does not record that.
+fn cached(
+    quotient: &Quotient,
+    stage: Stage,
+    draft: &mut Draft,
+    finish: impl FnOnce(&mut Draft) -> Option<World>,
+) -> Option<World> {
+    let (recent, key) = (&quotient.cache.recent, draft.key(stage as u64));
+    recent.find(key).unwrap_or_else(|| {
+        let next = finish(draft);
+        if draft.broken.is_none() {
+            recent.insert(key, next.clone());
+        }
+        next
+    })
 }
 
 /// Returns whether a leader is about to reuse a zxid. Only a mutant does this.
@@ -195,7 +227,7 @@ impl Model for Unbounded {
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         let memory = SearchCache::default();
         let quotient = self.quotient(&memory);
-        self.successor(&quotient, &quotient.draft(world), action)
+        self.successor(&quotient, world, quotient.draft(world), action)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -236,16 +268,31 @@ impl Expand for Unbounded {
     ) {
         let (quotient, mut actions) = (self.quotient(memory), Vec::with_capacity(64));
         // The liveness check has no invariants, and continues from the states that it visits.
-        let may_rename = !self.environment.invariants.is_empty();
+        let may_rename =
+            !self.environment.invariants.is_empty() && self.environment.renamings.len() > 1;
+        let mut starts = Vec::new();
         for (parent, world) in worlds.iter().enumerate() {
             let mut draft = quotient.draft(world);
-            let is_renamed = may_rename && quotient.sort_servers(&mut draft);
+            let renames_starts = may_rename && draft.is_between_epochs();
+            let is_renamed =
+                may_rename && !renames_starts && quotient.sort_servers(&mut draft, [None; 2]);
             let renamed = is_renamed.then(|| quotient.world(&draft));
             let world = renamed.as_ref().unwrap_or(world);
             actions.clear();
+            starts.clear();
             quotient.actions(world, &draft, Deliveries::Effective, &mut actions);
             for action in actions.as_slice() {
-                if let Some(state) = self.successor(&quotient, &draft, *action) {
+                let (mut draft, mut action) = (draft, *action);
+                if renames_starts {
+                    action = quotient.put_leader_first(&mut draft, action);
+                    // Servers in equal states start an epoch in the same way.
+                    let start = (draft.key(0), action);
+                    if starts.contains(&start) {
+                        continue;
+                    }
+                    starts.push(start);
+                }
+                if let Some(state) = self.successor(&quotient, world, draft, action) {
                     let hash = engine::fingerprint(&state.fingerprint);
                     found.push(Successor {
                         hash,

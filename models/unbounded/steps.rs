@@ -4,7 +4,7 @@
 
 use super::action::{Action, RoleLoss, discovers};
 use super::bounds::RECONFIG_WRITE;
-use super::cache::{CheckedStep, Quotient, leak};
+use super::cache::{Change, CheckedStep, Quotient, leak};
 use super::draft::{Draft, Member, MessageSet, id_at, index_of, key};
 use crate::zab::model;
 use crate::zab::node::{RemainingFaults, peer};
@@ -34,6 +34,9 @@ impl Quotient<'_> {
                 Some(())
             }
             Action::StepDown([one, other]) => {
+                if self.is_sorted {
+                    self.drop_ended_epoch(draft);
+                }
                 self.end_role(draft, one.1);
                 if other.0 != one.0 {
                     self.end_role(draft, other.1);
@@ -89,6 +92,19 @@ impl Quotient<'_> {
             }
             Some(timeout) => _ = self.step(draft, timeout),
             None => {}
+        }
+    }
+
+    /// Drops the messages that normalization would drop at the end of an epoch in a sorted run.
+    /// This makes more transitions equal early. An Ack stays for now, because it may be forged.
+    fn drop_ended_epoch(&self, draft: &mut Draft) {
+        for Member { inbox, .. } in &mut draft.members[..draft.size] {
+            let key = key(*inbox, Change::OnlyAcks.with(0));
+            *inbox = self.cache.inboxes.get(key, || {
+                self.changed_inbox(*inbox, &mut |all| {
+                    all.retain(|envelope| matches!(envelope.message, Message::Ack(_)));
+                })
+            });
         }
     }
 
@@ -180,9 +196,14 @@ impl Quotient<'_> {
         self.cache.steps.get(key, || {
             let step = environment.known_step(server, process, budget, action);
             let epochs = || self.epochs_of_step(process, action);
-            let broken = self
-                .assumptions
-                .check_step(environment, process, budget, action, &epochs);
+            let broken = self.assumptions.check_step(
+                environment,
+                process,
+                budget,
+                action,
+                step.is_some(),
+                &epochs,
+            );
             leak(CheckedStep { step, broken })
         })
     }

@@ -96,8 +96,18 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Renumbering<F, G> {
 
 impl Erased<'_> {
     fn renumber_process(&self, mut process: Process) -> Process {
+        // The storage in memory usually equals the newest save, so it is renumbered only once.
+        let newest = process.unsaved.last().unwrap_or(&process.disk);
+        let is_saved = process.state.iter().all(|state| state.storage == *newest);
         process.saves_mut().for_each(|save| self.storage(save));
-        process.state.iter_mut().for_each(|state| self.state(state));
+        if let Some(state) = &mut process.state {
+            if is_saved {
+                state.storage = process.unsaved.last().unwrap_or(&process.disk).clone();
+            } else {
+                self.storage(&mut state.storage);
+            }
+            self.volatile_state(state);
+        }
         process
     }
 
@@ -171,8 +181,7 @@ impl Erased<'_> {
         record
     }
 
-    fn state(&self, state: &mut State<Writes>) {
-        self.storage(&mut state.storage);
+    fn volatile_state(&self, state: &mut State<Writes>) {
         for mark in state.pending.iter_mut().chain([&mut state.durable]) {
             self.promised(&mut mark.accepted_epoch);
             self.position(&mut mark.current_epoch, &mut mark.last_zxid);
