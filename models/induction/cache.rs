@@ -2,6 +2,7 @@
 //! and messages.
 
 use crate::facts::snapshot_at;
+use crate::induct::Options;
 use crate::state::{Server, others, synthesized};
 use crate::step::{Input, Number, actor, runtime};
 use crate::universe::Universe;
@@ -15,13 +16,14 @@ use verification::runtime::{
     self,
     Input::{Deliver, Local, Timeout},
 };
-use verification::{Envelope, Mutant, Process, Writes, invariants};
+use verification::{Envelope, Process, Writes, invariants};
 use zab::{Message, Msg, Role, Timer, Zab};
 
 /// The interned servers and messages of one thread, with their steps.
 pub struct StepCache {
     pub zab: Zab<Writes>,
     pub universe: Universe,
+    checks_refinement: bool,
     servers: IndexSet<Server, RandomState>,
     envelopes: IndexSet<Envelope, RandomState>,
     /// The computed steps, keyed by server and input.
@@ -40,10 +42,11 @@ pub struct Step {
 }
 
 impl StepCache {
-    pub fn new(mutant: Mutant, universe: Universe) -> Self {
+    pub fn new(options: Options<'_>) -> Self {
         Self {
-            zab: actor(mutant),
-            universe,
+            zab: actor(options.mutant),
+            universe: options.universe,
+            checks_refinement: options.checks_refinement,
             servers: IndexSet::default(),
             envelopes: IndexSet::default(),
             steps: HashMap::default(),
@@ -112,7 +115,10 @@ impl StepCache {
     /// Runs the handlers for an input. Returns `None` if the input has no effect.
     fn run(&self, server: &Server, input: Input) -> Option<runtime::Step> {
         let (id, mutant) = (server.id, self.zab.mutant());
-        let runtime = runtime(&self.zab, id, self.universe.pending_saves);
+        let mut runtime = runtime(&self.zab, id, self.universe.pending_saves);
+        runtime.checks_refinement = self.checks_refinement;
+        let check =
+            |check: &dyn Fn() -> Unrefined| self.checks_refinement.then(check).unwrap_or_default();
         let handle = |process: &Process, inputs: &[runtime::Input<'_>]| {
             let (step, has_effect) = runtime.handle(process, inputs)?;
             has_effect.then_some(step)
@@ -144,17 +150,15 @@ impl StepCache {
                 let mut process = server.process.clone();
                 let save = process.unsaved.remove(0);
                 let state = Some(server.state());
-                let found = refinement::check_flush(mutant, id, state, &server.disk, &save);
+                let found =
+                    check(&|| refinement::check_flush(mutant, id, state, &server.disk, &save));
                 process.persist(mutant, save);
                 Some(handle(&process, &[Local(Msg::Saved(1))])?.preceded_by(found))
             }
             Input::Crash(left) => {
                 let disk = server.disk_after(mutant, left);
-                Some(
-                    runtime
-                        .start(&disk)?
-                        .preceded_by(server.check_crash(id, left, &disk)),
-                )
+                let found = check(&|| server.check_crash(id, left, &disk));
+                Some(runtime.start(&disk)?.preceded_by(found))
             }
         }
     }

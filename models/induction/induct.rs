@@ -36,6 +36,9 @@ pub struct Options<'a> {
     /// Whether to check that the result of a step was enumerated even if the step changes the ghost
     /// state. This is slow.
     pub is_thorough: bool,
+    /// Whether each step must refine the abstract specification. Only the benchmark of that check
+    /// turns it off.
+    pub checks_refinement: bool,
 }
 
 impl Options<'_> {
@@ -48,6 +51,7 @@ impl Options<'_> {
             finds_all: true,
             is_cancelled: &|| false,
             is_thorough: false,
+            checks_refinement: true,
         }
     }
 }
@@ -77,7 +81,7 @@ pub fn check(options: Options<'_>) -> Report {
         ghosts: ghosts.iter().copied().collect(),
     };
     let threads = options.threads.max(1);
-    let new = || StepCache::new(options.mutant, options.universe);
+    let new = || StepCache::new(options);
     let mut caches: Vec<_> = (0..threads).map(|_| new()).collect();
     let mut all = check_base_case(&mut new(), context);
     for round in ghosts.chunks(BATCH_SIZE) {

@@ -9,12 +9,13 @@ use crate::cache::StepCache;
 use crate::candidates::Candidates;
 use crate::ghost::Ghost;
 use crate::ghosts::canonical;
+use crate::induct::Options;
 use crate::state::Server;
 use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
-use verification::{Envelope, Mutant, Writes};
+use verification::{Envelope, Writes};
 use zab::Storage;
 
 /// Tracks the ghost state of three servers that start with empty disks.
@@ -27,7 +28,7 @@ pub struct Observer {
 impl Observer {
     /// Enumerates the ghost states of `universe` and starts the first run.
     pub fn new(universe: Universe) -> Self {
-        let mut cache = StepCache::new(Mutant::Unmodified, universe);
+        let mut cache = StepCache::new(Options::of(universe));
         let all = universe.ghosts(&|| false);
         Self {
             ghosts: all.into_iter().flatten().collect(),
