@@ -15,6 +15,8 @@ mod deploy;
 mod diagnostics;
 #[path = "server/ensemble.rs"]
 mod ensemble;
+#[path = "server/failover.rs"]
+mod failover;
 #[path = "server/http.rs"]
 mod http;
 #[path = "server/move_leader.rs"]

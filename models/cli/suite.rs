@@ -44,7 +44,9 @@ const QUICK_REPLICA_SCENARIOS: &[&str] = &[
     "read_only",
     "snapshot_size",
     "expiry",
-    "transfers",
+    "in_flight",
+    "lease",
+    "transfer",
     "invalid",
 ];
 

@@ -10,7 +10,7 @@ use crate::state::{Envelope, Event, Inbox, Server, Violation, World, index, inte
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
 use service::replica::{State, Timer};
-use service::{Input, PeerMsg};
+use service::{Input, PeerMsg, Service};
 use smallvec::SmallVec;
 use types::ServerId;
 use verification::obsolete::{FaultModel, Peer};
@@ -100,6 +100,9 @@ impl Model {
         for client in 0..scenario.workload.clients.len() {
             self.enabled_for_client(world, client, all);
         }
+        if scenario.is_timed {
+            self.restrict_to_time(world, all);
+        }
     }
 
     fn enabled_for_client(&self, world: &World, client: usize, all: &mut Vec<Action>) {
@@ -118,8 +121,10 @@ impl Model {
         }
         let may_leave = status.connection.is_none() || scenario.moves;
         if may_leave && script.returns && world.budget.allows(Fault::Reconnect) {
-            // The other servers close the connection at once, which `monitor::probe` checks.
-            let serving = world.running().filter(|(_, it)| it.service().is_serving());
+            // The other servers close or hold the connection, which `monitor::probe` checks.
+            let accepts =
+                |it: &Service| it.is_serving() || scenario.connects_early && it.is_holding();
+            let serving = world.running().filter(|(_, it)| accepts(it.service()));
             all.extend(serving.map(|(id, _)| Action::Client(client, id, Request::Connect)));
         }
     }
@@ -271,6 +276,9 @@ impl Model {
             self.observe(world, step);
         }
         let is_faulty = network == Network::OfScenario;
+        if is_faulty && scenario.is_timed {
+            self.pass_time(world, &envelope, step);
+        }
         for sent in &step.sent {
             match sent.message() {
                 Some((_, message)) if is_faulty && scenario.is_unreliable(id, sent.to, message) => {

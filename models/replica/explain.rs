@@ -98,6 +98,7 @@ fn server_line(world: &World, server: &Server) -> String {
         (last != on_disk).then(|| format!("on disk {on_disk}")),
         (snapshot.0 > 0).then(|| format!("snapshot {snapshot}")),
         (service.stream()).map(|stream| format!("serves, stream {}", stream.period)),
+        service.is_holding().then(|| "holds connections".to_owned()),
         service.is_read_only().then(|| "read-only".to_owned()),
         (service.unaccepted() > 0).then(|| format!("outbox {}", service.unaccepted())),
         zab.yields.then(|| "yields".to_owned()),

@@ -8,7 +8,7 @@
 use crate::state::World;
 use service::leader::NO_CXID;
 use types::{Epoch, Zxid};
-use znode::TxnBody;
+use znode::{SessionId, Txn, TxnBody};
 
 pub(crate) const ZAB: &str = "zab_invariants_hold";
 pub(crate) const REFINEMENT: &str = "refinement";
@@ -19,6 +19,9 @@ pub(crate) const CONNECTIONS: &str = "connections_need_service";
 pub(crate) const TREE: &str = "tree_matches_history";
 pub(crate) const SNAPSHOTS: &str = "snapshots_on_schedule";
 pub(crate) const EXACTLY_ONCE: &str = "writes_exactly_once";
+pub(crate) const IN_ORDER: &str = "writes_in_order";
+pub(crate) const SURVIVE: &str = "connections_survive";
+pub(crate) const WARNED: &str = "client_warned_before_expiry";
 pub(crate) const RESPONSES: &str = "responses_consistent";
 pub(crate) const SYNCS: &str = "sync_sees_commits";
 pub(crate) const FORWARDING: &str = "forwarding_exact";
@@ -85,6 +88,20 @@ pub const ALL: &[Invariant] = &[
             .next()
             .is_some_and(|first| epochs.any(|other| other > first))
     }),
+    invariant(IN_ORDER, "two_writes_resent", |world| {
+        writes_after_reattach(world) > 1
+    }),
+    invariant(SURVIVE, "write_survived_election", |world| {
+        let status = world.status(0);
+        status.is_open && status.waiting == 0 && writes_after_reattach(world) > 0
+    }),
+    invariant(WARNED, "expired_during_partition", |world| {
+        let mut all = world.log().iter().map(|entry| &entry.txn.body);
+        all.any(|body| matches!(body, TxnBody::CloseSession { .. }))
+            && world
+                .services()
+                .any(|it| it.tree().sessions().len() == 1 && !it.is_serving())
+    }),
     invariant(RESPONSES, "new_leader_responded", |world| {
         let status = world.status(0);
         status.is_open && status.waiting == 0 && write_epochs(world).any(|epoch| epoch > Epoch(1))
@@ -127,6 +144,15 @@ pub const ALL: &[Invariant] = &[
 /// Returns the ids of all invariants.
 pub fn ids() -> Vec<&'static str> {
     ALL.iter().map(|invariant| invariant.id).collect()
+}
+
+/// Returns the number of requests that are committed after a connection has reattached in a later
+/// epoch than the first.
+fn writes_after_reattach(world: &World) -> usize {
+    let later = world.log().iter().filter(|it| it.zxid.epoch() > Epoch(1));
+    let is_fence = |txn: &Txn| txn.session == SessionId::default() && txn.cxid != NO_CXID;
+    let rest = later.skip_while(|entry| !is_fence(&entry.txn));
+    rest.filter(|entry| entry.txn.cxid > 0).count()
 }
 
 /// Returns the epoch of each committed request of a script.

@@ -12,6 +12,7 @@
 //! | `monitor` | the rules that each step of a server must obey |
 //! | `observer` | the committed history and the clients, which check each response |
 //! | `protocol` | Zab's own invariants |
+//! | `time` | real time, for the bound on holding a connection |
 //! | `suffix` | the fault-free run that must lead to a working ensemble |
 //! | [`invariants`], [`mutants`] | the list of invariants, and the bugs that they must detect |
 //!
@@ -32,6 +33,7 @@ mod step;
 mod suffix;
 #[cfg(test)]
 mod tests;
+mod time;
 
 pub use actions::Action;
 pub use state::World;

@@ -40,6 +40,11 @@ pub enum Mutant {
     ReconfigVersionIgnored,
     SuccessorIgnored,
     RetransmitTimerDropped,
+    ReattachUnchecked,
+    ResentInReverse,
+    ConnectionsNotHeld,
+    HoldUnlimited,
+    EveryPingAnswered,
 }
 
 /// A mutant, an invariant that it must violate, and bounds that are large enough to show that.
@@ -99,7 +104,7 @@ pub const ALL: &[Case] = &[
         .within("streams", &[Timeout])
         .violates("serving_uninterrupted"),
     case("close_not_sent", Mutant::CloseNotSent)
-        .within("elections", &[Timeout])
+        .within("closing", &[Timeout])
         .violates("connections_need_service"),
     case("applied_write_skipped", Mutant::AppliedWriteSkipped)
         .within("first_start", &[Reconnect])
@@ -110,6 +115,21 @@ pub const ALL: &[Case] = &[
     case("duplicate_forward_applied", Mutant::DuplicateForwardApplied)
         .within("streams", &[])
         .violates("writes_exactly_once"),
+    case("reattach_unchecked", Mutant::ReattachUnchecked)
+        .within("skipped", &[Partition])
+        .violates("writes_exactly_once"),
+    case("resent_in_reverse", Mutant::ResentInReverse)
+        .within("in_flight", &[Timeout])
+        .violates("writes_in_order"),
+    case("connections_not_held", Mutant::ConnectionsNotHeld)
+        .within("in_flight", &[Timeout])
+        .violates("connections_survive"),
+    case("hold_unlimited", Mutant::HoldUnlimited)
+        .within("lease", &[Partition, Timeout])
+        .violates("client_warned_before_expiry"),
+    case("every_ping_answered", Mutant::EveryPingAnswered)
+        .within("lease", &[Partition, Timeout])
+        .violates("client_warned_before_expiry"),
     case("sync_not_forwarded", Mutant::SyncNotForwarded)
         .within("sync", &[Partition, Timeout, Timeout, Reconnect])
         .violates("responses_consistent"),
@@ -163,6 +183,11 @@ impl Mutant {
             Self::DuplicateForwardApplied => {
                 service.hooks = Some(&ServiceMutant::ForwardsUnnumbered);
             }
+            Self::ConnectionsNotHeld => service.hold_connections = false,
+            Self::ReattachUnchecked => service.hooks = Some(&ServiceMutant::ReattachUnchecked),
+            Self::ResentInReverse => service.hooks = Some(&ServiceMutant::ResentInReverse),
+            Self::HoldUnlimited => service.hooks = Some(&ServiceMutant::HoldUnlimited),
+            Self::EveryPingAnswered => service.hooks = Some(&ServiceMutant::EveryPingAnswered),
             Self::SyncNotForwarded => service.hooks = Some(&ServiceMutant::SyncIsLocal),
             _ => {}
         }
@@ -186,7 +211,7 @@ impl Mutant {
             (Self::AckCoversAll, Input::Peer(_, PeerMsg::Zab(zab::Message::Ack(ack)))) => {
                 ack.zxid = state.zab().storage().history.last_zxid();
             }
-            (Self::OldStreamRejected, Input::Peer(_, PeerMsg::StreamRejected { stream }))
+            (Self::OldStreamRejected, Input::Peer(_, PeerMsg::StreamRejected { stream, .. }))
             | (Self::OldStreamAcknowledged, Input::Peer(_, PeerMsg::Accepted { stream, .. })) => {
                 *stream = state.service().stream().unwrap_or(*stream);
             }

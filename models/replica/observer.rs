@@ -6,7 +6,7 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use crate::Model;
-use crate::invariants::{EXACTLY_ONCE, RESPONSES, SYNCS, TREE};
+use crate::invariants::{EXACTLY_ONCE, IN_ORDER, RESPONSES, SYNCS, TREE};
 use crate::scenario::Start;
 use crate::state::{Envelope, Server, Violation, World, intern, key, leak};
 use crate::step::{Step, Transaction};
@@ -171,8 +171,13 @@ impl Model {
         if let Some(first) = new.next() {
             let all = before.log.iter().chain([first]).chain(new);
             after.log = intern(&cache.logs, all.cloned().collect());
-            if let Some(why) = self.find_reordering(&after) {
-                violate(EXACTLY_ONCE, why);
+            for (id, is_wrong) in [
+                (EXACTLY_ONCE, i32::eq as fn(&i32, &i32) -> bool),
+                (IN_ORDER, i32::gt),
+            ] {
+                if let Some(why) = self.find_pair(&after, is_wrong) {
+                    violate(id, why);
+                }
             }
         }
         let check = || Some(&*self.check_trees(step.after.get(), after.log)?.leak());
@@ -245,15 +250,17 @@ impl Model {
         clients
     }
 
-    /// Checks that the requests of each client are committed at most once and in its order.
-    fn find_reordering(&self, observer: &Observer) -> Option<String> {
+    /// Describes two committed requests of one client whose xids, in log order, are wrong.
+    fn find_pair(&self, observer: &Observer, is_wrong: fn(&i32, &i32) -> bool) -> Option<String> {
         (0..self.scenario().workload.clients.len()).find_map(|client| {
             let session = observer.clients.status(client).session;
             // Handshakes and the leader's own transactions have negative cxids.
             let own = |entry: &&Transaction| entry.txn.session == session && entry.txn.cxid > 0;
             let own = Vec::from_iter(observer.log.iter().filter(own));
-            let pair = own.windows(2).find(|it| it[0].txn.cxid >= it[1].txn.cxid)?;
-            let [first, second] = [pair[0], pair[1]]
+            let mut pairs = (0..own.len()).flat_map(|last| (0..last).map(move |it| [it, last]));
+            let [first, second] = pairs
+                .find(|[one, two]| is_wrong(&own[*one].txn.cxid, &own[*two].txn.cxid))?
+                .map(|index| own[index])
                 .map(|entry| format!("request {} as {}", entry.txn.cxid, entry.zxid));
             let client = client + 1;
             Some(format!(

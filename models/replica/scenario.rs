@@ -48,6 +48,10 @@ pub struct Scenario {
     pub(crate) moves: bool,
     /// Whether clients send pings.
     pub(crate) pings: bool,
+    /// Whether a client can connect to a server that is waiting for a leader.
+    pub(crate) connects_early: bool,
+    /// Whether ticks and pings follow real time. See [`crate::time`].
+    pub(crate) is_timed: bool,
     /// The servers that can crash or be isolated.
     pub(crate) faulty: &'static [u8],
     /// The servers whose session timers fire.

@@ -5,6 +5,7 @@
 use crate::monitor::Monitor;
 use crate::observer::Observer;
 use crate::scenario::Budget;
+use crate::time::Time;
 use search::intern::{Images, Interned, Interner};
 use search::memo::Key;
 use service::replica::State;
@@ -30,6 +31,8 @@ pub struct World {
     pub(crate) isolated: Option<ServerId>,
     pub(crate) observer: Interned<Observer>,
     pub(crate) budget: Budget,
+    /// The time, in a scenario that measures it.
+    pub(crate) time: Time,
     /// The first violation that a step has shown.
     pub(crate) violation: Option<Interned<Violation>>,
 }

@@ -58,6 +58,7 @@ impl Model {
             isolated: None,
             observer: self.new_observer(),
             budget: self.bounds.budget,
+            time: Default::default(),
             violation: None,
         };
         let network = match scenario.start {

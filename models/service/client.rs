@@ -515,8 +515,29 @@ impl<'a> Receiver<'a> {
         client.ghost.persistent_after_reconnect |= is_kept && client.connects > 1;
     }
 
-    /// Handles an event that setWatches has generated. It is checked with the response.
+    /// Handles an event for a change that the server has skipped by installing a snapshot.
+    fn on_skipped_change(&mut self, event: &WatchEvent) {
+        let is_same = |change: &&Change| {
+            (change.kind, &change.path) == (event.kind, &event.path)
+                && self.watch_for(change).is_some_and(|it| !it.kind.stays())
+        };
+        let (path, what) = (&event.path, describe_change(event.kind));
+        let Some(change) = self.unreported().map(|(_, it)| it).find(is_same) else {
+            let how =
+                format!("receives the event that {path} {what}, but waits for no such change");
+            return self.violate("watch_fires_once", how);
+        };
+        let watches = &mut self.client.watches;
+        watches.retain(|watch| watch.kind.stays() || !watch.matches(change));
+        self.client.ghost.event = true;
+    }
+
+    /// Handles an event without a zxid. One from setWatches is checked with the response.
     fn on_missed_event(&mut self, event: &WatchEvent) {
+        let mut waiting = self.client.connection.iter().flat_map(|it| &it.waiting);
+        if waiting.next() != Some(&Waiting::SetWatches) {
+            return self.on_skipped_change(event);
+        }
         let kinds: &[WatchKind] = match event.kind {
             EventType::Created => &[WatchKind::Exist],
             EventType::DataChanged => &[WatchKind::Data],
@@ -528,9 +549,7 @@ impl<'a> Receiver<'a> {
             .iter()
             .find_map(|&kind| client.watches.take(&Watch { kind, path: path() }));
         match (watch, &mut client.connection) {
-            (Some(watch), Some(connection))
-                if connection.waiting.first() == Some(&Waiting::SetWatches) =>
-            {
+            (Some(watch), Some(connection)) => {
                 connection.fired.push((watch, event.kind));
                 (client.ghost.event, client.ghost.event_caught_up) = (true, true);
             }

@@ -270,6 +270,7 @@ pub fn describe_message(message: &PeerMsg) -> String {
             let writes = forward.writes.iter().map(|write| match write.write {
                 Write::CreateSession { .. } => "CreateSession".to_owned(),
                 Write::Resume { .. } => "Resume".to_owned(),
+                Write::Reattach { seen } => format!("Reattach {} at {seen}", write.session),
                 _ => format!("request {} of {}", write.cxid, write.session),
             });
             let writes = writes.collect::<Vec<_>>().join(", ");
@@ -279,7 +280,9 @@ pub fn describe_message(message: &PeerMsg) -> String {
         PeerMsg::Accepted { stream, through } => {
             format!("Accepted(stream {}, through {through})", stream.period)
         }
-        PeerMsg::StreamRejected { stream } => format!("StreamRejected(stream {})", stream.period),
+        PeerMsg::StreamRejected { stream, .. } => {
+            format!("StreamRejected(stream {})", stream.period)
+        }
         PeerMsg::Touch { ticks_ago: 1.., .. } => format!("the repeated {message}"),
         message => message.to_string(),
     }

@@ -7,12 +7,12 @@
 use jute::Request;
 use service::hooks::{Condition, Hooks, watches_mut};
 use service::leader::LeaderState;
-use service::requests::classify::{Disposition, Read};
+use service::requests::classify::{Disposition, Read, Submission};
 use service::requests::forward::Forward;
 use service::watches::{WatchKind, Watches};
 use service::{Env, PeerMsg, Service};
 use stateright::actor::Id;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
 use znode::{
@@ -114,6 +114,14 @@ pub enum Mutant {
     PasswordIgnored,
     /// Session ids lack the bit that distinguishes them from the owners of TTL znodes.
     SessionIdLooksLikeTtl,
+    /// The leader lets a connection reattach although it has missed transactions of its session.
+    ReattachUnchecked,
+    /// A connection that has reattached sends its writes in reverse order.
+    ResentInReverse,
+    /// A server without a leader never closes its connections.
+    HoldUnlimited,
+    /// A server without a leader responds to every ping.
+    EveryPingAnswered,
 }
 
 impl Hooks for Mutant {
@@ -125,11 +133,14 @@ impl Hooks for Mutant {
             | (Self::LocalOwnsEphemerals, Condition::MayOwnEphemerals)
             | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
             | (Self::PasswordIgnored, Condition::PasswordIsValid)
+            | (Self::ReattachUnchecked, Condition::SessionIsUnchanged)
+            | (Self::EveryPingAnswered, Condition::ActivityIsReported)
             | (Self::NewContainerDeleted, Condition::ContainerWasUsed) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
             | (Self::NoForwardRetransmit, Condition::OutboxIsEmpty)
             | (Self::StaleStreamAccepted, Condition::StreamIsStale)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
+            | (Self::HoldUnlimited, Condition::HoldHasEnded)
             | (Self::ChildDataUnwatched, Condition::ContentsAreWatched)
             | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
             _ => value,
@@ -176,7 +187,7 @@ impl Hooks for Mutant {
     fn peer_received(&self, mut message: PeerMsg, service: &Service) -> PeerMsg {
         match (self, &mut message) {
             (Self::StaleAcceptedCounts, PeerMsg::Accepted { stream, .. })
-            | (Self::StaleRejectionCounts, PeerMsg::StreamRejected { stream }) => {
+            | (Self::StaleRejectionCounts, PeerMsg::StreamRejected { stream, .. }) => {
                 *stream = service.stream().unwrap_or(*stream);
             }
             (Self::RepeatedTouchExtends, PeerMsg::Touch { ticks_ago, .. }) => *ticks_ago = 0,
@@ -225,6 +236,13 @@ impl Hooks for Mutant {
         if *self == Self::ReplyWhenForwarded {
             service.reply_to_write(env, id, cxid, Ok(Outcome::Deleted));
         }
+    }
+
+    fn writes_resent(&self, mut writes: Vec<Arc<Submission>>) -> Vec<Arc<Submission>> {
+        if *self == Self::ResentInReverse {
+            writes.reverse();
+        }
+        writes
     }
 
     fn forward_received(

@@ -549,7 +549,7 @@ fn may_close(world: &World, id: ServerId, input: Input, index: usize) -> bool {
 fn is_valid_rejection(world: &World, envelope: Interned<Envelope>) -> bool {
     let origin = world.server(envelope.dst).get();
     let current = origin.service.as_ref().and_then(|service| service.stream());
-    matches!(envelope.message, PeerMsg::StreamRejected { stream } if Some(stream) == current)
+    matches!(envelope.message, PeerMsg::StreamRejected { stream, .. } if Some(stream) == current)
         && (origin.copy.epoch < world.log.epoch || origin.incarnation != FIRST_INCARNATION)
 }
 

@@ -101,6 +101,7 @@ impl Model {
         config.session_tick = Duration::from_millis(1);
         (config.min_session_timeout_ms, config.max_session_timeout_ms) = timeouts_ms;
         config.snap_count = u64::MAX;
+        config.hold_connections = false;
         // Sweeps are a separate action.
         config.container_check_ms = i64::MAX;
         config.local_sessions = sessions != Sessions::Global;
@@ -108,6 +109,7 @@ impl Model {
         let limits = &mut config.forwarding;
         match feature {
             None => {}
+            Some(Feature::HeldConnections) => config.hold_connections = true,
             Some(Feature::Ttl) => config.extended_types = true,
             Some(Feature::Quotas) => config.enforce_quota = true,
             Some(Feature::QuorumReads) => config.reads_through_quorum = true,

@@ -14,8 +14,8 @@ use znode::ErrorCode;
 
 pub const HELP: &str = "\
 One address is enough, as for `keepright status`. The leader steps down, and the ensemble elects the
-server with the given ID, or any server that is caught up. As in every election, writes pause and
-clients reconnect. The command reports how long the pause lasted.
+server with the given ID, or any server that is caught up. As in every election, requests pause, but
+connections stay open. The command reports how long the pause lasted.
 
 The command requires the same permission as reconfig: you must be the superuser or have WRITE
 permission on /zookeeper/config.

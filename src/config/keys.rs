@@ -67,6 +67,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("minSessionTimeout", NOT_NEGATIVE),
     ("maxSessionTimeout", NOT_NEGATIVE),
     ("nio.sessionlessCnxnTimeout", POSITIVE),
+    ("holdConnectionsDuringElection", Switch),
     ("localSessionsEnabled", Switch),
     ("localSessionsUpgradingEnabled", Switch),
     ("readonlymode.enabled", Text),

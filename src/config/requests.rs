@@ -31,6 +31,8 @@ pub struct ServiceOptions {
     pub reads_through_quorum: bool,
     /// Whether the leader of an ensemble serves clients (`leaderServes`).
     pub leader_serves: bool,
+    /// Whether connections stay open during an election (`holdConnectionsDuringElection`).
+    pub hold_connections: bool,
     /// Whether new sessions are known only to the server that creates them
     /// (`localSessionsEnabled`).
     pub local_sessions: bool,
@@ -73,6 +75,7 @@ impl Parser {
             keeper_operations: self.get_or("keeper.operations", false),
             // As in ZooKeeper, the leader serves clients unless the value is `no`.
             leader_serves: self.get_or("leaderServes", true),
+            hold_connections: self.get_or("holdConnectionsDuringElection", true),
             skip_acl: self.get_or(SKIP_ACL, false),
             max_request: self.get_or("jute.maxbuffer", 0xf_ffff),
             sessionless_timeout: Duration::from_millis(sessionless_ms),
@@ -100,6 +103,7 @@ impl ServiceOptions {
             container_never_used_ms: self.container_never_used_ms,
             enforce_quota: self.enforce_quota,
             reads_through_quorum: self.reads_through_quorum,
+            hold_connections: self.hold_connections,
             // As in ZooKeeper, a standalone server ignores these two options.
             leader_serves: self.leader_serves || is_standalone,
             local_sessions: self.local_sessions && !is_standalone,

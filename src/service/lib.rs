@@ -59,7 +59,9 @@ use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{self, Outbox, StreamId};
 use crate::requests::sync::Rounds;
 use crate::sessions::connection::Connection;
+use crate::sessions::hold::Hold;
 use crate::sessions::local::LocalSessions;
+use crate::sessions::reattach::LastTransactions;
 use crate::sessions::secret;
 use jute::Reply;
 use members::{Members, Moves};
@@ -127,6 +129,8 @@ pub struct Config {
     pub local_sessions_upgrading: bool,
     /// Whether clients are served while this server leads (`leaderServes`).
     pub leader_serves: bool,
+    /// Whether connections stay open during an election (`holdConnectionsDuringElection`).
+    pub hold_connections: bool,
     /// The configured members of the ensemble, or `None` for a standalone server.
     pub members: Option<Members>,
     /// The stored addresses that an operator has replaced in the configuration file.
@@ -184,6 +188,7 @@ impl Config {
             local_sessions: false,
             local_sessions_upgrading: false,
             leader_serves: true,
+            hold_connections: true,
             members: None,
             moves: Moves::default(),
             reconfig: false,
@@ -252,6 +257,8 @@ pub struct Service {
     /// The last transaction that the tree includes.
     applied: Zxid,
     role: ServingRole,
+    /// The current epoch of this server.
+    epoch: Epoch,
     /// The stream of the latest serving period. Its period is 0 until the server first serves.
     stream: StreamId,
     connections: OrdMap<Id, Connection>,
@@ -259,8 +266,12 @@ pub struct Service {
     sessions: OrdMap<SessionId, Id>,
     /// The sessions that are local to this server.
     local: LocalSessions,
-    /// The connections with a pending handshake, by the cxid of its transaction.
+    /// The connections that are opening or reattaching, by the cxid of that transaction.
     pending_connects: OrdMap<i32, Id>,
+    /// The interruption through which the connections are held, if any.
+    hold: Option<Hold>,
+    /// The last applied transaction of each session, which the next leader needs.
+    last_transactions: LastTransactions,
     watches: Watches,
     /// The rounds for which syncs wait.
     rounds: Rounds,
@@ -304,6 +315,7 @@ impl Service {
         Self {
             tree,
             applied,
+            last_transactions: LastTransactions::after(applied),
             ..Self::default()
         }
     }
@@ -384,6 +396,7 @@ impl Service {
         let outbox = Outbox::new(self.stream, epoch).with_limits(env.config.forwarding);
         self.role = ServingRole::Learner { leader, outbox };
         self.review_addresses(env);
+        self.resume(env);
     }
 
     /// Starts a serving period as the leader. `epoch` is the current epoch, and `in_flight` holds
@@ -394,26 +407,32 @@ impl Service {
         epoch: Epoch,
         in_flight: impl Iterator<Item = (Zxid, &'a Txn)>,
     ) {
+        if !env.config.leader_serves {
+            self.end(env);
+        }
         self.begin_period(env, epoch);
-        let mut tree = self.tree.clone();
+        let (mut tree, mut last) = (self.tree.clone(), self.last_transactions.clone());
         let mut proposed = self.applied;
         for (zxid, txn) in in_flight {
-            // The connections that sent these writes are closed, so the outcome is not needed.
+            // The outcome is ignored here. The client gets its response after the commit.
             let _ = tree.apply(zxid, txn);
+            last.record(zxid, txn, &tree);
             proposed = zxid;
         }
-        let mut leading = LeaderState::new(env.config, epoch, tree, proposed, &self.clock);
+        let mut leading = LeaderState::new(env.config, epoch, tree, proposed, last, &self.clock);
         for (&session, &timeout_ms) in self.tree.sessions() {
             leading.track_session(env.config, session, timeout_ms);
         }
         mutant!(env.config.hooks, leader_started(&mut leading));
         self.role = ServingRole::Leader(Box::new(leading));
         self.review_addresses(env);
+        self.resume(env);
     }
 
     /// Ends the previous serving period and starts a new stream.
     fn begin_period(&mut self, env: &mut Env, epoch: Epoch) {
-        self.end(env);
+        self.suspend(env);
+        self.epoch = epoch;
         self.stop_yielding_before(epoch);
         self.stream.incarnation = env.config.incarnation;
         self.stream.period += 1;
@@ -426,6 +445,13 @@ impl Service {
         mutant!(env.config.hooks, period_ending(self, env));
         self.role = ServingRole::NotServing;
         self.leaderless = 0;
+        self.close_all(env);
+    }
+
+    /// Closes every client connection, and ends the hold and the local sessions.
+    fn close_all(&mut self, env: &mut Env) {
+        self.close_held_handshakes(env);
+        self.hold = None;
         for &connection in self.connections.keys() {
             env.send_to_client(connection, ClientOutput::Close);
         }
@@ -441,14 +467,15 @@ impl Service {
     /// Replaces the tree with a later snapshot and ends the serving period.
     pub fn restore(&mut self, env: &mut Env, tree: Tree, applied: Zxid) {
         mutant!(env.config.hooks, applied = restored_zxid(self.applied));
-        self.tree = tree;
-        self.applied = applied;
+        let old = std::mem::replace(&mut self.tree, tree);
+        let seen = std::mem::replace(&mut self.applied, applied);
+        self.last_transactions = LastTransactions::after(applied);
         self.clock.restore(&self.tree);
         self.digests.restore();
         mutant!(env.config.hooks, return restored());
-        // The watch events for the skipped transactions cannot be computed. Clients must reconnect,
-        // so that setWatches finds the changes that they missed.
-        self.end(env);
+        self.suspend(env);
+        self.on_gap(env, seen);
+        self.fire_missed_watches(env, &old, seen);
     }
 
     /// On the leader, returns the next transaction if a write is ready. The caller must propose it
@@ -478,19 +505,19 @@ impl Service {
         }
     }
 
-    /// Queues a write on the leader, or forwards it to the leader.
+    /// Sends a write that the server makes on behalf of the connection `id`.
     fn submit(&mut self, env: &mut Env, id: Id, cxid: i32, write: Write) {
         let Some(connection) = self.connections.get(&id) else {
             return; // The connection has been closed.
         };
-        let submission = Arc::new(Submission {
-            connection: id,
-            session: connection.session,
-            is_local: self.local.contains(connection.session),
-            cxid,
-            auth: connection.auth.clone(),
-            write,
-        });
+        let is_local = self.local.contains(connection.session);
+        let submission = connection.submission(id, is_local, cxid, write);
+        self.send(env, submission);
+    }
+
+    /// Queues a write on the leader, or forwards it to the leader.
+    fn send(&mut self, env: &mut Env, submission: Arc<Submission>) {
+        let (id, cxid) = (submission.connection, submission.cxid);
         match &mut self.role {
             ServingRole::NotServing => {}
             ServingRole::Leader(leading) => {
@@ -536,9 +563,14 @@ impl Service {
                     }
                 }
                 // Either the leader has lost its state for the stream, or it mistook a stream from
-                // an earlier incarnation for a newer one. The outcome of the forwarded writes is
-                // unknown, so the serving period ends and the clients reconnect.
-                PeerMsg::StreamRejected { stream } if stream == self.stream => self.end(env),
+                // an earlier incarnation for a newer one. The next serving period starts a new
+                // stream. Until this server has the leader's epoch, that one would be rejected too.
+                PeerMsg::StreamRejected { stream, began }
+                    if stream == self.stream
+                        && (began <= self.epoch || !env.config.hold_connections) =>
+                {
+                    self.suspend(env);
+                }
                 PeerMsg::DeclineLeadership { epoch } => self.yielding = Some(epoch),
                 _ => {} // The message is for a leader, or about an earlier stream.
             },
@@ -592,6 +624,12 @@ impl Service {
 
         self.report_mismatch(env);
         self.review_addresses(env);
+        if !self.is_serving() {
+            // The activity stays unreported until the next serving period.
+            self.on_hold_tick(env);
+            return self.on_leaderless_tick(env);
+        }
+        self.hold = None;
         let touched = std::mem::take(&mut self.touched);
         let before = std::mem::replace(&mut self.touched_before, touched.clone());
         match &mut self.role {
@@ -610,7 +648,7 @@ impl Service {
                     }
                 }
             }
-            ServingRole::NotServing => self.on_leaderless_tick(env.config),
+            ServingRole::NotServing => {}
         }
     }
 }

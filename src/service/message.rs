@@ -83,6 +83,8 @@ pub enum PeerMsg {
     StreamRejected {
         /// The stream that is rejected.
         stream: StreamId,
+        /// The epoch in which this leadership began. The next stream must not begin earlier.
+        began: Epoch,
     },
     /// To the leader: the digest of the sender's tree differs from the leader's.
     DigestMismatch {

@@ -172,6 +172,7 @@ fn update_period(service: &mut Service, env: &mut Env, replication: &impl Replic
     let leader = service.leader_to_serve(me, replication);
     let history = replication.history();
     record_proposal(service, history);
+    service.epoch = replication.epoch();
     // The history must end with the last transaction that the leader's service knows about.
     // Otherwise its tree of proposals is wrong, and the period must restart.
     let is_out_of_sync = service
@@ -181,7 +182,7 @@ fn update_period(service: &mut Service, env: &mut Env, replication: &impl Replic
         return;
     }
     match leader {
-        None => service.end(env),
+        None => service.suspend(env),
         Some(leader) if leader == me => {
             let in_flight = history.after(service.applied());
             let in_flight = in_flight.map(|Entry { zxid, txn }| (*zxid, &**txn));

@@ -17,8 +17,8 @@ use types::Zxid;
 use types::persistent::OrdSet;
 use znode::{TreeEvent, TreeEventKind, path};
 
-/// The zxid of an event that setWatches generates, whose transaction is unknown. It is -1 on the
-/// wire.
+/// The zxid of an event whose transaction is unknown, because setWatches or a snapshot has caused
+/// it. It is -1 on the wire.
 pub const NO_ZXID: Zxid = Zxid(u64::MAX);
 
 /// The kind of a watch, which defines the changes that fire it and whether it is persistent.
@@ -68,7 +68,8 @@ impl WatchKind {
         }
     }
 
-    fn stays(self) -> bool {
+    /// Returns whether a watch of this kind remains after it has fired.
+    pub fn stays(self) -> bool {
         matches!(self, Self::Persistent | Self::Recursive)
     }
 
@@ -159,8 +160,13 @@ impl Watches {
 
     /// Returns the path and connection of every watch. A pair appears once for each kind of watch.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Id)> {
+        self.iter_with_kinds().map(|(path, _, id)| (path, id))
+    }
+
+    /// Returns the path, kind and connection of every watch.
+    pub fn iter_with_kinds(&self) -> impl Iterator<Item = (&str, WatchKind, Id)> {
         let watches = self.by_path.iter();
-        watches.map(|(path, watcher)| (&**path, watcher.connection))
+        watches.map(|(path, watcher)| (&**path, watcher.kind, watcher.connection))
     }
 
     /// Returns whether any watch has the kind [`WatchKind::Contents`].

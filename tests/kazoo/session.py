@@ -218,14 +218,20 @@ def the_leader_is_killed_and_the_client_carries_on(ensemble, client):
     session = client.client_id
     client.create("/survivor", b"still mine", ephemeral=True)
     writer = Writer(ensemble.hosts, "/failover")
-    writer.wait_for_more(100)
     leader = ensemble.leader()
+    survivor = Writer(ensemble.host(next(sid for sid in ensemble.ids if sid != leader)), "/unnoticed")
+    states = []
+    survivor.client.add_listener(states.append)
+    writer.wait_for_more(100)
     ensemble.kill(leader)
     killed = time.monotonic()
     writer.wait_for_more()
     print(f"  server {leader} was the leader and was killed; writes resumed after {time.monotonic() - killed:.2f} s")
     new_leader = ensemble.wait_serving()
     assert new_leader != leader
+    survivor.wait_for_more()
+    assert (states, survivor.failed) == ([], 0), "a client of a follower has noticed the election"
+    survivor.stop()
     wait_for("the client is back", lambda: client.connected)
     assert client.client_id == session, "the session was lost"
     assert client.retry(client.get, "/survivor")[0] == b"still mine"

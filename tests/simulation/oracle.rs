@@ -37,6 +37,8 @@ pub struct Oracle {
     /// Each server's history after its last step, including uncommitted transactions.
     histories: BTreeMap<u8, History<ZooKeeper>>,
     leaders: BTreeMap<Epoch, u8>,
+    /// The xid of the last committed request of each session.
+    last_xids: BTreeMap<SessionId, i32>,
     /// Whether a new membership has been proposed but not yet activated.
     changes_members: bool,
     /// The last two memberships that were committed, latest first. `None` stands for the initial
@@ -213,7 +215,8 @@ impl Oracle {
 
     fn append(&mut self, entry: &Entry<Arc<Txn>>) {
         let mut tree = self.tree(self.last()).cloned().unwrap_or_default();
-        if let Err(wrong) = self.check_unused(&entry.txn, &tree) {
+        let verdict = self.check_order(&entry.txn);
+        if let Err(wrong) = verdict.and(self.check_unused(&entry.txn, &tree)) {
             self.wrong.get_or_insert(wrong);
         }
         for event in tree.apply(entry.zxid, &entry.txn).events {
@@ -237,6 +240,20 @@ impl Oracle {
         self.indices.insert(entry.zxid, self.commits.len());
         let (entry, at) = (entry.clone(), self.now);
         self.commits.push(Commit { entry, tree, at });
+    }
+
+    /// Checks that the requests of a session are committed at most once and in order.
+    fn check_order(&mut self, txn: &Txn) -> Result<(), String> {
+        let (session, xid) = (txn.session, txn.cxid);
+        if session == SessionId(0) && txn.body == TxnBody::Error(Some(ErrorCode::SessionMoved)) {
+            run_log::append("a connection may not reattach");
+        }
+        match (xid > 0).then(|| self.last_xids.insert(session, xid)) {
+            Some(Some(last)) if last >= xid => Err(format!(
+                "request {xid} of session {session} is committed after its request {last}"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Checks that the leader deletes only expired TTL znodes and containers that have had
@@ -343,6 +360,9 @@ impl Oracle {
         }
         if zxid <= floor {
             return wrong(&format!("it was sent after a client had seen zxid {floor}"));
+        }
+        if self.leaders.get(&floor.epoch()) != self.leaders.get(&zxid.epoch()) {
+            run_log::append("a write completes on its connection after an election");
         }
         let failed = match &entry.txn.body {
             TxnBody::Error(error) => error.is_some(),

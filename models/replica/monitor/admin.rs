@@ -4,11 +4,11 @@ use super::connections::Connections;
 use super::{Transition, Verdict};
 use crate::invariants::{RECONFIG, TRANSFER};
 use crate::observer::superuser;
-use crate::step::Transaction;
+use crate::step::{Output, Transaction};
 use jute::{Reconfiguration, Request};
 use service::leader::NO_CXID;
 use service::requests::classify::Write;
-use service::{Input, PeerMsg, ZooKeeper};
+use service::{ClientOutput, Input, PeerMsg, ZooKeeper};
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
@@ -21,9 +21,12 @@ const MAX_DELAY_TICKS: u8 = 2;
 /// The ghost state for the requests of operators.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Admin {
-    /// The requests that this leader has received, by session and xid. The flag is true for the
+    /// The requests forwarded to this leader, by session and xid. The flag is true for the
     /// superuser.
     requests: BTreeMap<(SessionId, i32), (Write, bool)>,
+    /// The same for the server's own clients. A request stays until its response, because the
+    /// server may have become the leader by then.
+    own: BTreeMap<(SessionId, i32), (Write, bool)>,
     /// The no-op for whose acknowledgements a reconfiguration waits, and the ticks since then.
     probe: Option<(Zxid, u8)>,
     /// The transaction at whose commit this leader must step down.
@@ -70,9 +73,16 @@ impl Admin {
             *self = Self {
                 yields,
                 announced: self.announced.filter(|_| !t.after.service().is_serving()),
+                own: std::mem::take(&mut self.own),
                 ..Self::default()
             };
         }
+        for output in t.outputs {
+            if let Output::Client(_, ClientOutput::Reply { session, reply }) = output {
+                self.own.remove(&(*session, reply.xid));
+            }
+        }
+        self.own.retain(|(session, _), _| connections.has(*session));
         verdict?;
         ensure!(
             RECONFIG,
@@ -113,6 +123,16 @@ impl Admin {
         {
             self.yields = Some(*epoch);
         }
+        if let Some((from, xid, request)) = connections.request(t) {
+            let write = match request {
+                Request::Reconfig(request) => Some(Write::Reconfigure(request.clone())),
+                Request::MoveLeader { to } => Some(Write::MoveLeader { to: *to }),
+                _ => None,
+            };
+            let key = (from.session.unwrap_or_default(), xid);
+            self.own
+                .extend(write.map(|it| (key, (it, from.is_superuser))));
+        }
         if !t.leads(t.before) {
             return;
         }
@@ -127,29 +147,14 @@ impl Admin {
         if let (Some((_, ticks)), true) = (&mut self.probe, t.is_tick()) {
             *ticks += 1;
         }
-        let mut note = |session, xid, write: &Write, is_superuser| {
-            if matches!(write, Write::Reconfigure(_) | Write::MoveLeader { .. }) {
-                self.requests
-                    .insert((session, xid), (write.clone(), is_superuser));
-            }
-        };
         if let Input::Peer(_, PeerMsg::Forward(forward)) = t.input {
             for it in &forward.writes {
                 let is_superuser = it.auth.iter().any(|id| *id == superuser());
-                note(it.session, it.cxid, &it.write, is_superuser);
+                if matches!(it.write, Write::Reconfigure(_) | Write::MoveLeader { .. }) {
+                    let request = (it.write.clone(), is_superuser);
+                    self.requests.insert((it.session, it.cxid), request);
+                }
             }
-        } else if let Some((from, xid, request)) = connections.request(t) {
-            let write = match request {
-                Request::Reconfig(request) => Write::Reconfigure(request.clone()),
-                Request::MoveLeader { to } => Write::MoveLeader { to: *to },
-                _ => return,
-            };
-            note(
-                from.session.unwrap_or_default(),
-                xid,
-                &write,
-                from.is_superuser,
-            );
         }
     }
 
@@ -161,11 +166,12 @@ impl Admin {
         Transaction { zxid, txn }: &Transaction,
         must_yield: &mut ServerSet,
     ) -> Verdict {
-        let Some((request, is_superuser)) = self.requests.get(&(txn.session, txn.cxid)).cloned()
+        let key = (txn.session, txn.cxid);
+        let Some((request, is_superuser)) = self.requests.get(&key).or(self.own.get(&key)).cloned()
         else {
             // Zab's own no-ops have no digest.
             let is_noop = txn.body == TxnBody::Error(None) && txn.cxid == NO_CXID;
-            if is_noop && txn.digest.is_some() && !self.requests.is_empty() {
+            if is_noop && txn.digest.is_some() && self.requests.len() + self.own.len() > 0 {
                 self.probe = Some((*zxid, 0));
             }
             return Ok(());

@@ -1,7 +1,7 @@
 //! The rules for client connections: which handshakes a server accepts, and when it closes them.
 
 use super::{Transition, Verdict};
-use crate::invariants::CONNECTIONS;
+use crate::invariants::{CONNECTIONS, SURVIVE};
 use crate::observer::superuser;
 use crate::state::{Server, Violation};
 use crate::step::{Actor, Output, run};
@@ -9,14 +9,17 @@ use jute::{ConnectRequest, Request};
 use models::service::script::Op;
 use service::replica::State;
 use service::sessions::secret::Secret;
-use service::{ClientInput, ClientOutput, Input};
+use service::{ClientInput, ClientOutput, Input, reconfig};
 use stateright::actor::Id;
 use std::net::Ipv4Addr;
 use types::Zxid;
-use znode::{ErrorCode, SessionId};
+use znode::{ErrorCode, SessionId, Txn, TxnBody};
 
 /// The number of session ticks without a leader after which read-only mode starts.
 const READ_ONLY_DELAY_TICKS: u8 = 4;
+
+/// The session tick of a hold at which a server stops holding handshakes.
+const HANDSHAKE_TICKS: u8 = 2;
 
 /// The id of the connection that probes a server. No client uses it.
 const PROBE: u64 = 1 << 16;
@@ -28,6 +31,9 @@ pub struct Connections {
     /// The number of ticks since the last serving period, if the server has had one and read-only
     /// mode is enabled.
     leaderless: Option<u8>,
+    /// The number of ticks since the server began to hold its connections. A tick in a serving
+    /// period ends the hold.
+    held: Option<u8>,
 }
 
 /// A connection that the server has not closed.
@@ -37,6 +43,8 @@ pub struct Connection {
     /// The session, once the handshake is complete.
     pub session: Option<SessionId>,
     pub is_superuser: bool,
+    /// Whether a snapshot has skipped transactions while the connection was open.
+    has_gap: bool,
 }
 
 impl Connections {
@@ -49,27 +57,85 @@ impl Connections {
         Some((self.open.iter().find(|it| it.id == id)?, *xid, request))
     }
 
-    /// Checks that no connection outlives its serving period, and that read-only mode starts and
-    /// ends on time.
+    /// Returns whether `session` has an open connection.
+    pub fn has(&self, session: SessionId) -> bool {
+        self.open.iter().any(|it| it.session == Some(session))
+    }
+
+    /// Updates the ghost state of the hold. Returns whether all connections must close.
+    fn update_hold(&mut self, t: &Transition<'_>) -> bool {
+        let (config, [before, after]) = (t.config(), [t.before, t.after].map(State::service));
+        if t.is_tick() {
+            self.held = self.held.filter(|_| !before.is_serving()).map(|it| it + 1);
+        }
+        let has_ended = before.is_serving() && t.changes_period();
+        let is_interrupted = has_ended || t.skips_transactions() && !before.is_serving();
+        let is_removed = || {
+            let members = reconfig::agreed(after.tree());
+            members.is_some_and(|members| !members.servers().contains_key(&t.id))
+        };
+        let lags = has_ended && t.is_tick();
+        let must_close = (is_interrupted || t.changes_period())
+            && (!config.hold_connections || is_removed())
+            || lags
+            || after.mismatch().is_some()
+            || before.is_read_only() != after.is_read_only()
+            || t.changes_period() && t.leads(t.after) && !config.leader_serves;
+        if must_close {
+            self.held = None;
+        } else if has_ended {
+            self.held.get_or_insert(0);
+        }
+        must_close
+    }
+
+    /// Returns whether the hold has lasted too long for a connection.
+    fn is_overdue(&self, t: &Transition<'_>, connection: &Connection) -> bool {
+        let ticks = self.held.unwrap_or(0);
+        match connection.session {
+            Some(_) => 3 * i32::from(ticks) > t.config().max_session_timeout_ms,
+            None => ticks >= HANDSHAKE_TICKS && !t.after.service().is_serving(),
+        }
+    }
+
+    /// Checks that a connection closes exactly when it must, that it gets no data without a
+    /// leader, and that read-only mode starts and ends on time.
     pub fn check(&mut self, t: &Transition<'_>) -> Verdict {
+        let (id, service) = (t.id, t.after.service());
+        let must_close = self.update_hold(t);
+        let is_read = self.request(t).is_some_and(|(.., it)| *it != Request::Ping);
+        let mut lost = None;
+        for connection in &mut self.open {
+            connection.has_gap |= t.skips_transactions();
+        }
         if let Input::Client(id, ClientInput::Connect { auth_ids, .. }) = t.input {
             self.open.push(Connection {
                 id: Id::from(*id as usize),
                 session: None,
                 is_superuser: auth_ids.contains(&superuser()),
+                has_gap: false,
             });
         }
         for output in t.outputs {
             match output {
-                Output::Client(id, ClientOutput::Close) => self.open.retain(|it| it.id != *id),
+                Output::Client(id, ClientOutput::Close) => {
+                    let own = self.open.iter().find(|it| it.id == *id);
+                    let own = own.filter(|it| !must_close && !self.is_overdue(t, it));
+                    lost = lost.or(own.and_then(|it| needless_close(t, it)));
+                    self.open.retain(|it| it.id != *id);
+                }
                 Output::Client(id, ClientOutput::Connected(response)) => {
                     let own = self.open.iter_mut().filter(|it| it.id == *id);
-                    own.for_each(|it| it.session = Some(response.session));
+                    let session = (response.timeout_ms > 0).then_some(response.session);
+                    own.for_each(|it| it.session = session);
                 }
                 _ => {}
             }
         }
-        let (id, service) = (t.id, t.after.service());
+        let is_over = |ticks: &mut u8| *ticks >= HANDSHAKE_TICKS && t.is_tick();
+        if self.open.is_empty() {
+            self.held.take_if(is_over);
+        }
         if t.config().read_only_mode {
             self.leaderless = match self.leaderless {
                 _ if service.is_serving() => Some(0),
@@ -83,9 +149,21 @@ impl Connections {
         }
         ensure!(
             CONNECTIONS,
-            self.open.is_empty() || !t.changes_period(),
-            "server {id} ends its serving period without closing a connection"
+            self.open
+                .iter()
+                .all(|it| !must_close && !self.is_overdue(t, it)),
+            "server {id} keeps a connection open that it may no longer hold"
         );
+        let responds = t.outputs.iter().any(|it| matches!(it, Output::Client(..)));
+        ensure!(
+            CONNECTIONS,
+            !(is_read && responds) || service.is_serving() || service.is_read_only(),
+            "server {id} responds to a request without a leader"
+        );
+        if let Some(session) = lost {
+            let why = format!("server {id} closes the connection of session {session} needlessly");
+            return Err(Violation { id: SURVIVE, why });
+        }
         let is_due = self.leaderless == Some(READ_ONLY_DELAY_TICKS);
         ensure!(
             CONNECTIONS,
@@ -98,6 +176,23 @@ impl Connections {
     }
 }
 
+/// Returns the session of a connection that is closed although nothing has happened to the session.
+/// After a snapshot, the monitor cannot know that.
+fn needless_close(t: &Transition<'_>, connection: &Connection) -> Option<SessionId> {
+    let session = connection.session.filter(|_| !connection.has_gap)?;
+    let [before, after] = [t.before, t.after].map(State::service);
+    let applied = t.plain.storage().history.after(before.applied()).cloned();
+    let mut applied = applied
+        .chain(t.committed())
+        .filter(|it| it.zxid <= after.applied());
+    // Only handshakes and expirations have negative cxids.
+    let ends = |txn: &Txn| txn.cxid < 0 || matches!(txn.body, TxnBody::CloseSession { .. });
+    let has_ended = applied.any(|entry| entry.txn.session == session && ends(&entry.txn));
+    let is_local = before.local_sessions().contains(session);
+    let has_ended_locally = is_local && (t.is_tick() || matches!(t.input, Input::Client(..)));
+    (!has_ended && !has_ended_locally).then_some(session)
+}
+
 /// Tries several handshakes on copies of a server, and returns the rules that it breaks.
 ///
 /// A server that does not serve reacts without any other server, so these clients need not be part
@@ -106,6 +201,8 @@ pub fn probe(actor: &Actor, server: &Server) -> Vec<Violation> {
     let Some(state) = &server.state else {
         return Vec::new();
     };
+    let held = server.monitor.connections.held;
+    let must_hold = !state.service().is_serving() && held.is_some_and(|it| it < HANDSHAKE_TICKS);
     let applied = state.service().applied();
     let ahead = Zxid(applied.0 + 1);
     let known = state.service().tree().sessions().keys().next().copied();
@@ -123,12 +220,17 @@ pub fn probe(actor: &Actor, server: &Server) -> Vec<Violation> {
             password: vec![0; 16].into(),
             read_only,
         };
-        check_handshake(actor, state, request)
+        check_handshake(actor, state, must_hold, request)
     });
     verdicts.filter_map(Result::err).collect()
 }
 
-fn check_handshake(actor: &Actor, state: &State, request: ConnectRequest) -> Verdict {
+fn check_handshake(
+    actor: &Actor,
+    state: &State,
+    must_hold: bool,
+    request: ConnectRequest,
+) -> Verdict {
     let (id, service) = (actor.config.sid, state.service());
     let (applied, seen) = (service.applied(), request.last_zxid_seen);
     let only_leads = !actor.config.leader_serves && service.leader(id) == Some(id);
@@ -153,6 +255,14 @@ fn check_handshake(actor: &Actor, state: &State, request: ConnectRequest) -> Ver
         from,
         auth_ids,
     });
+    if must_hold {
+        ensure!(
+            SURVIVE,
+            response.is_empty(),
+            "server {id} has just lost its leader, but would not hold a handshake"
+        );
+        return Ok(());
+    }
     ensure!(
         CONNECTIONS,
         (response == [ClientOutput::Close]) != must_accept,

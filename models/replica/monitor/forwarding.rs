@@ -261,9 +261,9 @@ impl Streams {
     }
 
     fn response(&mut self, origin: ServerId, forward: &Forward) -> PeerMsg {
-        let stream = forward.stream;
+        let (stream, began) = (forward.stream, self.began);
         if forward.began < self.began {
-            return PeerMsg::StreamRejected { stream };
+            return PeerMsg::StreamRejected { stream, began };
         }
         let (seen, arrived) = self.origins.entry(origin).or_default();
         if seen.last() != Some(&stream) {
@@ -271,7 +271,7 @@ impl Streams {
                 .iter()
                 .filter(|it| it.incarnation == stream.incarnation);
             if siblings.any(|other| other.period >= stream.period) {
-                return PeerMsg::StreamRejected { stream };
+                return PeerMsg::StreamRejected { stream, began };
             }
             seen.push(stream);
             arrived.clear();

@@ -124,18 +124,19 @@ impl Lag {
         if was_serving && leader.is_some() {
             let is_rejected = matches!(
                 t.leader_message(),
-                Some(PeerMsg::StreamRejected { stream }) if Some(*stream) == t.periods()[0]
+                Some(PeerMsg::StreamRejected { stream, began }) if Some(*stream) == t.periods()[0]
+                    && (*began <= zab.storage().current_epoch || !t.config().hold_connections)
             );
             let must_restart = is_rejected || t.skips_transactions();
             ensure!(
                 UNINTERRUPTED,
                 must_restart || !t.changes_period(),
-                "server {id} disconnects its clients, although nothing has interrupted its service"
+                "server {id} starts a new stream, although nothing has interrupted its service"
             );
             ensure!(
                 SYNCHRONIZED,
                 !must_restart || t.changes_period(),
-                "server {id} keeps its clients, although it cannot know the outcome of their writes"
+                "server {id} keeps its stream, although it cannot know the outcome of its writes"
             );
         }
         Ok(())

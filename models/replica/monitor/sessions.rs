@@ -15,14 +15,17 @@ const GRACE_TICKS: u32 = 2;
 /// The number of consecutive ticks at which a learner reports a request.
 const REPORTS: u32 = 2;
 
-/// The number of ticks since the last activity of each session in this serving period. A leader has
+/// The number of ticks since the last activity of each session. A leader has
 /// every session that was inactive at a tick. A learner has those that it must still report.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Sessions(BTreeMap<SessionId, u32>);
 
 impl Sessions {
     pub fn check(&mut self, t: &Transition<'_>, connections: &Connections) -> Verdict {
-        if t.changes_period() {
+        // Activity that a learner has not reported stays due through a hold.
+        let service = t.after.service();
+        let restarts = t.leads(t.before) || t.leads(t.after) || !t.config().hold_connections;
+        if t.changes_period() && restarts || !service.is_serving() && !service.is_holding() {
             self.0.clear();
         }
         let active = connections.request(t).and_then(|(from, ..)| from.session);
@@ -30,7 +33,7 @@ impl Sessions {
             |session: &SessionId| t.after.service().tree().sessions().contains_key(session);
         if t.leads(t.after) {
             self.check_leader(t, active)
-        } else if t.after.service().is_serving() {
+        } else if service.is_serving() || service.is_holding() {
             self.0
                 .extend(active.filter(is_global).map(|session| (session, 0)));
             self.check_learner(t)
@@ -83,7 +86,7 @@ impl Sessions {
 
     /// Checks that a learner reports each request to its leader at the next two ticks.
     fn check_learner(&mut self, t: &Transition<'_>) -> Verdict {
-        if !t.is_tick() {
+        if !t.is_tick() || !t.after.service().is_serving() {
             return Ok(());
         }
         let (id, leader) = (t.id, t.after.service().leader(t.id));

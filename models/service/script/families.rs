@@ -392,7 +392,10 @@ pub fn failovers() -> Vec<Scenario> {
         remove_all("/a", 2),
     ];
     product!(watch in watches, change in changes => {
-        of([sending(client(2, 1), &[watch]), sending(privileged(1, 1), &[change])])
+        Scenario {
+            feature: Some(Feature::HeldConnections),
+            ..of([sending(client(2, 1), &[watch]), sending(privileged(1, 1), &[change])])
+        }
     })
 }
 

@@ -262,6 +262,9 @@ pub enum Sessions {
 /// An option of the servers that differs from its default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Feature {
+    /// Connections stay open during elections and snapshots. The replica model checks this in
+    /// nearly all its scenarios.
+    HeldConnections,
     /// Znodes may have a TTL.
     Ttl,
     /// Hard quotas are enforced.

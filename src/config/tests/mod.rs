@@ -101,10 +101,11 @@ fn server_lines_give_addresses_roles_and_client_ports() {
 fn service_options_come_from_the_file_or_zookeepers_defaults() {
     let defaults = load(THREE, Some("1")).unwrap().service;
     assert!(!defaults.extended_types && !defaults.enforce_quota && !defaults.reads_through_quorum);
-    assert!(defaults.leader_serves);
+    assert!(defaults.leader_serves && defaults.hold_connections);
     assert_eq!(defaults.max_request, 1_048_575);
     let text = format!(
         "{THREE}zookeeper.extendedTypesEnabled=true\nenforceQuota=TRUE\nreadsThroughQuorum=false\n\
+         holdConnectionsDuringElection=false\n\
          leaderServes=no\nkeeper.operations=true\nlocalSessionsEnabled=true\nznode.container.checkIntervalMs=500\njute.maxbuffer=0x200000\n"
     );
     let config = load(&text, Some("1")).unwrap();
@@ -119,6 +120,7 @@ fn service_options_come_from_the_file_or_zookeepers_defaults() {
     assert!(given.extended_types && given.enforce_quota && !given.reads_through_quorum);
     assert!(!given.leader_serves && given.local_sessions && !given.local_sessions_upgrading);
     assert!(given.keeper_operations && !defaults.keeper_operations);
+    assert!(!given.hold_connections);
     assert_eq!(given.container_check_ms, 500);
     assert_eq!(config.service.max_request, 2 << 20);
     assert_eq!(
@@ -477,6 +479,7 @@ fn unusual_values_are_interpreted_as_in_zookeeper() {
         "reconfigEnabled=true # yes\n",
         "syncEnabled=maybe\n",
         "leaderServes=false\n",
+        "holdConnectionsDuringElection=maybe\n",
         "standaloneEnabled=false\n",
         "electionAlg=1\n",
         "clientPortListenBacklog=many\n",

@@ -129,6 +129,7 @@ fn writes() -> Vec<Write> {
         Write::MoveLeader {
             to: Some(ServerId(2)),
         },
+        Write::Reattach { seen: ZXID },
     ]
 }
 
@@ -290,7 +291,10 @@ fn messages() -> Vec<PeerMsg> {
     });
     let others = [
         PeerMsg::Accepted { stream, through: 4 },
-        PeerMsg::StreamRejected { stream },
+        PeerMsg::StreamRejected {
+            stream,
+            began: EPOCH,
+        },
         PeerMsg::DigestMismatch { zxid: ZXID },
         PeerMsg::Touch {
             sessions: vec![SessionId(0x10)],

@@ -17,6 +17,12 @@ pub enum Condition {
     SessionIsOpen,
     /// The connection that sent a write still owns its session.
     ConnectionOwnsSession,
+    /// A session has no transaction that its reattaching connection has missed.
+    SessionIsUnchanged,
+    /// A connection has been held for as long as its session's timeout allows.
+    HoldHasEnded,
+    /// The leader knows about all activity of a session whose connection is held.
+    ActivityIsReported,
     /// A local session becomes global before it creates an ephemeral.
     MayUpgradeSession,
     /// A session may own ephemerals.

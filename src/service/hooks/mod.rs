@@ -12,11 +12,12 @@ pub(crate) mod condition;
 pub use condition::Condition;
 
 use crate::leader::LeaderState;
-use crate::requests::classify::{Disposition, Read};
+use crate::requests::classify::{Disposition, Read, Submission};
 use crate::requests::forward::Forward;
 use crate::{Env, PeerMsg, Service};
 use stateright::actor::Id;
 use std::fmt::Debug;
+use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
 use watches::Watches;
@@ -48,6 +49,8 @@ pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
     fn read_identities<'a>(&self, auth: &'a Identities, read: &Read) -> &'a Identities;
     /// Runs after a write has been forwarded to the leader.
     fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32);
+    /// Replaces the writes that a connection sends again after it has reattached.
+    fn writes_resent(&self, writes: Vec<Arc<Submission>>) -> Vec<Arc<Submission>>;
     /// Runs on the leader before forwarded writes are put in sequence. The result is the response.
     fn forward_received(
         &self,

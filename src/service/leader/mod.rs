@@ -17,7 +17,9 @@ pub use crate::payload::NO_CXID;
 
 use crate::clock::Clock;
 use crate::digest::Differing;
-use crate::hooks::condition::Condition::{ConnectionOwnsSession, SessionIsOpen, StreamIsStale};
+use crate::hooks::condition::Condition::{
+    ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged, StreamIsStale,
+};
 use crate::leader::cleanup::CheckpointTimes;
 use crate::leader::membership::Delayed;
 use crate::leader::queue::Queue;
@@ -27,6 +29,7 @@ use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Forward, Inbox};
 use crate::requests::prepare::{self, Requester, new_txn};
+use crate::sessions::reattach::LastTransactions;
 use crate::sessions::secret::{self, Secret};
 use crate::sessions::tracker::{self, Expiry};
 use crate::{Config, Env, PeerMsg};
@@ -55,8 +58,11 @@ pub struct LeaderState {
     pub(crate) waiting: Queue<Queued>,
     /// The reconfiguration request that waits for new voters, if any.
     delayed: Option<Delayed>,
-    /// The connection that owns each session that was created or resumed under this leader.
+    /// The connection that owns each session that was created, resumed or reattached under this
+    /// leader.
     owners: OrdMap<SessionId, Owner>,
+    /// The last proposed transaction of each session.
+    last_transactions: LastTransactions,
     /// The time that each session has left.
     pub expiry: Expiry,
     /// The time of the last sweep for unused znodes, according to [`Clock::now_ms`].
@@ -101,7 +107,14 @@ pub(crate) enum Queued {
 
 impl LeaderState {
     /// Starts a leadership in epoch `began`. `tree` includes the whole history, up to `proposed`.
-    pub fn new(config: &Config, began: Epoch, tree: Tree, proposed: Zxid, clock: &Clock) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        began: Epoch,
+        tree: Tree,
+        proposed: Zxid,
+        last_transactions: LastTransactions,
+        clock: &Clock,
+    ) -> Self {
         let mut waiting = Queue::new();
         if config.members.is_some() {
             waiting.push(Queued::Members);
@@ -120,6 +133,7 @@ impl LeaderState {
             waiting,
             delayed: None,
             owners: OrdMap::new(),
+            last_transactions,
             expiry: Expiry::default(),
             swept_ms: clock.now_ms(),
             checkpoints: None,
@@ -166,16 +180,16 @@ impl LeaderState {
 
     /// Handles writes that the server `origin` has forwarded, and returns the response.
     pub fn on_forward(&mut self, config: &Config, origin: ServerId, message: Forward) -> PeerMsg {
-        let (stream, hooks) = (message.stream, config.hooks);
+        let (stream, began, hooks) = (message.stream, self.began, config.hooks);
         let is_stale = message.began < self.began;
         mutant!(hooks, is_stale = condition(StreamIsStale));
         if is_stale {
-            return PeerMsg::StreamRejected { stream };
+            return PeerMsg::StreamRejected { stream, began };
         }
         mutant!(hooks, return forward_received(self, origin, &message));
         let inbox = self.inboxes.entry(origin).or_default();
         let Some(writes) = inbox.on_forward(message) else {
-            return PeerMsg::StreamRejected { stream };
+            return PeerMsg::StreamRejected { stream, began };
         };
         let through = inbox.taken();
         for write in writes {
@@ -257,7 +271,10 @@ impl LeaderState {
         while next.is_none() {
             next = match self.next_item(config, zxid, ensemble, moves)? {
                 Queued::Submitted { owner, write } => {
-                    let (session, cxid) = (write.session, write.cxid);
+                    let (session, cxid) = match write.write {
+                        Write::Reattach { .. } => (SessionId::default(), write.cxid),
+                        _ => (write.session, write.cxid),
+                    };
                     let body = self.prepare(
                         env,
                         zxid,
@@ -299,6 +316,7 @@ impl LeaderState {
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
         // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply(zxid, txn);
+        self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
     }
 
@@ -359,6 +377,18 @@ impl LeaderState {
                 }
             }
             Write::Resume { .. } => Err(ErrorCode::SessionExpired),
+            Write::Reattach { seen } if self.tree.sessions().contains_key(&session) => {
+                let is_unchanged = self.last_transactions.has_none_after(session, seen);
+                mutant!(config.hooks, is_unchanged = condition(SessionIsUnchanged));
+                if is_unchanged {
+                    self.owners.insert(session, owner);
+                }
+                Ok(TxnBody::Error(
+                    (!is_unchanged).then_some(ErrorCode::SessionMoved),
+                ))
+            }
+            Write::Reattach { .. } if is_local => Ok(TxnBody::Error(None)),
+            Write::Reattach { .. } => Err(ErrorCode::SessionExpired),
             // The session has ended or moved to another connection. The transaction that caused
             // this comes first in the log, and makes the origin fail this request and close the
             // connection.

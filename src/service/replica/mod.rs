@@ -253,6 +253,10 @@ impl Replica {
                 let committed = step.replication.state.committed();
                 step.replication.lag.on_tick(committed, self.lag_limit());
                 step.service.on_session_timeout(&mut step.env);
+                // The clients of a lagging learner have waited long enough, and others can serve.
+                if step.service.is_serving() && step.replication.leader().is_none() {
+                    step.service.end(&mut step.env);
+                }
             }
             Timer::Retransmit => step.on_retransmit_timeout(),
             Timer::Accept => {

@@ -9,7 +9,7 @@ use crate::keeper::result::KeeperResultKind;
 use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
-use types::ServerId;
+use types::{ServerId, Zxid};
 use znode::{Acl, Data, ErrorCode, Identities, SessionId};
 
 /// A write with the context that the leader needs to validate it.
@@ -21,8 +21,8 @@ pub struct Submission {
     pub session: SessionId,
     /// Whether the session is local to the origin, and therefore unknown to the leader.
     pub is_local: bool,
-    /// The xid of the client's request. For [`Write::CreateSession`] and [`Write::Resume`], the
-    /// server generates a value that no client uses.
+    /// The xid of the client's request. For [`Write::CreateSession`], [`Write::Resume`] and
+    /// [`Write::Reattach`], the server generates a value that no client uses.
     pub cxid: i32,
     /// The client's authenticated identities.
     pub auth: Identities,
@@ -55,6 +55,12 @@ pub enum Write {
     MoveLeader {
         /// The new leader, or `None` for any other voter.
         to: Option<ServerId>,
+    },
+    /// Lets a connection from an earlier serving period write again. Its transaction changes
+    /// nothing and has no session, so other connections ignore it.
+    Reattach {
+        /// The request fails if the session has a transaction after this one.
+        seen: Zxid,
     },
 }
 

@@ -7,15 +7,15 @@
 
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
 use crate::requests::{response, visible};
-use crate::sessions::connection::{Pending, Waiting};
+use crate::sessions::connection::{Pending, SessionStage, Waiting};
 use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper};
 use jute::Reply;
 use stateright::actor::Id;
 use types::Zxid;
 use zab::{Entry, History, Snapshot, mutant};
 use znode::{
-    AclList, Applied, ErrorCode, Outcome, Perms, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, acl,
-    path,
+    AclList, Applied, ErrorCode, Outcome, Perms, SessionId, Tree, TreeEvent, TreeEventKind, Txn,
+    TxnBody, acl, path,
 };
 
 impl Service {
@@ -39,13 +39,14 @@ impl Service {
     pub fn on_applied(&mut self, env: &mut Env, zxid: Zxid, txn: &Txn, applied: Applied) {
         self.share_with_proposed(&applied.events);
         self.applied = zxid;
+        self.last_transactions.record(zxid, txn, &self.tree);
         self.clock.on_applied(&txn.body, &self.tree);
         if env.config.digests {
             let own = self.tree.digest();
             self.digests.log(zxid, own);
             self.digests.compare(zxid, txn, own);
-            // A learner that lags can be in read-only mode while it applies transactions.
-            if self.is_read_only() && self.mismatch().is_some() {
+            // A learner also applies transactions while it catches up outside a serving period.
+            if (self.is_read_only() || self.is_holding()) && self.mismatch().is_some() {
                 self.end(env);
             }
         }
@@ -87,7 +88,8 @@ impl Service {
     /// recovery.
     pub(crate) fn skip(&mut self, history: &History<ZooKeeper>, to: Snapshot<Tree>) {
         let entries = history.after(self.applied);
-        for Entry { txn, .. } in entries.take_while(|entry| entry.zxid <= to.zxid) {
+        for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= to.zxid) {
+            self.last_transactions.record(*zxid, txn, &to.state);
             self.clock.on_applied(&txn.body, &to.state);
         }
         self.tree = to.state;
@@ -101,9 +103,9 @@ impl Service {
             .iter()
             .filter(|change| !visible::is_hidden(&change.path))
         {
-            self.send_events(env, change, None);
+            self.send_events(env, change, self.applied, None);
             if let Some(event) = self.child_set(env.config, change) {
-                self.send_events(env, &event, Some(&change.acl));
+                self.send_events(env, &event, self.applied, Some(&change.acl));
             }
         }
     }
@@ -126,7 +128,13 @@ impl Service {
 
     /// Sends an event to each watcher that may read the changed znode. If the event also reveals
     /// something about a second znode, `also` is that znode's ACL.
-    fn send_events(&mut self, env: &mut Env, change: &TreeEvent, also: Option<&AclList>) {
+    pub(crate) fn send_events(
+        &mut self,
+        env: &mut Env,
+        change: &TreeEvent,
+        zxid: Zxid,
+        also: Option<&AclList>,
+    ) {
         let hooks = env.config.hooks;
         let connections = &self.connections;
         let may_read = |id: Id| {
@@ -137,13 +145,16 @@ impl Service {
             mutant!(hooks, may_read = condition(WatcherMayRead));
             may_read
         };
-        for (id, event) in self.watches.on_event(change, self.applied, may_read) {
+        for (id, event) in self.watches.on_event(change, zxid, may_read) {
             mutant!(hooks, watch_fired(&mut self.watches, &change.path, id));
             env.send_to_client(id, ClientOutput::Event(event));
         }
     }
 
     fn respond(&mut self, env: &mut Env, txn: &Txn, mut outcome: Result<Outcome, ErrorCode>) {
+        if txn.session == SessionId::default() {
+            return self.finish_reattach(env, txn.cxid, outcome.is_ok());
+        }
         if let Some(opening) = self.handshake_of(txn) {
             return self.finish_handshake(env, opening, outcome.map(|_| ()));
         }
@@ -166,7 +177,7 @@ impl Service {
         }
         // This connection did not request the transaction, so the session was closed or resumed
         // elsewhere. The leader accepts no more writes from this connection after that point, so
-        // none of its pending requests has taken effect.
+        // none of its pending requests will take effect.
         let error = match txn.body {
             TxnBody::CloseSession { .. } => ErrorCode::SessionExpired,
             _ => ErrorCode::SessionMoved,
@@ -178,7 +189,8 @@ impl Service {
     fn handshake_of(&self, txn: &Txn) -> Option<Id> {
         let id = *self.pending_connects.get(&txn.cxid)?;
         let connection = self.connections.get(&id)?;
-        (connection.session == txn.session).then_some(id)
+        let is_opening = connection.stage != SessionStage::Open;
+        (is_opening && connection.session == txn.session).then_some(id)
     }
 
     /// Responds to the connection's oldest pending request if its xid is `cxid`, and then serves
@@ -190,13 +202,14 @@ impl Service {
         cxid: i32,
         outcome: Result<Outcome, ErrorCode>,
     ) -> bool {
-        let Some(connection) = self.connections.get_mut(&id) else {
+        // After a gap, the oldest request may have been committed, and `cxid` may be a later one.
+        let Some(connection) = self.connections.get_mut(&id).filter(|it| it.gap.is_none()) else {
             return false;
         };
         let form = match connection.pending.front() {
             Some(Pending {
                 xid,
-                request: Waiting::ForTransaction(form),
+                request: Waiting::ForTransaction(form, _),
                 ..
             }) if *xid == cxid => form.clone(),
             _ => return false,

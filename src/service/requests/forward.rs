@@ -2,7 +2,7 @@
 //!
 //! The server that holds the client's connection is the *origin*. It numbers its writes from 1 in
 //! each *stream*. A stream lasts as long as the origin serves clients under one leader without
-//! interruption. When a stream ends, the origin closes all its client connections.
+//! interruption. [`crate::sessions`] sends the writes of an ended stream again if they were lost.
 //!
 //! The leader accepts the writes of a stream strictly in sequence and acknowledges them
 //! cumulatively. The origin retransmits unacknowledged writes.

@@ -16,6 +16,7 @@ pub mod sync;
 pub mod view;
 
 pub(crate) mod commit;
+pub(crate) mod missed;
 pub(crate) mod prepare;
 pub(crate) mod response;
 pub(crate) mod size;

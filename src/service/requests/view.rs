@@ -69,9 +69,10 @@ pub fn is_plain_read(request: &Request) -> bool {
 }
 
 impl Service {
-    /// Returns a view of the current state, or `None` if all reads must go through the quorum.
+    /// Returns a view of the current state, or `None` if reads must wait for the quorum or for a
+    /// leader.
     pub fn view(&self, config: &Config) -> Option<View> {
-        (!config.reads_through_quorum).then(|| View {
+        (!config.reads_through_quorum && !self.is_holding()).then(|| View {
             tree: self.tree.clone(),
             applied: self.applied,
             connections: self.connections.clone(),

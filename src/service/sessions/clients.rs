@@ -11,7 +11,9 @@ use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::long_read::{LongRead, Query};
 use crate::requests::response::Reader;
 use crate::requests::size;
-use crate::sessions::connection::{Connection, Handshake, Pending, SessionStage, Waiting};
+use crate::sessions::connection::{
+    Attachment, Connection, Handshake, Pending, SessionStage, Waiting,
+};
 use crate::sessions::secret::{self, Secret};
 use crate::{
     ClientInput, ClientOutput, Config, Effect, Env, Service, ServingRole, sessions::tracker,
@@ -30,6 +32,9 @@ const CONNECT_CXIDS: i32 = 1 << 22;
 impl Service {
     /// Handles an input from the client connection `id`.
     pub fn on_client(&mut self, env: &mut Env, id: Id, input: ClientInput) {
+        let Some(input) = self.hold_handshake(id, input) else {
+            return;
+        };
         match input {
             ClientInput::Connect {
                 request,
@@ -138,12 +143,12 @@ impl Service {
         }
     }
 
-    /// Returns the cxid for the transaction that creates or resumes a session.
+    /// Returns the cxid for the transaction that creates, resumes or reattaches a session.
     ///
     /// No other pending handshake on any server has this cxid, and no client uses it as an xid.
     /// After a restart, a server may still have to apply transactions with cxids from its previous
     /// incarnation, so each incarnation starts counting at a different offset.
-    fn next_connect_cxid(&mut self, config: &Config) -> i32 {
+    pub(crate) fn next_connect_cxid(&mut self, config: &Config) -> i32 {
         let first = (config.incarnation % CONNECT_CXIDS as u64) as i32;
         mutant!(config.hooks, first = first_connect_cxid());
         loop {
@@ -162,6 +167,8 @@ impl Service {
             return;
         };
         let session = connection.session;
+        let may_serve = !self.is_holding()
+            || request == Request::Ping && self.may_answer_ping(env.config, session);
         let mut disposition = Disposition::of(request);
         if env.config.reads_through_quorum {
             disposition = disposition.through_quorum();
@@ -173,13 +180,14 @@ impl Service {
             disposition = Disposition::Read(Read::Decided(Err(ErrorCode::NotReadOnly)));
         }
         mutant!(env.config.hooks, disposition = classified());
+        let (is_read_only, is_local) = (self.is_read_only(), self.local.contains(session));
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
         let is_idle = connection.is_idle();
         mutant!(env.config.hooks, is_idle = condition(ConnectionIsIdle));
         match disposition {
-            Disposition::Read(read) if is_idle => {
+            Disposition::Read(read) if is_idle && may_serve => {
                 let auth = connection.auth.clone();
                 self.serve_read(env, id, xid, &auth, read)
             }
@@ -187,13 +195,17 @@ impl Service {
             Disposition::Sync(read) => {
                 connection.wait(xid, Waiting::ForRound(self.rounds.join(id), read));
             }
-            // Outside a serving period, only read-only mode has connections.
-            Disposition::Write(write, _) if matches!(self.role, ServingRole::NotServing) => {
+            Disposition::Write(write, _) if is_read_only => {
                 self.reply_read_only(env, id, session, xid, &write);
             }
             Disposition::Write(write, form) => {
-                connection.wait(xid, Waiting::ForTransaction(form));
-                self.submit(env, id, xid, write);
+                let write = connection.submission(id, is_local, xid, write);
+                connection.wait(xid, Waiting::ForTransaction(form, write.clone()));
+                match connection.attachment {
+                    Attachment::Attached => self.send(env, write),
+                    Attachment::Detached => self.reattach(env, id),
+                    Attachment::Reattaching { .. } => {}
+                }
             }
         }
         self.touch(env.config, session);
@@ -205,9 +217,17 @@ impl Service {
         match &mut self.role {
             _ if self.local.contains(session) => self.local.expiry.touch(session, 0),
             ServingRole::Leader(leading) => leading.expiry.touch(session, 0),
-            ServingRole::Learner { .. } => drop(self.touched.insert(session)),
-            ServingRole::NotServing => {}
+            ServingRole::NotServing if self.hold.is_none() => {}
+            ServingRole::Learner { .. } | ServingRole::NotServing => {
+                self.touched.insert(session);
+            }
         }
+    }
+
+    /// Returns the timeout in milliseconds of a global or local session that is open.
+    pub(crate) fn timeout_ms(&self, session: SessionId) -> Option<i32> {
+        let global = self.tree.sessions().get(&session).copied();
+        global.or_else(|| self.local.timeout_ms(session))
     }
 
     /// Handles the result of an authentication request that the runtime has verified.
@@ -247,6 +267,9 @@ impl Service {
     /// Serves the queued reads up to the next pending write, or the next sync after `last_round`.
     pub(crate) fn serve_reads_through(&mut self, env: &mut Env, id: Id, last_round: u64) {
         while let Some(connection) = self.connections.get_mut(&id) {
+            if connection.gap.is_some() && connection.writes().next().is_some() {
+                return; // The snapshot may include a later write, which the reads must not see.
+            }
             match connection.pending.pop_front() {
                 Some(Pending {
                     xid,
@@ -356,9 +379,9 @@ impl Service {
     /// Fails every pending request with `error` and closes the connection.
     ///
     /// The connection must have lost its session. Only then is it certain that none of its pending
-    /// requests has taken effect or will take effect.
+    /// requests will take effect. If a snapshot may include some of them, they get no response.
     pub fn fail_connection(&mut self, env: &mut Env, id: Id, error: ErrorCode) {
-        if let Some(connection) = self.connections.get(&id) {
+        if let Some(connection) = self.connections.get(&id).filter(|it| it.gap.is_none()) {
             for &Pending { xid, .. } in &connection.pending {
                 let (zxid, result) = (self.applied, Err(error));
                 env.reply(id, connection.session, Reply { xid, zxid, result });
@@ -376,7 +399,9 @@ impl Service {
         let Some(connection) = self.connections.remove(&id) else {
             return;
         };
-        if let SessionStage::Opening { cxid, .. } = connection.stage {
+        if let (SessionStage::Opening { cxid, .. }, _) | (_, Attachment::Reattaching { cxid }) =
+            (connection.stage, connection.attachment)
+        {
             self.pending_connects.remove(&cxid);
         }
         if self.sessions.get(&connection.session) == Some(&id) {

@@ -4,10 +4,12 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::requests::classify::{Read, ResponseKind};
+use crate::requests::classify::{Read, ResponseKind, Submission, Write};
 use jute::ConnectRequest;
 use stateright::actor::Id;
 use std::net::IpAddr;
+use std::sync::Arc;
+use types::Zxid;
 use types::persistent::Vector;
 use znode::{AuthId, Identities, SessionId};
 
@@ -31,9 +33,25 @@ pub struct Connection {
     /// The client's identities: its IP address, its certificate if any, and one or more for each
     /// successful authentication request.
     pub auth: Identities,
-    /// Requests without a response, oldest first. Once the session is open, the first is always a
-    /// write or a sync.
+    /// Requests without a response, oldest first. While the connection is open and attached, the
+    /// first is always a write or a sync.
     pub pending: Vector<Pending>,
+    pub attachment: Attachment,
+    /// If a snapshot has skipped transactions since the connection was last attached, the last
+    /// transaction before them.
+    pub gap: Option<Zxid>,
+}
+
+/// Whether a connection may send writes to the leader. See [`super::reattach`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Attachment {
+    Attached,
+    /// The connection is from an earlier serving period.
+    Detached,
+    /// The transaction with this cxid is in flight.
+    Reattaching {
+        cxid: i32,
+    },
 }
 
 /// Progress of the handshake.
@@ -62,9 +80,9 @@ pub struct Pending {
 /// The reason why a request is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Waiting {
-    /// A write waits for its transaction to be applied.
-    ForTransaction(ResponseKind),
-    /// A read waits for the handshake or for earlier writes on the connection.
+    /// A write waits for its transaction to be applied. It may have to be sent again.
+    ForTransaction(ResponseKind, Arc<Submission>),
+    /// A read waits for the handshake, for earlier writes on the connection, or for a leader.
     ForEarlierRequests(Read),
     /// A sync also waits for the [round](crate::requests::sync) with this number.
     ForRound(u64, Read),
@@ -79,6 +97,8 @@ impl Connection {
             address: handshake.from,
             auth: [AuthId::ip(handshake.from)].into(),
             pending: Vector::new(),
+            attachment: Attachment::Attached,
+            gap: None,
         };
         connection.add_auth(handshake.auth_ids);
         connection
@@ -90,6 +110,26 @@ impl Connection {
         self.pending.push_back(Pending { xid, auth, request });
     }
 
+    /// Adds the context of this connection, whose actor id is `id`, to a write.
+    pub fn submission(&self, id: Id, is_local: bool, cxid: i32, write: Write) -> Arc<Submission> {
+        Arc::new(Submission {
+            connection: id,
+            session: self.session,
+            is_local,
+            cxid,
+            auth: self.auth.clone(),
+            write,
+        })
+    }
+
+    /// Returns the writes that have no response yet, oldest first.
+    pub fn writes(&self) -> impl Iterator<Item = &Arc<Submission>> {
+        self.pending.iter().filter_map(|it| match &it.request {
+            Waiting::ForTransaction(_, write) => Some(write),
+            _ => None,
+        })
+    }
+
     /// Returns whether a new read can be served immediately.
     pub fn is_idle(&self) -> bool {
         self.stage == SessionStage::Open && self.pending.is_empty()
@@ -98,7 +138,7 @@ impl Connection {
     /// Returns whether the client has requested to close its session. Later requests are ignored.
     pub fn is_closing(&self) -> bool {
         let ends = |request: &Waiting| {
-            *request == Waiting::ForTransaction(ResponseKind::Closed)
+            matches!(request, Waiting::ForTransaction(ResponseKind::Closed, _))
                 || *request == Waiting::ForEarlierRequests(Read::EndLocal)
         };
         self.pending.last().is_some_and(|last| ends(&last.request))

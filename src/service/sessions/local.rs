@@ -1,7 +1,7 @@
 //! Local sessions, which one server creates, tracks and closes without transactions.
 //!
 //! A local session cannot own ephemerals, because the other servers would not know when to delete
-//! them. It has at most one connection, and it ends with the serving period.
+//! them. It has at most one connection, and it ends when the server closes all connections.
 //!
 //! The leader does not track local sessions and trusts the origin to check them. One origin's
 //! writes arrive in order, so the leader does not need to know which connection owns the session.
@@ -11,7 +11,7 @@
 use crate::hooks::condition::Condition::MayUpgradeSession;
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
-use crate::sessions::connection::{Connection, Handshake, SessionStage};
+use crate::sessions::connection::{Attachment, Connection, Handshake, SessionStage};
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
 use crate::{ClientOutput, Env, Service};
@@ -81,6 +81,13 @@ impl LocalSessions {
     /// upgrading the session.
     pub fn forget_upgraded(&mut self, session: SessionId) -> bool {
         self.upgraded.remove(&session).is_some()
+    }
+
+    /// Forgets the upgrades of sessions that have no connection. Their transactions may be lost,
+    /// and no connection would submit them again.
+    pub(crate) fn retain_upgrades(&mut self, connected: &OrdMap<SessionId, Id>) {
+        let all = std::mem::take(&mut self.upgraded).into_iter();
+        self.upgraded = all.filter(|(it, _)| connected.contains_key(it)).collect();
     }
 }
 
@@ -165,6 +172,17 @@ impl Service {
     fn upgrade(&mut self, env: &mut Env, id: Id, session: SessionId) {
         if let Some(Local { timeout_ms, .. }) = self.local.close(session) {
             self.local.upgraded.insert(session, timeout_ms);
+            self.submit_upgrade(env, id, session);
+        }
+    }
+
+    /// Submits the transaction of an unfinished upgrade. A connection that is not attached does so
+    /// when it has reattached.
+    pub(crate) fn submit_upgrade(&mut self, env: &mut Env, id: Id, session: SessionId) {
+        let connection = self.connections.get(&id);
+        if let Some(&timeout_ms) = self.local.upgraded.get(&session)
+            && connection.is_some_and(|it| it.attachment == Attachment::Attached)
+        {
             self.submit(env, id, NO_CXID, Write::CreateSession { timeout_ms });
         }
     }

@@ -12,5 +12,7 @@ pub mod secret;
 
 pub(crate) mod clients;
 pub(crate) mod connection;
+pub(crate) mod hold;
 pub(crate) mod read_only;
+pub(crate) mod reattach;
 pub(crate) mod tracker;

@@ -8,7 +8,7 @@
 use crate::requests::classify::Write;
 use crate::sessions::connection::Handshake;
 use crate::sessions::secret::Secret;
-use crate::{ClientOutput, Config, Env, Service, sessions::tracker};
+use crate::{ClientOutput, Env, Service, sessions::tracker};
 use jute::{ConnectResponse, Reply, Response};
 use stateright::actor::Id;
 use znode::{ErrorCode, SessionId};
@@ -25,10 +25,14 @@ impl Service {
     }
 
     /// Counts a session tick outside a serving period. A server whose tree has diverged must not
-    /// serve it, so it never reaches read-only mode.
-    pub(crate) fn on_leaderless_tick(&mut self, config: &Config) {
-        if config.read_only_mode && self.stream.period > 0 && self.mismatch().is_none() {
+    /// serve it, so it never reaches read-only mode. That mode ends a hold, because a client must
+    /// reconnect in order to use it.
+    pub(crate) fn on_leaderless_tick(&mut self, env: &mut Env) {
+        if env.config.read_only_mode && self.stream.period > 0 && self.mismatch().is_none() {
             self.leaderless = (self.leaderless + 1).min(READ_ONLY_DELAY_TICKS);
+        }
+        if self.is_read_only() && self.is_holding() {
+            self.close_all(env);
         }
     }
 

@@ -258,7 +258,10 @@ fn leader_rejects_a_duplicate_session_id() {
     restart(&mut harness, 2, 7);
     let (config, service) = harness.servers.get_mut(&2).unwrap();
     let stream = service.stream().unwrap();
-    let rejection = PeerMsg::StreamRejected { stream };
+    let rejection = PeerMsg::StreamRejected {
+        stream,
+        began: Epoch(1),
+    };
     service.on_peer(&mut Env::new(config), ServerId(LEADER), rejection);
     service.begin_following(&mut Env::new(config), ServerId(LEADER), Epoch(1));
     let id = harness.handshake(2, 2, connect_request());

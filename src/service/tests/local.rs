@@ -288,10 +288,11 @@ fn inactive_local_session_expires_on_its_server() {
 }
 
 #[test]
-fn local_sessions_end_with_the_serving_period() {
+fn local_sessions_end_when_all_connections_close() {
     let mut harness = harness(true);
     let client = harness.connect(2, 1);
     harness.at(2, |service, env| {
+        service.end(env);
         service.begin_following(env, ServerId(LEADER), Epoch(1));
     });
     assert_eq!(harness.receive(client.id), [ClientOutput::Close]);

@@ -8,6 +8,7 @@ mod ages;
 mod cleanup;
 mod clocks;
 mod digests;
+mod elections;
 mod ensemble;
 mod keeper;
 mod local;

@@ -60,11 +60,15 @@ fn leader_rejects_a_stream_from_before_its_leadership() {
     harness.at(1, |service, env| {
         service.begin_leading(env, Epoch(2), std::iter::empty());
     });
-    harness.in_flight.push_back(forward);
-    harness.settle();
-    assert_eq!(harness.log.len(), 2, "the write is in the log once");
-    assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
-    assert_eq!(harness.service(2).leader(ServerId(2)), None);
+    // The follower ends its stream only when the next one can be accepted.
+    for (epoch, serves) in [(1, true), (2, false)] {
+        harness.at(2, |service, _| service.epoch = Epoch(epoch));
+        harness.in_flight.push_back(forward.clone());
+        harness.settle();
+        assert_eq!(harness.log.len(), 2, "the write is in the log once");
+        assert_eq!(harness.receive(client.id), []);
+        assert_eq!(harness.service(2).is_serving(), serves);
+    }
 }
 
 #[test]

@@ -642,12 +642,10 @@ fn write_after_a_proposed_expiry_has_no_effect() {
 }
 
 #[test]
-fn installing_a_snapshot_closes_the_connections() {
+fn installing_a_snapshot_closes_the_connections_of_ended_sessions() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
-    assert!(harness.call(&client, 1, exists("/a", true)).is_err());
-    // The skipped transactions are unknown, so their watch events cannot be sent.
-    let (tree, applied) = (harness.service(1).tree().clone(), Zxid::new(Epoch(1), 50));
+    let (tree, applied) = (tree_with_secret(), Zxid::new(Epoch(1), 50));
     harness.at(2, |service, env| service.restore(env, tree, applied));
     assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
     assert_eq!(harness.service(2).applied(), applied);

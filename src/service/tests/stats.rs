@@ -126,6 +126,8 @@ fn end_of_a_serving_period_clears_all_client_state() {
     let expected = Service {
         // Keep the counters that must not repeat, and the state that does not belong to clients.
         stream: ended.stream,
+        epoch: ended.epoch,
+        last_transactions: ended.last_transactions.clone(),
         session_counter: ended.session_counter,
         handshakes: ended.handshakes,
         clock: ended.clock.clone(),

@@ -177,13 +177,18 @@ fn silence(world: &mut World, sid: u8) {
     world.network.cut.extend((1..=3).map(|other| (sid, other)));
 }
 
-/// Applies `act` to the leader while all clients write through a follower, and checks the outage.
+/// Applies `act` to the leader while all clients write through a follower. Checks the outage, and
+/// that no client loses its connection.
 fn lose_leader(world: &mut World, act: impl FnOnce(&mut World, u8)) {
     let (leader, [follower, _]) = (world.leader(), world.followers());
     world.direct_clients(Workload::Writes, Some(follower));
-    let since = world.now;
+    let connections = |world: &World| Vec::from_iter(world.clients.iter().map(|it| it.stream));
+    let (since, before) = (world.now, connections(world));
     act(world, leader);
     check_outage(world, since, OUTAGE);
+    if connections(world) != before {
+        world.fail("a client of a follower has lost its connection".to_owned());
+    }
 }
 
 /// Checks that writes resume, and that no gap between acknowledgements after `since` exceeds

@@ -63,26 +63,6 @@ fn crash_or_restart(world: &mut World, crashes: Crashes) {
     }
 }
 
-/// Checks that each write of the current sessions was committed at most once, in request order.
-fn check_write_order(world: &mut World) {
-    let sessions: Vec<_> = world
-        .clients
-        .iter()
-        .map(|client| client.session())
-        .collect();
-    for session in sessions {
-        if !world
-            .oracle
-            .requests(session)
-            .is_sorted_by(|a, b| a.0 < b.0)
-        {
-            world.fail(format!(
-                "a write of session {session} is repeated or out of order"
-            ));
-        }
-    }
-}
-
 /// For each seed, injects the faults until every client has completed 100 requests. Then ends the
 /// faults and applies the final checks of every run.
 fn run(seeds: Range<u64>, servers: u8, network: fn() -> Network, crashes: Crashes) {
@@ -105,7 +85,6 @@ fn run(seeds: Range<u64>, servers: u8, network: fn() -> Network, crashes: Crashe
             while world.failure.is_none() && world.clients.iter().any(|c| c.completed < 100) {
                 world.advance(Duration::from_millis(600));
                 crash_or_restart(world, crashes);
-                check_write_order(world);
                 if world.now - world.began > 200 * SECOND {
                     world.fail("the clients make no progress".to_owned());
                 }

@@ -1,0 +1,156 @@
+//! Keeps client connections open while the server has no leader.
+//!
+//! When a serving period ends, the server *holds* its connections. Their requests wait in the usual
+//! queues, and the next serving period continues with them. [`super::reattach`] completes the writes
+//! that were in flight.
+//!
+//! Meanwhile, a leader elsewhere may be counting down the same sessions. A client that holds a lock
+//! must learn of that danger before its session expires, and it takes every response as a sign that
+//! all is well. Two rules therefore limit a hold:
+//!
+//! * The server closes a connection after a third of its session's timeout.
+//! * It responds to a ping only if the session's earlier activity was reported to the leader. The
+//!   client's own read timeout then ends before the session, even if the close never reaches it.
+//!
+//! Spec: `spec/19-elections-and-clients.md`. Deviations from ZooKeeper: D160 in
+//! `spec/deviations.toml`.
+
+use crate::hooks::condition::Condition::{ActivityIsReported, HoldHasEnded};
+use crate::sessions::connection::{Attachment, SessionStage};
+use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};
+use stateright::actor::Id;
+use types::persistent::{OrdMap, Vector};
+use zab::mutant;
+use znode::SessionId;
+
+/// A connection is held for its session's timeout divided by this.
+const TIMEOUT_DIVISOR: u128 = 3;
+/// The session tick of a hold at which the server stops holding handshakes. That is longer than a
+/// normal election, and leaves the client time to try other servers.
+const HANDSHAKE_TICKS: u32 = 2;
+
+/// An interruption of the service through which connections stay open.
+///
+/// It lasts until a session tick occurs in a serving period, because only that tick reports to the
+/// leader. Short serving periods therefore cannot extend a hold indefinitely.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Hold {
+    /// The number of session ticks since the interruption began.
+    ticks: u32,
+    /// All inputs of the connections that began during the interruption.
+    handshakes: OrdMap<Id, Vector<ClientInput>>,
+}
+
+impl Service {
+    /// Returns whether the server is waiting for a leader with its connections open.
+    pub fn is_holding(&self) -> bool {
+        self.hold.is_some() && !self.is_serving()
+    }
+
+    /// Ends the serving period, and holds the connections if another period can follow soon.
+    /// Otherwise this is [`Self::end`].
+    pub fn suspend(&mut self, env: &mut Env) {
+        let config = env.config;
+        let is_removed = || {
+            let members = reconfig::agreed(&self.tree);
+            members.is_some_and(|members| !members.servers().contains_key(&config.sid))
+        };
+        let has_clients = self.is_serving() || self.is_holding();
+        if !config.hold_connections || !has_clients || self.mismatch().is_some() || is_removed() {
+            return self.end(env);
+        }
+        self.role = ServingRole::NotServing;
+        self.leaderless = 0;
+        self.hold.get_or_insert_default();
+        self.pending_connects.clear();
+        for id in self.connection_ids() {
+            match self.connections.get_mut(&id) {
+                Some(connection) if connection.stage == SessionStage::Open => {
+                    connection.attachment = Attachment::Detached;
+                }
+                // The outcome of the handshake is unknown. Clients repeat it without an error.
+                Some(_) | None => self.close(env, id),
+            }
+        }
+        self.local.retain_upgrades(&self.sessions);
+    }
+
+    /// Continues with the held connections at the start of a serving period.
+    pub(crate) fn resume(&mut self, env: &mut Env) {
+        for id in self.connection_ids() {
+            self.serve_queued_reads(env, id);
+            self.reattach(env, id);
+        }
+        let handshakes = self.hold.as_mut().map(|hold| &mut hold.handshakes);
+        for (id, inputs) in handshakes.map(std::mem::take).unwrap_or_default() {
+            for input in inputs {
+                self.on_client(env, id, input);
+            }
+        }
+    }
+
+    /// Stores an input of a connection that begins during a hold. Returns any other input.
+    ///
+    /// The handshake is not checked yet. This server is often behind a client that comes from the
+    /// failed leader, but it will have caught up when it serves again.
+    pub(crate) fn hold_handshake(&mut self, id: Id, input: ClientInput) -> Option<ClientInput> {
+        let is_new = self.is_holding() && !self.connections.contains_key(&id);
+        let hold = self.hold.as_mut();
+        let Some(hold) = hold.filter(|hold| is_new && hold.ticks < HANDSHAKE_TICKS) else {
+            return Some(input);
+        };
+        if input == ClientInput::Disconnected {
+            hold.handshakes.remove(&id);
+        } else if matches!(input, ClientInput::Connect { .. }) || hold.handshakes.contains_key(&id)
+        {
+            hold.handshakes.entry(id).or_default().push_back(input);
+        }
+        None
+    }
+
+    /// Returns whether the server may respond to a ping of `session` during a hold.
+    ///
+    /// The last Touch message may have been lost together with the leader. The ping itself is
+    /// unreported activity, so a session gets at most one response.
+    pub(crate) fn may_answer_ping(&self, config: &Config, session: SessionId) -> bool {
+        let is_reported =
+            !self.touched.contains(&session) && !self.touched_before.contains(&session);
+        mutant!(config.hooks, is_reported = condition(ActivityIsReported));
+        is_reported
+    }
+
+    /// Counts a session tick of a hold, and closes the connections whose time has run out.
+    pub(crate) fn on_hold_tick(&mut self, env: &mut Env) {
+        let Some(hold) = &mut self.hold else { return };
+        hold.ticks += 1;
+        let ticks = hold.ticks;
+        let held_ms = u128::from(ticks) * env.config.session_tick.as_millis();
+        for (id, connection) in self.connections.clone() {
+            let timeout_ms = self.timeout_ms(connection.session).unwrap_or(0);
+            let has_ended = held_ms * TIMEOUT_DIVISOR > u128::from(timeout_ms.unsigned_abs());
+            mutant!(env.config.hooks, has_ended = condition(HoldHasEnded));
+            if has_ended {
+                self.close(env, id);
+            }
+        }
+        if ticks >= HANDSHAKE_TICKS {
+            self.close_held_handshakes(env);
+            if self.connections.is_empty() {
+                self.close_all(env);
+            }
+        }
+    }
+
+    /// Closes the connections that began during the hold.
+    pub(crate) fn close_held_handshakes(&mut self, env: &mut Env) {
+        if let Some(hold) = &mut self.hold {
+            for (id, _) in std::mem::take(&mut hold.handshakes) {
+                env.send_to_client(id, ClientOutput::Close);
+            }
+        }
+    }
+
+    pub(crate) fn connection_ids(&self) -> Vec<Id> {
+        self.connections.keys().copied().collect()
+    }
+}
