@@ -61,6 +61,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.out.cancel_timer(Timer::Establish);
         self.out.cancel_timer(Timer::Abandon);
+        self.release_observers();
         mutant!(self.hooks, stepping_down(self));
         self.look_for_leader(self.state.role.round());
         StepOutcome::StartedElection(reason)

@@ -5,6 +5,7 @@
 //!
 //! * A server that still follows the failed leader discards the votes of faster servers.
 //! * A candidate that still counts votes discards the FollowerInfo of faster servers.
+//! * An observer that still follows a leader that has stepped down discards the result.
 //!
 //! The next heartbeat repeats these messages, but that wait would take much longer than the whole
 //! election. With [`FlowControl`](crate::FlowControl), a server therefore repeats such a message as
@@ -14,6 +15,7 @@
 //! Spec: `spec/1-election.md`.
 
 use crate::config::Elections;
+use crate::message::{Message, Notice};
 use crate::step::Step;
 use crate::vote::Vote;
 use history::Payload;
@@ -48,6 +50,17 @@ impl<P: Payload> Step<'_, '_, P> {
         let waits = self.state.following() == Some(peer) && self.state.epoch().is_none();
         if waits && self.repairs_early() {
             self.send_status();
+        }
+    }
+
+    /// Notifies the observers of a leader that steps down. Its votes reach only the voters.
+    pub(crate) fn release_observers(&mut self) {
+        if self.repairs_early() {
+            let observers = self.voter_config().observers();
+            let notice = Notice::NotLeading(self.state.epoch());
+            for peer in self.state.streaming().intersection(&observers).iter() {
+                self.send(peer, Message::Notice(notice));
+            }
         }
     }
 
