@@ -248,11 +248,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Step f.3.2: logs a proposal. The follower sends Ack when the save is durable.
     pub(crate) fn on_proposal(&mut self, peer: ServerId, proposal: Proposal<P>) -> StepOutcome {
         mutant!(self.hooks, return intercept_proposal(self, peer, &proposal));
-        let Proposal {
-            epoch,
-            after,
-            entry: Entry { zxid, txn },
-        } = proposal;
+        let (epoch, after, Entry { zxid, txn }) = (proposal.epoch, proposal.after, proposal.entry);
         if !self.is_synchronized(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
@@ -356,11 +352,7 @@ impl<P: Payload> Step<'_, '_, P> {
     ///
     /// Departs from ZooKeeper: D10 in `spec/deviations.toml`.
     pub(crate) fn on_inform(&mut self, peer: ServerId, inform: Inform<P>) -> StepOutcome {
-        let Inform {
-            epoch,
-            after,
-            entry,
-        } = inform;
+        let (epoch, after, entry) = (inform.epoch, inform.after, inform.entry);
         if !self.is_synchronized(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }

@@ -74,10 +74,8 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Err(divergence) = self.check_proposed_epoch(&proposal) {
             return self.reject(peer, epoch, proposal.summary(), divergence);
         }
-        if self
-            .check_epoch_id(epoch, proposal.id, proposal.last_zxid)
-            .is_err()
-        {
+        let checked_id = self.check_epoch_id(epoch, proposal.id, proposal.last_zxid);
+        if checked_id.is_err() {
             return self.decline_epoch(peer, epoch);
         }
 
@@ -192,10 +190,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         // The accepted epoch of a non-voter is irrelevant, because no quorum needs its promise.
         let is_voter = self.is_voter(peer);
-        let is_ahead = is_voter
-            && leader
-                .epoch()
-                .is_some_and(|epoch| info.accepted_epoch > epoch);
+        let is_ahead = is_voter && leader.epoch().is_some_and(|it| info.accepted_epoch > it);
         mutant!(self.hooks, is_ahead = voter_is_ahead());
         if is_ahead && self.state.broadcast().is_some() {
             // This voter can never join the epoch. A new election leads to a later epoch.
@@ -255,10 +250,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Sends NewEpoch to `learners` if the leader's own promise is durable.
     pub(crate) fn announce_epoch(&mut self, learners: ServerSet) {
         let leader = self.leader();
-        let Some(epoch) = leader
-            .epoch()
-            .filter(|epoch| self.own_promise_is_durable(*epoch))
-        else {
+        let Some(epoch) = leader.epoch().filter(|it| self.own_promise_is_durable(*it)) else {
             return; // `on_leader_saved` sends it.
         };
         let proposal = NewEpoch {

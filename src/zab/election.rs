@@ -196,10 +196,8 @@ impl<P: Payload> Step<'_, '_, P> {
                     PeerState::Asking
                 };
                 let round = own_round;
-                self.send(
-                    peer,
-                    Message::Notification(Notification { round, peer_state }),
-                );
+                let notification = Notification { round, peer_state };
+                self.send(peer, Message::Notification(notification));
                 return StepOutcome::Ignored(Ignored::EarlierRound);
             }
         }
@@ -260,11 +258,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// change is the same as this server's. Otherwise starts [`Timer::Finalize`] to wait for a better
     /// vote.
     pub(crate) fn check_support(&mut self) {
-        let Election {
-            round,
-            vote,
-            supporters,
-        } = *self.election();
+        let election = self.election();
+        let (round, vote, supporters) = (election.round, election.vote, election.supporters);
         let is_external = self.zab.config.elections == Elections::External;
         if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
@@ -368,12 +363,8 @@ impl<P: Payload> Step<'_, '_, P> {
             StateSummary::default()
         };
         let history = &self.state.storage.history;
-        let vote = Vote::for_self(
-            self.me,
-            summary,
-            history.last_change(),
-            history.has_membership(),
-        );
+        let (change, has_membership) = (history.last_change(), history.has_membership());
+        let vote = Vote::for_self(self.me, summary, change, has_membership);
         let penalty = self.penalty();
         Vote { penalty, ..vote }
     }

@@ -30,11 +30,16 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    pub(crate) const ALL: Self = Self {
-        through: Zxid(u64::MAX),
-        count: usize::MAX,
-        bytes: usize::MAX,
-    };
+    pub(crate) const ALL: Self = Self::of(usize::MAX, usize::MAX);
+
+    /// Returns a window that limits only the number of transactions and their size in bytes.
+    const fn of(count: usize, bytes: usize) -> Self {
+        Self {
+            through: Zxid(u64::MAX),
+            count,
+            bytes,
+        }
+    }
 }
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -133,13 +138,8 @@ impl<P: Payload> Step<'_, '_, P> {
         let is_in_transit = has_advanced || self.state.congested.contains(peer);
         let acked = self.broadcast().acked[&peer];
         if !is_in_transit && !progress.is_stalled {
-            let window = Window {
-                count: config.repeat_window,
-                bytes: config
-                    .flow_control
-                    .map_or(usize::MAX, |it| it.min_window_bytes),
-                ..Window::ALL
-            };
+            let bytes = config.flow_control.map(|it| it.min_window_bytes);
+            let window = Window::of(config.repeat_window, bytes.unwrap_or(usize::MAX));
             self.send_entries(peer, acked, window);
         } else if !is_in_transit && acked >= self.state.committed {
             // The commit point cannot reveal this learner's gap, and a quorum may need the learner.
@@ -168,15 +168,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// the next transaction, unless the learner is stalled or congested.
     pub(crate) fn on_duplicate_ack(&mut self, peer: ServerId, zxid: Zxid) {
         if !self.state.progress(peer).is_stalled && !self.state.congested.contains(peer) {
-            let count = 1;
-            self.send_entries(
-                peer,
-                zxid,
-                Window {
-                    count,
-                    ..Window::ALL
-                },
-            );
+            self.send_entries(peer, zxid, Window::of(1, usize::MAX));
         }
     }
 
@@ -219,15 +211,7 @@ impl<P: Payload> Step<'_, '_, P> {
             self.send_entries(peer, acked, Window::ALL);
             return;
         };
-        let bytes = flow.max_window_bytes;
-        let sent = self.send_entries(
-            peer,
-            acked,
-            Window {
-                bytes,
-                ..Window::ALL
-            },
-        );
+        let sent = self.send_entries(peer, acked, Window::of(usize::MAX, flow.max_window_bytes));
         if sent < self.last_for(peer) {
             self.announce_last_proposal(peer);
         }
@@ -266,10 +250,8 @@ impl<P: Payload> Step<'_, '_, P> {
             }
             return from;
         }
-        let (epoch, through) = (
-            self.broadcast().epoch,
-            window.through.min(self.last_for(peer)),
-        );
+        let epoch = self.broadcast().epoch;
+        let through = window.through.min(self.last_for(peer));
         let is_observer = self.voter_config().observers().contains(peer);
         let (mut after, mut bytes) = (from, 0);
         for entry in self.state.storage.history.after(from).take(window.count) {

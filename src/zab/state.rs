@@ -304,16 +304,10 @@ impl<P: Payload> State<P> {
     /// Returns the zxid that the next [`Msg::Propose`](crate::Msg::Propose) will get. Returns
     /// `None` unless this server is an established leader with a zxid left in its epoch.
     pub fn next_zxid(&self) -> Option<Zxid> {
-        let epoch = self
-            .broadcast()
-            .filter(|broadcast| broadcast.established)?
-            .epoch;
+        let epoch = self.broadcast().filter(|it| it.established)?.epoch;
         let last = self.storage.history.last_zxid();
-        let counter = if last.epoch() == epoch {
-            last.counter()
-        } else {
-            0
-        };
+        let is_first = last.epoch() != epoch;
+        let counter = if is_first { 0 } else { last.counter() };
         Some(Zxid::new(epoch, counter.checked_add(1)?))
     }
 

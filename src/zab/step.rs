@@ -65,11 +65,7 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
     /// Starts a timer with its configured duration, or restarts it if it is running.
     pub(crate) fn set_timer(&mut self, timer: Timer) {
         let config = &self.zab.config;
-        let flow = || {
-            config
-                .flow_control
-                .expect("only flow control uses this timer")
-        };
+        let flow = || config.flow_control.expect("the timer needs flow control");
         let duration = match timer {
             Timer::Heartbeat => config.heartbeat,
             Timer::Finalize => self.finalize_wait(),

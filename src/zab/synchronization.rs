@@ -91,11 +91,7 @@ impl<P: Payload> Step<'_, '_, P> {
         // A snapshot from this epoch may already have taken the learner past the initial history.
         let is_prefix = history.contains(last);
         mutant!(self.hooks, is_prefix = leader_has_zxid(history, last));
-        let mut last_zxid = if is_prefix {
-            initial.max(last)
-        } else {
-            initial
-        };
+        let mut last_zxid = initial.max(if is_prefix { last } else { Zxid::ZERO });
 
         let step = history.difference(last, initial);
         mutant!(self.hooks, step = sync_step(self.state, last, initial));
@@ -137,11 +133,7 @@ impl<P: Payload> Step<'_, '_, P> {
     ///
     /// Departs from ZooKeeper: D09 in `spec/deviations.toml`.
     pub(crate) fn on_sync(&mut self, peer: ServerId, sync: SyncStep<P>) -> StepOutcome {
-        let SyncStep {
-            epoch,
-            step,
-            lineage,
-        } = sync;
+        let (epoch, step, lineage) = (sync.epoch, sync.step, sync.lineage);
         if !self.follows_in(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }

@@ -91,10 +91,8 @@ impl<P: Payload> Step<'_, '_, P> {
                 if leader.established() && !established =>
             {
                 let (round, established) = (leader.round, true);
-                self.send(
-                    peer,
-                    Message::Notice(Notice::Leading { round, established }),
-                );
+                let notice = Notice::Leading { round, established };
+                self.send(peer, Message::Notice(notice));
                 // The followers may have left unnoticed, and the rival may need this server.
                 if self.may_abandon_leadership() {
                     self.set_timer(Timer::Abandon);

@@ -20,8 +20,8 @@ use types::{ServerId, Zxid};
 
 impl<P: Payload> Zab<P> {
     /// Returns the read index for the reads that began before the servers in `confirmed` stated
-    /// that their accepted epoch is that of the leader `me`. Returns `None` if they are not a quorum
-    /// together with `me`, or if `me` is not an established leader.
+    /// that their accepted epoch is that of the leader `me`. Returns `None` if they are not a
+    /// quorum together with `me`, or if `me` is not an established leader.
     pub fn read_index(&self, me: ServerId, state: &State<P>, confirmed: ServerSet) -> Option<Zxid> {
         let broadcast = state.broadcast().filter(|it| it.established)?;
         // A voter that has lost its disk may have forgotten a promise. The leader knows the state
