@@ -116,6 +116,10 @@ pub fn run(options: &Options) -> Result<()> {
         Some(id) if new_id.is_some_and(|new| new != id) => {
             bail!("{new_name} was elected instead of server {id}; try again")
         }
+        Some(id) if new_id.is_none() => bail!(
+            "{old_name} has stepped down, but it is unknown whether server {id} leads; pass the \
+             client addresses of all servers"
+        ),
         None if new_name == old_name => bail!("{old_name} was elected again; try again"),
         _ => {
             outln!("leadership moved from {old_name} to {new_name}; writes paused for {pause:.2} s")

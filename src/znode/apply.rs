@@ -52,7 +52,7 @@ pub enum Outcome {
     SessionCreated,
     /// A session was closed, and its ephemeral znodes were deleted.
     SessionClosed,
-    /// A no-op, such as a `sync`, reached its position in the transaction order.
+    /// A no-op reached its position in the transaction order.
     Synced,
     /// A multi succeeded. The field has the outcome of each operation.
     Multi(Vec<Outcome>),

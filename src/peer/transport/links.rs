@@ -164,8 +164,8 @@ impl Link {
         }
     }
 
-    /// Processes a heartbeat for the server `me`. Each one arrives on up to two connections. Returns
-    /// the servers from which the peer has just stopped receiving.
+    /// Processes a heartbeat for the server `me`. Each one arrives on up to two connections.
+    /// Returns the servers from which the peer has just stopped receiving.
     pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) -> ServerSet {
         let elapsed = heartbeat.tick.wrapping_sub(self.latest.tick);
         if elapsed.cast_signed() <= 0 {

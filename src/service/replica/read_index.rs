@@ -60,7 +60,7 @@ pub(super) struct ReadIndexes {
     /// The round whose index this server has requested since its last heartbeat, and the epoch in
     /// which it did so.
     pub(super) requested: Option<(u64, Epoch)>,
-    /// On the leader, the latest incomplete round of each origin, and the servers that confirmed it.
+    /// On the leader, the latest incomplete round of each origin, with its confirmations.
     open: BTreeMap<ServerId, (RoundId, ServerSet)>,
 }
 
