@@ -37,6 +37,9 @@ const QUICK_EXTRAS: &[&str] = &[
     "multi_paxos servers 3, writes 2, timeouts 2",
 ];
 
+/// The small scenarios of the service that the quick suite omits, because it has no time left.
+const OMITTED_SERVICE_SCENARIOS: &[&str] = &["duties", "crowds", "superuser", "closings", "sizes"];
+
 /// The scenarios of the replica model in the quick suite. Together they reach every witness.
 const QUICK_REPLICA_SCENARIOS: &[&str] = &[
     "bytes",
@@ -128,9 +131,12 @@ impl Suite {
 
 fn is_quick(model: &dyn Exploration) -> bool {
     let info = model.model_info();
+    let scenario = info.bounds.split([':', ' ']).next().unwrap_or_default();
     if info.name == replica::NAME {
-        let scenario = info.bounds.split(':').next().unwrap_or_default();
         return QUICK_REPLICA_SCENARIOS.contains(&scenario);
+    }
+    if info.name == service::NAME && OMITTED_SERVICE_SCENARIOS.contains(&scenario) {
+        return false;
     }
     let limit = if ["reconfig", unbounded::NAME, service::NAME].contains(&info.name) {
         QUICK_MAX_SLOW_STATES

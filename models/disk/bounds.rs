@@ -17,6 +17,8 @@ pub enum Start {
     Learner,
     /// A running server with three logs, whose next snapshot starts a purge
     Purging,
+    /// A running server with five logs and four epochs, which has accepted a fifth epoch
+    Fragmented,
     /// The files of a ZooKeeper server: preallocated logs, a torn tail, and no checksum on epochs
     Zookeeper,
     /// The log of a standalone ZooKeeper server, without a snapshot or epoch files
@@ -35,6 +37,8 @@ pub enum Corruptions {
     Loss,
     /// Also a truncated file, a changed bit, a zeroed sector, or an old copy of an epoch file
     All,
+    /// Each of these together with the loss of the high-water mark
+    Unmarked,
 }
 
 /// The command-line options for bounds that only the disk model has.

@@ -19,6 +19,9 @@ pub enum Change {
     Adopt,
     /// Removes this number of transactions (TRUNC).
     Truncate(usize),
+    /// Replaces the only transaction of the last epoch with two of the epoch before it (TRUNC and
+    /// DIFF). The log then continues below a zxid that was durable.
+    Rewind,
     /// Replaces the history with a snapshot that has one more transaction (SNAP).
     Replace,
     /// Replaces the history with a snapshot that ends at a lower zxid. The protocol does not need
@@ -31,13 +34,14 @@ pub enum Change {
 }
 
 impl Change {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Append,
         Self::Accept,
         Self::Adopt,
         Self::Truncate(1),
         Self::Truncate(2),
         Self::Truncate(3),
+        Self::Rewind,
         Self::Replace,
         Self::ReplaceWithOlder,
         Self::Compact(0),
@@ -71,6 +75,15 @@ impl Change {
                 let end = Some(end_of(&all)).filter(|end| *end >= committed.max(compacted))?;
                 storage.history.truncate(end);
                 storage.lineage = before.lineage.up_to(end);
+            }
+            Self::Rewind if last.counter() == 1 && all.len() > 1 => {
+                storage = Self::Truncate(1).apply(before, committed)?;
+                all.pop();
+                for _ in 0..2 {
+                    let entry = entry_after(&all, Zxid(end_of(&all).0 + 1));
+                    storage.history.append(entry.zxid, entry.txn);
+                    all.push(entry);
+                }
             }
             Self::Replace if accepted.0 > 0 => {
                 all.push(next_entry(&mut storage, &all));

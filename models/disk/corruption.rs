@@ -5,10 +5,15 @@ use crate::model::{Model, file_name};
 use crate::payload::{LOG_HEADER_BYTES, RECORD_BYTES};
 use crate::state::State;
 use std::path::Path;
-use storage::testing::{FileOp, FileSystem, Name};
-use types::Epoch;
+use storage::Codec;
+use storage::testing::{FileOp, FileSystem, Name, log_file};
+use types::{Epoch, Zxid};
 
 const SECTOR_BYTES: usize = 512;
+/// The offset of the body in a record.
+const BODY_OFFSET: usize = 12;
+/// The content of the marker in another server's log directory.
+const FOREIGN_MARKER: &str = "1\nadler32 00320032\n";
 /// The offsets of a byte in each field of a record: its checksum, length, body and end marker.
 const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
 
@@ -35,6 +40,10 @@ pub enum Kind {
     Zero(usize),
     /// Replaces an epoch file with one that contains this earlier epoch.
     Restore(Epoch),
+    /// Replaces the record at this offset with another one that has a valid checksum.
+    Forge(usize),
+    /// Replaces the marker of the log directory with that of another server.
+    Foreign,
 }
 
 /// The reaction that the specification requires of recovery.
@@ -47,6 +56,11 @@ pub enum Duty {
     /// The corruption can look like an interrupted write, so only the transactions up to the
     /// high-water mark are protected (S10, S11).
     DetectBelowMark,
+    /// The files do not belong together, so the server must not start.
+    Reject,
+    /// The high-water mark is lost too, so only the transactions up to this zxid are protected. The
+    /// remaining files prove that they existed.
+    DetectUpTo(Zxid),
     /// Nothing remains of `dataDir`. If the server starts, it must not count toward a quorum.
     StartAsNew,
 }
@@ -100,8 +114,52 @@ impl Model {
             if is_epoch && let Some(earlier) = content[0].checked_sub(b'1') {
                 add(path, Kind::Restore(Epoch(earlier.into())), Duty::Repair);
             }
+            if name == "keepright.logs" {
+                add(path, Kind::Foreign, Duty::Reject);
+            }
+        }
+        if self.bounds.options.corruption == Corruptions::Unmarked {
+            all.retain_mut(|corruption| self.without_mark(state, corruption));
         }
         all
+    }
+
+    /// Weakens the duty of `corruption` to what recovery can do without the high-water mark.
+    /// Returns `false` if the specification requires nothing in that case.
+    fn without_mark(&self, state: &State, corruption: &mut Corruption) -> bool {
+        let (name, kind) = (file_name(&corruption.path), corruption.kind);
+        let [reported] = &state.expected.allowed[..] else {
+            return false;
+        };
+        if name == "keepright.lineage" && kind == Kind::Lose
+            || matches!(kind, Kind::Restore(_))
+            || name == "keepright.highwater"
+        {
+            return false;
+        }
+        let is_file = name.starts_with("log.") || name.starts_with("snapshot.");
+        if is_file
+            && matches!(kind, Kind::Lose | Kind::Truncate(_) | Kind::Zero(_))
+            && corruption.duty != Duty::Repair
+        {
+            let mut files = state.files.clone();
+            self.corrupt(&mut files, corruption);
+            let first_of = |path: &Path| {
+                let has_records = records(&files.read(path)?) > 0;
+                let zxid = u64::from_str_radix(file_name(path).strip_prefix("log.")?, 16).ok()?;
+                has_records.then_some(Zxid(zxid))
+            };
+            let logs = files.list(self.log_dir()).filter_map(first_of);
+            let current = reported
+                .lineage
+                .last()
+                .filter(|it| it.epoch == reported.current);
+            let proven = logs
+                .chain(self.snapshots(&files))
+                .chain(current.map(|it| it.after));
+            corruption.duty = Duty::DetectUpTo(proven.max().unwrap_or_default());
+        }
+        true
     }
 
     /// Returns whether there are two snapshots of the same history.
@@ -135,6 +193,18 @@ impl Model {
             let lengths = [start, start + RECORD_BYTES / 2];
             all.extend(lengths.map(|length| (Kind::Truncate(length), cut_at(length))));
             all.extend(RECORD_FIELDS.map(|field| (Kind::Flip(start + field), Duty::Detect)));
+            // Only the digests reveal a forged record, and only one that is replayed on a snapshot.
+            let entry = self.format.decode_entry(&content[start + BODY_OFFSET..]);
+            let snapshot = self
+                .snapshots(files)
+                .pop()
+                .filter(|zxid| *zxid > Zxid::ZERO);
+            if self.format.digests
+                && snapshot.is_some()
+                && entry.is_ok_and(|it| Some(it.zxid) > snapshot)
+            {
+                all.push((Kind::Forge(start), Duty::Detect));
+            }
         }
         for (number, start) in (0..end).step_by(SECTOR_BYTES).enumerate() {
             // Zeros at the end look like a truncation. The flush marker distinguishes other zeros
@@ -160,8 +230,19 @@ impl Model {
         files: &mut FileSystem,
         Corruption { path, kind, .. }: &Corruption,
     ) {
+        if self.bounds.options.corruption == Corruptions::Unmarked {
+            files.set(&self.dirs[0].join("keepright.highwater"), None);
+        }
         let mut content = files.read(path).unwrap_or_default();
         match *kind {
+            Kind::Foreign => content = FOREIGN_MARKER.into(),
+            Kind::Forge(start) => {
+                let entry = self.format.decode_entry(&content[start + BODY_OFFSET..]);
+                let mut entry = entry.expect("only a valid record is forged");
+                entry.txn ^= 2;
+                let forged = log_file(&self.format, &[entry]);
+                content[start..][..RECORD_BYTES].copy_from_slice(&forged[LOG_HEADER_BYTES..]);
+            }
             Kind::Lose => return files.set(path, None),
             Kind::LoseAll => {
                 // A power loss must not bring back a file whose removal was not flushed.

@@ -102,6 +102,7 @@ fn describe_change(change: Change) -> String {
         Change::Accept => "accepts the next epoch".to_owned(),
         Change::Adopt => "adopts the accepted epoch".to_owned(),
         Change::Truncate(count) => format!("shortens its history by {count}"),
+        Change::Rewind => "replaces its last transaction with two of an earlier epoch".to_owned(),
         Change::Replace => "receives a snapshot".to_owned(),
         Change::ReplaceWithOlder => "receives a snapshot with a lower zxid".to_owned(),
         Change::Compact(0) => "takes a snapshot of its whole history".to_owned(),
@@ -148,6 +149,8 @@ fn describe_corruption(Corruption { path, kind, .. }: &Corruption) -> String {
         Kind::LoseAll => format!("all files in {} are lost", path.display()),
         Kind::Truncate(length) => format!("{name} is truncated to {length} bytes"),
         Kind::Flip(offset) => format!("a bit of {name} changes at offset {offset}"),
+        Kind::Forge(offset) => format!("the record at offset {offset} of {name} is forged"),
+        Kind::Foreign => format!("{name} is replaced by that of another server"),
         Kind::Zero(number) => format!("sector {number} of {name} is zeroed"),
         Kind::Restore(epoch) => format!("{name} is replaced by an old copy with epoch {epoch}"),
     }

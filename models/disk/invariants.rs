@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/18-disk-model.md`, `spec/invariants.toml`.
 
-use crate::bounds::Bounds;
+use crate::bounds::{Bounds, Corruptions};
 use crate::corruption::Duty;
-use crate::model::{Model, RETAINED_SNAPSHOTS};
+use crate::model::{Model, RETAINED_SNAPSHOTS, file_name};
 use crate::payload::Storage;
 use crate::state::{Execution, Expected, Server, State, Task, View};
 use explore::checked::InvariantIds;
@@ -85,7 +85,8 @@ impl Model {
             Err(error) => check_rejection(&mut findings, expected, error),
             Ok(server) => {
                 if execution.task == Task::Start {
-                    check_recovery(&mut findings, expected, &server.storage);
+                    let has_mark = self.bounds.options.corruption != Corruptions::Unmarked;
+                    check_recovery(&mut findings, expected, &server.storage, has_mark);
                 }
                 self.check_snapshots(&mut findings, execution, state, server);
             }
@@ -143,8 +144,9 @@ fn check_rejection(findings: &mut Findings, expected: &Expected, error: &str) {
     findings.witness(DETECTED, expected.corruption.is_some());
 }
 
-/// Compares the result of a successful recovery with the expected states.
-fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storage) {
+/// Compares the result of a successful recovery with the expected states. `has_mark` is false if
+/// corruption also removes the high-water mark.
+fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storage, has_mark: bool) {
     let (found, allowed) = (View::of(storage), &expected.allowed);
     let reported = &allowed[0];
     let explain = || format!("server 1 recovers {found}, but it has reported {reported}");
@@ -172,7 +174,26 @@ fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storag
     let stays_wiped = is_wiped(&found) || !allowed.iter().all(is_wiped);
     findings.ensure(VOTES, may_vote && stays_wiped, &explain);
 
-    let keeps_epochs = found.accepted >= reported.accepted && found.current >= reported.current;
+    // Without its copy in the mark, a lost epoch follows from the other epoch and the history.
+    let is_lost = |name| {
+        !has_mark
+            && expected
+                .corruption
+                .as_ref()
+                .is_some_and(|it| file_name(&it.path) == name)
+    };
+    let last = storage.history.last_zxid().epoch();
+    let accepted = if is_lost("acceptedEpoch") {
+        reported.current.max(last)
+    } else {
+        reported.accepted
+    };
+    let current = match reported.disk_state {
+        _ if !is_lost("currentEpoch") => reported.current,
+        DiskState::Intact => last,
+        DiskState::New | DiskState::Wiped => Default::default(),
+    };
+    let keeps_epochs = found.accepted >= accepted && found.current >= current;
     findings.ensure(
         EPOCHS,
         keeps_epochs && found.accepted >= found.current,
@@ -197,7 +218,11 @@ fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storag
     };
     let explains = |view: &View| {
         let lost = view.history.strip_prefix(&found.history[..]);
-        let may_be_lost = |zxid| duty == Duty::DetectBelowMark && Some(zxid) > expected.marked;
+        let may_be_lost = |zxid| match duty {
+            Duty::DetectBelowMark => Some(zxid) > expected.marked,
+            Duty::DetectUpTo(proven) => zxid > proven,
+            _ => false,
+        };
         // A transaction proves that the history contains the initial history of its epoch.
         let highest = view.current.max(storage.history.last_zxid().epoch());
         found.current <= highest
@@ -205,7 +230,7 @@ fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storag
     };
     findings.ensure(
         DETECTED,
-        is_consistent && allowed.iter().any(explains),
+        duty != Duty::Reject && is_consistent && allowed.iter().any(explains),
         &explain,
     );
     findings.witness(REPAIRED, duty == Duty::Repair);

@@ -57,6 +57,11 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Returned, 1, 2, 2),
     Bounds::new(Start::Returned, 1, 1, 1).corruption(Corruptions::All),
     Bounds::new(Start::Returned, 2, 0, 2).corruption(Corruptions::All),
+    Bounds::new(Start::Fragmented, 1, 1, 1),
+    Bounds::new(Start::Fragmented, 2, 0, 1).corruption(Corruptions::All),
+    Bounds::new(Start::Fragmented, 2, 0, 1).corruption(Corruptions::Unmarked),
+    Bounds::new(Start::Member, 1, 2, 1).corruption(Corruptions::Unmarked),
+    Bounds::new(Start::Zookeeper, 1, 0, 1).corruption(Corruptions::Unmarked),
 ];
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.

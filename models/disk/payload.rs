@@ -131,6 +131,6 @@ impl Codec<Digests> for Format {
             }
             state.push(found);
         }
-        Ok(None)
+        Ok(self.digests.then_some(state))
     }
 }

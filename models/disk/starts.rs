@@ -33,6 +33,22 @@ pub fn script(start: Start) -> Vec<Action> {
             save(&[Append, Accept, Adopt, Append, Accept, Adopt, Accept]),
             run(Task::SyncMarker),
         ],
+        Start::Fragmented => {
+            let restart = || [Task::Stop, Task::Start].map(Action::Run).to_vec();
+            let new_epoch = || save(&[Accept, Adopt, Append]);
+            vec![
+                restart(),
+                new_epoch(),
+                restart(),
+                save(&[Append]),
+                restart(),
+                new_epoch(),
+                restart(),
+                new_epoch(),
+                save(&[Accept]),
+                run(Task::SyncMarker),
+            ]
+        }
         Start::Purging => vec![
             save(&[Compact(0)]),
             run(Task::Snapshot),

@@ -1,7 +1,8 @@
 //! Runs the production code for a task, and then performs its file operations one at a time.
 
+use crate::changes::snapshot;
 use crate::model::Model;
-use crate::payload::Storage;
+use crate::payload::{Storage, transactions};
 use crate::state::{Execution, Expected, Phase, Server, State, Task, View};
 use search::engine::fingerprint;
 use std::sync::Arc;
@@ -64,7 +65,11 @@ impl Model {
         reported_after: &mut Option<usize>,
     ) -> Result<Server, StorageError> {
         let Phase::Up(server) = &origin.phase else {
-            let dir = open_with_limits(self.layout.clone(), self.format, self.limits)?;
+            let mut dir = open_with_limits(self.layout.clone(), self.format, self.limits)?;
+            if let Some(end) = dir.take_final_state() {
+                let correct = snapshot(transactions(&dir.storage().history));
+                assert!(end == correct, "recovery computes a wrong final state");
+            }
             return Ok(Server {
                 storage: dir.storage().clone(),
                 log: Log::new(dir),

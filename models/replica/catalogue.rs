@@ -6,8 +6,10 @@
 //!
 //! Spec: `spec/17-replica-model.md`.
 
+mod operators;
+
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout};
-use crate::scenario::kinds::{self, ACKS, COMMITS, PROPOSALS, SERVICE, SYNC};
+use crate::scenario::kinds::{self, COMMITS, PROPOSALS, SERVICE, SYNC};
 use crate::scenario::{Bounds, Scenario, Start, Suspects};
 use crate::step::incarnation;
 use crate::suffix::shown_members;
@@ -532,67 +534,10 @@ pub const ALL: &[Scenario] = &[
         faults: &[(Partition, 1), (Reconnect, 1), (Report, 2)],
         ..BASE
     },
-    Scenario {
-        name: "invalid",
-        about: "reconfigurations that are malformed, outdated, too small or not permitted",
-        workload: clients(&[
-            operator(3, 1).sends(&[
-                Reconfigure(&change("remove 1 and 2", "", "1, 2")),
-                Reconfigure(&change("add nonsense", "nonsense", "")),
-                Reconfigure(&change("add a wildcard", "server.4=0.0.0.0:3:4;8", "")),
-                Reconfigure(&MembershipChange {
-                    version: 7,
-                    ..change("at version 7", "", "1")
-                }),
-                DEMOTE_1_AT_FIRST_VERSION,
-                DEMOTE_1_AT_FIRST_VERSION,
-            ]),
-            without_reconnect(2, 1).sends(&[
-                REMOVE_1,
-                Reconfigure(&change(
-                    "replace 1 and 2",
-                    "server.4=d:1:2;9,server.5=e:1:2;9",
-                    "1,2",
-                )),
-            ]),
-        ]),
-        ..BASE
-    },
-    Scenario {
-        name: "shrink",
-        about: "an operator removes the leader, and writes behind the request",
-        workload: clients(&[operator(1, 3).sends(&[REMOVE_3, WRITE, WRITE])]),
-        unreliable: ACKS,
-        only_at: Some(2),
-        faulty: &[3],
-        ticking: &[3],
-        faults: &[(Crash, 1), (Tick, 1)],
-        ..BASE
-    },
-    Scenario {
-        name: "sole_voter",
-        about: "an operator removes all voters but one while saves are pending",
-        configure: |service, _| service.standalone = false,
-        workload: clients(&[operator(2, 1).sends(&[REMOVE_1])]),
-        pending_saves: true,
-        ticking: &[2],
-        faults: &[(Crash, 1), (Tick, 2)],
-        ..PAIR
-    },
-    Scenario {
-        name: "rivals",
-        about: "two operators reconfigure and move the leader at the same time",
-        members: |_| Some(WITH_OBSERVER),
-        workload: clients(&[
-            operator(3, 1).sends(&[PROMOTE_1]),
-            operator(2, 1).sends(&[ADD_4, move_to(1)]),
-        ]),
-        unreliable: ACKS,
-        only_at: Some(2),
-        ticking: &[3],
-        faults: &[(Tick, 2)],
-        ..BASE
-    },
+    operators::INVALID,
+    operators::SHRINK,
+    operators::SOLE_VOTER,
+    operators::RIVALS,
     Scenario {
         name: "grow",
         about: "an operator adds a voter that starts with an empty disk at any time",
@@ -688,6 +633,22 @@ pub const ALL: &[Scenario] = &[
         faults: &[(Reconnect, 1), (Tick, 4)],
         ..BASE
     },
+    Scenario {
+        name: "origins",
+        about: "the leader acknowledges the forwarded writes of two followers in one batch",
+        workload: clients(&[client(1, 1).sends(&[WRITE]), client(2, 1).sends(&[WRITE])]),
+        batches: true,
+        faults: &[(Retransmit, 1)],
+        ..BASE
+    },
+    operators::LINES,
+    operators::IDS,
+    operators::GROUPS,
+    operators::ROLES,
+    operators::PROMOTION,
+    operators::OUTAGE,
+    operators::OLD_LIST,
+    operators::YIELDING,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

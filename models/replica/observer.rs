@@ -10,7 +10,7 @@ use crate::invariants::{EXACTLY_ONCE, IN_ORDER, RESPONSES, SYNCS, TREE};
 use crate::scenario::Start;
 use crate::state::{Envelope, Server, Violation, World, intern, key, leak};
 use crate::step::{Step, Transaction};
-use jute::Reply;
+use jute::{Reply, Response};
 use models::service::script::Op;
 use models::service::scripted::{Clients, Committed, Status, describe_op};
 use search::intern::{Interned, Interner};
@@ -317,7 +317,13 @@ fn check_response(client: Status, op: Op, reply: &Reply, log: &Log) -> Option<St
                 TxnBody::Error(error) => error,
                 _ => None,
             };
-            if committed == error && *zxid <= reply.zxid {
+            let has_list = match (&txn.body, &reply.result) {
+                (TxnBody::Reconfigure { data }, Ok(Response::Data(list, stat))) => {
+                    list == data && stat.mzxid == *zxid
+                }
+                (body, _) => !matches!(body, TxnBody::Reconfigure { .. }),
+            };
+            if has_list && committed == error && *zxid <= reply.zxid {
                 return None;
             }
             format!("it is committed as {zxid}={}", txn.body)

@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use stateright::actor::Id;
 use std::net::{IpAddr, Ipv4Addr};
 use types::{ServerId, Zxid};
-use znode::{ErrorCode, SessionId};
+use znode::{AuthId, ErrorCode, SessionId};
 
 /// The xid of setWatches.
 const SET_WATCHES: i32 = -8;
@@ -91,10 +91,17 @@ impl Client {
             password: self.password.to_vec().into(),
             read_only: None,
         };
+        let superuser = script.is_superuser.then(AuthId::superuser);
         let mut inputs = vec![ClientInput::Connect {
             request,
             from: ADDRESS,
-            auth_ids: Vec::from_iter(script.is_privileged.then(privileged_id)),
+            auth_ids: Vec::from_iter(
+                script
+                    .is_privileged
+                    .then(privileged_id)
+                    .into_iter()
+                    .chain(superuser),
+            ),
         }];
         let mut waiting = SmallVec::new();
         if script.authenticates_before(self.sent) {
@@ -108,8 +115,11 @@ impl Client {
         }
         self.connects += 1;
         self.floors.clear();
+        // Each process numbers its own connections, so equal ids occur on different servers.
+        self.visited.push(server);
+        let count = self.visited.iter().filter(|id| **id == server).count();
         self.connection = Some(Connection {
-            id: Id::from(CONNECTIONS * (number + 1) + usize::from(self.connects)),
+            id: Id::from(CONNECTIONS * (number + 1) + count),
             server,
             opened: false,
             unread: SmallVec::new(),
@@ -438,6 +448,10 @@ impl<'a> Receiver<'a> {
         self.script().is_privileged || self.client.authenticated
     }
 
+    fn may_see(&self, change: &Change) -> bool {
+        self.script().is_superuser || change.is_visible(self.is_privileged())
+    }
+
     /// Returns the changes after the client's last response and last event.
     fn unreported(&self) -> impl Iterator<Item = (Position, &'a Change)> + use<'a> {
         let seen = (self.client.seen, usize::MAX);
@@ -458,7 +472,7 @@ impl<'a> Receiver<'a> {
             let Some(Watch { kind, path }) = self.watch_for(change) else {
                 continue;
             };
-            if !change.is_visible(self.is_privileged()) {
+            if !self.may_see(change) {
                 self.client.ghost.change_hidden = true;
                 continue;
             }
@@ -483,9 +497,7 @@ impl<'a> Receiver<'a> {
                 && self.watch_for(change).is_some()
         };
         let same: Vec<_> = self.unreported().filter(is_same).collect();
-        let visible = same
-            .iter()
-            .find(|(_, change)| change.is_visible(self.is_privileged()));
+        let visible = same.iter().find(|(_, change)| self.may_see(change));
         let received = || {
             format!(
                 "receives the event that {path} {}, at {zxid}",

@@ -37,7 +37,9 @@ enum Credentials {
     Valid,
     WrongByte,
     Truncated,
+    Empty,
     OfOtherSession,
+    OfOtherEnsemble,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,8 @@ enum Output {
     Opened(Option<bool>),
     /// The id of the new session would not mark a znode as ephemeral.
     OpenedWithInvalidId,
+    /// The session timeout exceeds the configured maximum.
+    OpenedWithInvalidTimeout,
     Expired(Option<bool>),
     Reply(Option<ErrorCode>),
     Event,
@@ -63,7 +67,7 @@ enum Output {
 
 /// Describes a handshake that `server` handles incorrectly, if there is one.
 pub fn find_error(server: &Server, config: &Config) -> Option<String> {
-    use Credentials::{OfOtherSession, Truncated, Valid, WrongByte};
+    use Credentials::{Empty, OfOtherEnsemble, OfOtherSession, Truncated, Valid, WrongByte};
     let service = server.service.as_ref()?;
     let mut modes = vec![Mode::Default, Mode::LeaderDoesNotServe];
     modes.extend([128, 255].map(Mode::LocalSessions));
@@ -86,7 +90,9 @@ pub fn find_error(server: &Server, config: &Config) -> Option<String> {
             Valid,
             WrongByte,
             Truncated,
+            Empty,
             OfOtherSession,
+            OfOtherEnsemble,
         ] {
             for (is_ahead, read_only) in flags {
                 let handshake = Handshake {
@@ -201,19 +207,26 @@ impl Probe {
         let password_of = |session| secret::password(&self.config.entropy, session).to_vec();
         let (session, mut password) = match handshake.credentials {
             Credentials::None => (SessionId::default(), vec![0; 16]),
+            Credentials::OfOtherEnsemble => (
+                session,
+                secret::password(&[0; secret::SECRET_BYTES], session).to_vec(),
+            ),
             Credentials::OfOtherSession => (session, password_of(SessionId(session.0 + 1))),
             _ => (session, password_of(session)),
         };
         password[7] ^= u8::from(handshake.credentials == Credentials::WrongByte);
-        password.truncate(if handshake.credentials == Credentials::Truncated {
-            15
-        } else {
-            16
+        password.truncate(match handshake.credentials {
+            Credentials::Empty => 0,
+            Credentials::Truncated => 15,
+            _ => 16,
         });
         let request = ConnectRequest {
             protocol_version: 0,
-            last_zxid_seen: Zxid(self.service.applied().0 + u64::from(handshake.is_ahead)),
-            timeout_ms: 1,
+            last_zxid_seen: match handshake.read_only {
+                None => Zxid(u64::MAX), // An old client that has seen nothing sends -1.
+                Some(_) => Zxid(self.service.applied().0 + u64::from(handshake.is_ahead)),
+            },
+            timeout_ms: 99,
             session,
             password: password.into(),
             read_only: handshake.read_only,
@@ -280,6 +293,7 @@ fn outputs(env: Env) -> Vec<Output> {
                 Output::Expired(response.read_only)
             }
             ClientOutput::Connected(response) => match Lifetime::of(response.session) {
+                _ if response.timeout_ms != 1 => Output::OpenedWithInvalidTimeout,
                 Lifetime::Ephemeral => Output::Opened(response.read_only),
                 _ => Output::OpenedWithInvalidId,
             },

@@ -211,7 +211,7 @@ pub const ALL: &[Invariant] = &[
         violation: diagnosis::detected_by_step,
         witness_id: "request_at_last_tick",
         witness: |_, world| {
-            let shortest = || world.scenario.settings().timeouts_ms.0;
+            let shortest = || super::script::ticks(world.scenario.settings().timeouts_ms.0);
             let mut timers = world.clock.timers.iter();
             timers.any(|timer| timer.idle == shortest() && !timer.has_lapsed)
                 && world.clients[0].sent > 0

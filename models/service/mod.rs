@@ -8,6 +8,7 @@
 //! Spec: `spec/5-service.md`.
 
 mod actions;
+mod alone;
 pub mod bounds;
 mod cache;
 mod client;
@@ -20,14 +21,17 @@ mod handshakes;
 mod hooks;
 pub mod invariants;
 mod model;
+mod monitor;
 pub mod mutants;
 mod oracle;
 mod record;
 mod reference;
 pub mod script;
 pub mod scripted;
+mod startup;
 pub(crate) mod state;
 mod successors;
+mod sweeps;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -181,6 +185,11 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::of("timeouts", &[]).on(2),
     Bounds::of("renewals", &[Election]).on(2),
     Bounds::of("renewals", &[Reconnect]).on(2),
+    Bounds::of("duties", &[Sweep]).on(2),
+    Bounds::of("crowds", &[]).on(2),
+    Bounds::of("superuser", &[]).on(1),
+    Bounds::of("closings", &[]).on(2),
+    Bounds::of("sizes", &[]).on(1),
 ];
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.

@@ -3,6 +3,7 @@
 
 use super::bounds::Bounds;
 use super::cache::Cached;
+use super::client::Violations;
 use super::committed::Position;
 use super::oracle::{BelievedRole, Copy, Log, Transaction};
 use super::record::RequestLog;
@@ -34,6 +35,8 @@ pub struct ServerCache {
     pub trees: OnceLock<u64>,
     /// A description of a handshake that the server handles incorrectly.
     pub handshake_error: OnceLock<Option<String>>,
+    /// The duties that the server would neglect if it led from this state on.
+    pub neglected: OnceLock<Violations>,
 }
 
 /// The steps of a client.
@@ -54,6 +57,8 @@ pub struct LocalStep {
     pub to_clients: Vec<(Id, Interned<ClientOutput>)>,
     pub sent: Vec<Interned<Envelope>>,
     pub proposed: Vec<Interned<Transaction>>,
+    /// The rules of [`super::monitor`] that the step breaks.
+    pub violations: Violations,
 }
 
 /// The result of one step of a client.
@@ -173,6 +178,8 @@ pub struct Client {
     pub notified: Option<Position>,
     /// The number of times that the client has connected.
     pub connects: u8,
+    /// The server of each connection so far, unless that server has crashed since.
+    pub visited: SmallVec<[ServerId; 4]>,
     /// State that only the invariants and witnesses read.
     pub ghost: Ghost,
 }

@@ -252,6 +252,7 @@ impl Model {
             ClientAction::DetectCrash => client.connection = None,
             ClientAction::Sever(server) => {
                 client.late.retain(|late| late.server != server);
+                client.visited.retain(|id| *id != server);
                 client
                     .connection
                     .iter_mut()
@@ -344,10 +345,11 @@ impl Model {
             let how = format!("server {id} ends its serving period, although its stream is valid");
             self.violate(world, "connection_stays_open", how);
         }
+        self.check_step(world, id, step);
         for (connection, output) in &step.to_clients {
             for client in 0..world.clients.len() {
                 let own = world.clients[client].connection.as_ref();
-                if own.is_none_or(|own| own.id != *connection) {
+                if own.is_none_or(|own| (own.server, own.id) != (id, *connection)) {
                     continue;
                 }
                 if matches!(output.get(), ClientOutput::Close)

@@ -12,7 +12,7 @@
 use super::Model;
 use super::explain::name;
 use super::oracle::BelievedRole;
-use super::script::Ticks;
+use super::script::{Ticks, ticks};
 use super::state::{Client, World};
 use super::transition::Input;
 use service::PeerMsg;
@@ -139,18 +139,18 @@ impl Model {
     }
 }
 
-/// For an open session, returns its timeout and the number of further ticks within which it must
-/// expire.
+/// For an open session, returns its timeout in ticks and the number of further ticks within which
+/// it must expire.
 fn limits(world: &World, timer: &Timer, session: SessionId) -> Option<(i32, i32)> {
     // The first tick can occur immediately after a request.
     if let Some(host) = world.host(session) {
         return Some((
-            world.service(host)?.local_sessions().timeout_ms(session)?,
+            ticks(world.service(host)?.local_sessions().timeout_ms(session)?),
             1,
         ));
     }
     let leader = world.log.leader?;
-    let timeout = *world.service(leader)?.tree().sessions().get(&session)?;
+    let timeout = ticks(*world.service(leader)?.tree().sessions().get(&session)?);
     // The leader adds a tick. A Touch is sent at the next tick and can take one more. This also
     // applies to the last Touch from a server that the client has left.
     let has_moved = world.clients[timer.client].connects > 1;

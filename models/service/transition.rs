@@ -6,7 +6,7 @@ use super::Model;
 use super::cache::key;
 use super::hooks::Mutant;
 use super::oracle::{BelievedRole, Oracle, Transaction};
-use super::script::{Feature, Sessions, Settings};
+use super::script::{Feature, Sessions, Settings, TICK_MS, ticks};
 use super::state::{Envelope, LocalStep, Message, Server, SharedLog, SharedServer};
 use search::intern::Interned;
 use service::clock::Time;
@@ -98,7 +98,8 @@ impl Model {
             ..
         } = server.settings;
         let mut config = Config::new(server.id, server.incarnation, Duration::from_millis(2));
-        config.session_tick = Duration::from_millis(1);
+        config.session_tick = Duration::from_millis(TICK_MS as u64);
+        config.entropy = [7; service::sessions::secret::SECRET_BYTES];
         (config.min_session_timeout_ms, config.max_session_timeout_ms) = timeouts_ms;
         config.snap_count = u64::MAX;
         config.hold_connections = false;
@@ -163,6 +164,7 @@ impl Model {
             proposed.extend(entries.map(|entry| self.entries.intern(entry.clone())));
         }
         LocalStep {
+            violations: super::monitor::check(&before, input, &server, &to_clients),
             after: self.servers.share(server),
             to_clients,
             sent,
@@ -248,7 +250,7 @@ fn take(server: &mut Server, env: &mut Env, input: Input) {
                 .filter(|other| **other != session);
             let others: Vec<_> = others.copied().collect();
             // An inactive session expires at most two ticks after its timeout.
-            for _ in 0..env.config.max_session_timeout_ms + 2 {
+            for _ in 0..ticks(env.config.max_session_timeout_ms) + 2 {
                 service.on_session_timeout(env);
                 service.on_touch(others.clone(), 0);
             }

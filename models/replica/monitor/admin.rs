@@ -1,6 +1,7 @@
 //! The rules for the requests of an operator: reconfiguration and leadership transfer.
 
 use super::connections::Connections;
+use super::members::{self, List};
 use super::{Transition, Verdict};
 use crate::invariants::{RECONFIG, TRANSFER};
 use crate::observer::superuser;
@@ -12,7 +13,7 @@ use service::{ClientOutput, Input, PeerMsg, ZooKeeper};
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{Change, Payload, Readiness};
+use zab::{Change, Payload, Readiness, Role};
 use znode::{CONFIG, ErrorCode, SessionId, TxnBody};
 
 /// The number of session ticks for which a reconfiguration may wait for the new voters.
@@ -195,7 +196,10 @@ impl Admin {
                     return Ok(()); // Another request waits for its probe.
                 }
                 let expected = match validate(t, &context, &request, *zxid) {
-                    Ok(next) => self.decide(t, &context, next)?,
+                    Ok(next) => {
+                        next.check_proposal(id, *zxid, &txn.body)?;
+                        self.decide(t, &context, next.membership())?
+                    }
                     Err(error) => Err(error),
                 };
                 let found = match ZooKeeper::change(txn) {
@@ -237,6 +241,11 @@ impl Admin {
     ) -> Result<Result<Membership, ErrorCode>, crate::state::Violation> {
         let (id, probe, synchronized) = (t.id, self.probe.take(), context.synchronized);
         let mut catching_up = t.actor.replica.zab().catching_up_servers(&t.plain, id);
+        if let Role::Leading(leader) = t.plain.role() {
+            // A server that is about to join counts as running while it is being synchronized.
+            let others = context.members.voters.union(&synchronized);
+            catching_up = catching_up.union(&leader.active.difference(&others));
+        }
         if let Some((zxid, _)) = probe {
             let durable = |server| match t.plain.broadcast() {
                 Some(broadcast) if server != id => broadcast.acked.get(&server).copied(),
@@ -246,7 +255,7 @@ impl Admin {
             let behind = running.filter(|server| durable(*server) < Some(zxid));
             catching_up = catching_up.union(&behind.collect());
         }
-        let readiness = |catching_up| Readiness::of(&next, id, synchronized, catching_up);
+        let readiness = |catching_up| members::readiness(&next, id, synchronized, catching_up);
         if context.is_superuser {
             // An added voter that is not in contact may have been started a moment ago.
             let absent = next
@@ -278,13 +287,13 @@ impl Admin {
     }
 }
 
-/// Returns the membership that `request` asks for, or ZooKeeper's error for it.
+/// Returns the member list that `request` asks for, or ZooKeeper's error for it.
 fn validate(
     t: &Transition<'_>,
     context: &Context<'_>,
     request: &Reconfiguration,
     zxid: Zxid,
-) -> Result<Membership, ErrorCode> {
+) -> Result<List, ErrorCode> {
     let config = t.config();
     let earlier = t
         .after
@@ -306,36 +315,11 @@ fn validate(
     } else if request.version != -1 && Some(request.version) != version {
         return Err(ErrorCode::BadVersion);
     }
-    let (mut voters, mut observers) = (ServerSet::EMPTY, ServerSet::EMPTY);
-    let items =
-        |text: &str| Vec::from_iter(text.split_terminator(',').map(|it| it.trim().to_owned()));
-    let id = |text: &str| text.parse().map(ServerId).or(Err(ErrorCode::BadArguments));
-    let mut lines = items(&request.members);
-    if lines.is_empty() {
-        (voters, observers) = (context.members.voters, context.members.observers);
-        for leaving in items(&request.leaving) {
-            voters.remove(id(&leaving)?);
-            observers.remove(id(&leaving)?);
-        }
-        lines = items(&request.joining);
-    }
-    for line in lines {
-        let parts = line
-            .strip_prefix("server.")
-            .and_then(|it| it.split_once('='));
-        let (number, address) = parts.ok_or(ErrorCode::BadArguments)?;
-        let (own, other) = match address {
-            _ if address.starts_with("0.0.0.0") => return Err(ErrorCode::BadArguments),
-            _ if address.contains(":observer") => (&mut observers, &mut voters),
-            _ => (&mut voters, &mut observers),
-        };
-        own.insert(id(number)?);
-        other.remove(id(number)?);
-    }
-    if voters.len() < if config.standalone { 2 } else { 1 } {
+    let next = List::before(t, zxid).changed(request, context.is_superuser)?;
+    if next.membership().voters.len() < if config.standalone { 2 } else { 1 } {
         return Err(ErrorCode::BadArguments);
     }
-    Ok(Membership::majority(voters).with_observers(observers))
+    Ok(next)
 }
 
 /// Returns the voters other than the leader that must yield to `to`, or the error for the request.

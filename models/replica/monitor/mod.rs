@@ -19,6 +19,7 @@ macro_rules! ensure {
 mod admin;
 mod connections;
 mod forwarding;
+mod members;
 mod serving;
 mod sessions;
 mod wiring;
@@ -70,6 +71,8 @@ impl Monitor {
             wiring::check_commands(t),
             wiring::check_applied(t),
             wiring::check_reports(t),
+            members::check_addresses(t),
+            members::check_leader(t),
             self.snapshots.check(t),
             self.lag.check(t),
             self.origin.check(t),

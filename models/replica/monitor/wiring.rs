@@ -139,6 +139,13 @@ pub fn check_reports(t: &Transition<'_>) -> Verdict {
     if !is_standalone && (!is_same || matches!(t.input, Input::Start(_))) {
         let listed: ServerSet = replica.servers(t.after).into_keys().collect();
         let expected = members.voters().union(&members.observers());
+        // A participant with weight 0 has an address, but it is neither a voter nor an observer.
+        let has_weights = members.memberships().any(|it| it.groups().next().is_some());
+        let listed = if has_weights {
+            listed.intersection(&expected)
+        } else {
+            listed
+        };
         ensure!(
             COMMANDS,
             listed == expected,

@@ -66,6 +66,7 @@ pub struct Change {
 pub struct Caller {
     pub session: SessionId,
     pub is_privileged: bool,
+    pub is_superuser: bool,
     pub(super) settings: Settings,
 }
 
@@ -76,8 +77,16 @@ impl Caller {
         Self {
             session,
             is_privileged: script.is_privileged || script.authenticates_before(number),
+            is_superuser: script.is_superuser,
             settings: scenario.settings(),
         }
+    }
+}
+
+impl Caller {
+    /// Returns whether the caller has at least one of `perms` on a znode.
+    fn may(self, perms: Perms, znode: &Znode) -> bool {
+        self.is_superuser || znode.allows(self.is_privileged, perms)
     }
 }
 
@@ -225,6 +234,9 @@ impl ReferenceTree {
             } => {
                 validate(path)?;
                 let old = self.access(caller, path, Perms::WRITE)?.stat;
+                if path == CONFIG {
+                    return Err(BadArguments);
+                }
                 self.check_quota(caller, path, 0, data.len() as i32 - old.data_length)?;
                 expect(*version, old.version)?;
                 MultiResult::SetData(self.set_data(path, data, old.version + 1))
@@ -404,7 +416,7 @@ impl ReferenceTree {
     /// Returns a znode if it exists and the caller has at least one of `perms` on it.
     fn access(&self, caller: Caller, path: &str, perms: Perms) -> Result<&Znode, ErrorCode> {
         let znode = self.znodes.get(path).ok_or(NoNode)?;
-        let is_allowed = znode.allows(caller.is_privileged, perms);
+        let is_allowed = caller.may(perms, znode);
         is_allowed.then_some(&**znode).ok_or(NoAuth)
     }
 

@@ -172,7 +172,7 @@ impl ReferenceTree {
     fn get_acl(&self, caller: Caller, path: &str) -> Result<Response, ErrorCode> {
         let znode = self.access(caller, path, Perms(Perms::READ.0 | Perms::ADMIN.0))?;
         let mut acl = znode.acl.clone();
-        if !znode.allows(caller.is_privileged, Perms::ADMIN) {
+        if !caller.may(Perms::ADMIN, znode) {
             for entry in acl.iter_mut().filter(|entry| entry.who.scheme == "digest") {
                 entry.who.id = entry.who.id.replace(":hash", ":x");
             }
@@ -218,8 +218,7 @@ impl ReferenceTree {
 
     /// Returns the readable descendants in breadth-first order.
     fn descendants(&self, caller: Caller, top: &str) -> Vec<String> {
-        let is_readable =
-            |(_, znode): &(&str, &Znode)| znode.allows(caller.is_privileged, Perms::READ);
+        let is_readable = |(_, znode): &(&str, &Znode)| caller.may(Perms::READ, znode);
         let (mut all, mut next) = (vec![top], 0);
         while let Some(&above) = all.get(next) {
             all.extend(

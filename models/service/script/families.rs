@@ -36,6 +36,8 @@ macro_rules! product {
     };
 }
 
+pub(super) mod edges;
+
 /// A znode with a child, a leaf, and a znode that does not exist.
 const PATHS: [&str; 3] = ["/a", "/a/b", "/a/n"];
 
@@ -479,7 +481,7 @@ pub fn timeouts() -> Vec<Scenario> {
 /// Tests a session that is resumed with the same timeout, a longer one and a shorter one.
 pub fn renewals() -> Vec<Scenario> {
     product!(
-        timeouts_ms in [[3, 3], [1, 9], [4, 3]],
+        timeouts_ms in [[5, 5], [1, 99], [8, 5]],
         server in [1, 2],
         sessions in [Sessions::Global, Sessions::Local]
         => {
@@ -548,7 +550,7 @@ fn writes_to(path: &'static str) -> Vec<Op> {
 
 fn reads_of(path: &'static str, watch: bool) -> Vec<Op> {
     let (kinds, owned) = (Kinds::All, || path.to_owned());
-    let parts = [Get(path, false), Children(path, false), Get("/a/b", false)];
+    let parts = [Get(path, watch), Children(path, watch), Get("/a/b", false)];
     let lists = [
         KeeperList::Filtered(Kinds::Persistent),
         KeeperList::Filtered(Kinds::Ephemeral),

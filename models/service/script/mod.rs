@@ -7,60 +7,24 @@
 //! Spec: `spec/5-service.md`.
 
 mod families;
+mod kinds;
 
+pub(super) use kinds::privileged_id;
+pub use kinds::{Access, ExpiringKind, Sessions, WatchKind};
+
+use families::edges;
 use jute::{CreateMode, Reconfiguration, Request};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use types::ServerId;
-use znode::{Acl, AclList, AuthId, Perms, acl};
+use znode::acl;
 
-/// The ACL of a znode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Access {
-    /// Every client has all permissions.
-    Public,
-    /// Privileged clients have all permissions, and other clients have none.
-    Restricted,
-}
+/// The duration of a session tick. The shortest timeout is not a multiple of it.
+pub(super) const TICK_MS: i32 = 2;
 
-/// Returns the identity of a privileged client.
-pub(super) fn privileged_id() -> AuthId {
-    AuthId::new("digest", "insider:hash")
-}
-
-impl Access {
-    /// Returns the entries of the ACL.
-    pub fn acl(self) -> AclList {
-        let (perms, who) = (Perms::ALL, privileged_id());
-        match self {
-            Self::Public => acl::open_unsafe(),
-            Self::Restricted => [Acl { perms, who }].into(),
-        }
-    }
-}
-
-/// A kind of watch, as client libraries distinguish them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum WatchKind {
-    /// Set by getData, or by exists on an existing znode.
-    Data,
-    /// Set by exists on a missing znode.
-    Exist,
-    /// Set by getChildren.
-    Child,
-    /// Set by ClickHouse Keeper's listing with data. It also covers the data of the children.
-    Contents,
-    /// Set by addWatch. It stays until it is removed.
-    Persistent,
-    /// Like `Persistent`, but it also covers the znode's descendants.
-    Recursive,
-}
-
-impl WatchKind {
-    /// Returns whether the watch stays after it fires.
-    pub fn stays(self) -> bool {
-        matches!(self, Self::Persistent | Self::Recursive)
-    }
+/// Converts a session timeout to the number of ticks that covers it.
+pub(super) fn ticks(timeout_ms: i32) -> i32 {
+    (timeout_ms + TICK_MS - 1) / TICK_MS
 }
 
 /// One request of a script.
@@ -223,6 +187,8 @@ pub struct Script {
     pub returns: bool,
     /// Whether the client may access znodes with [`Access::Restricted`] from the start.
     pub is_privileged: bool,
+    /// Whether the client is the superuser, to whom no ACL applies.
+    pub is_superuser: bool,
     /// The session timeout that the client requests on its first connection and on later ones.
     pub timeouts_ms: [i32; 2],
 }
@@ -237,26 +203,6 @@ impl Script {
     pub(super) fn authenticates_before(&self, number: u8) -> bool {
         self.ops[..usize::from(number)].contains(&Op::Authenticate)
     }
-}
-
-/// A kind of znode that the leader deletes when it is unused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ExpiringKind {
-    /// A container znode.
-    Container,
-    /// A TTL znode. Its TTL is between one and two sweep intervals.
-    Ttl,
-}
-
-/// The kind of the sessions that a scenario creates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Sessions {
-    /// Global sessions, which the whole ensemble tracks.
-    Global,
-    /// Local sessions that are never upgraded.
-    Local,
-    /// Local sessions that become global when they create an ephemeral.
-    Upgraded,
 }
 
 /// An option of the servers that differs from its default.
@@ -294,7 +240,7 @@ pub(super) struct Settings {
     pub sessions: Sessions,
     pub feature: Option<Feature>,
     pub zab_proposes: bool,
-    /// The shortest and the longest session timeout. A session tick takes one millisecond.
+    /// The shortest and the longest session timeout.
     pub timeouts_ms: (i32, i32),
 }
 
@@ -326,6 +272,8 @@ pub struct Scenario {
     pub ticks: Option<Ticks>,
     /// Whether each state of a server is tested with every kind of handshake.
     pub tests_handshakes: bool,
+    /// Whether each state of a server is tested with the runs of `sweeps` and `startup`.
+    pub tests_duties: bool,
     /// For a family, the function that generates its variants. They all have as many clients as the
     /// family.
     pub generator: Option<fn() -> Vec<Self>>,
@@ -350,7 +298,7 @@ impl Scenario {
             feature: self.feature,
             zab_proposes: self.zab_proposes,
             // With three ticks, a session outlasts a lost Touch only if the Touch is repeated.
-            timeouts_ms: self.ticks.map_or((1, 1), |_| (3, 4)),
+            timeouts_ms: self.ticks.map_or((1, 1), |_| (5, 8)),
         }
     }
 }
@@ -371,6 +319,7 @@ pub const fn client(server: u8, window: u8) -> Script {
         window,
         returns: true,
         is_privileged: false,
+        is_superuser: false,
         timeouts_ms: [1; 2],
     }
 }
@@ -411,6 +360,7 @@ pub const EMPTY: Scenario = Scenario {
     feature: None,
     ticks: None,
     tests_handshakes: false,
+    tests_duties: false,
     generator: None,
 };
 
@@ -574,6 +524,23 @@ pub const ALL: &[Scenario] = &[
         tests_handshakes: true,
         ..EMPTY
     },
+    Scenario {
+        name: "duties",
+        about: "from each state of a server, time passes while it leads and restarts",
+        clients: &[client(2, 1).sends(&[
+            Multi(&[
+                Create("/c", CreateMode::Container),
+                Create("/c/x", EPHEMERAL),
+                Create("/d", CreateMode::Container),
+            ]),
+            Set("/t", -1),
+            Create("/t/x", EPHEMERAL),
+            Close,
+        ])],
+        expiring: &[("/t", ExpiringKind::Ttl)],
+        tests_duties: true,
+        ..EMPTY
+    },
     family(
         "writes",
         "each write, on each prepared tree",
@@ -663,6 +630,30 @@ pub const ALL: &[Scenario] = &[
         "each pair of timeouts for a session and its resumption",
         1,
         families::renewals,
+    ),
+    family(
+        "crowds",
+        "two sessions with each pair of timeouts, one of which starts later",
+        2,
+        edges::crowds,
+    ),
+    family(
+        "superuser",
+        "each request of the superuser, on znodes that deny access",
+        1,
+        edges::superuser,
+    ),
+    family(
+        "closings",
+        "each request before and after closeSession",
+        1,
+        edges::closings,
+    ),
+    family(
+        "sizes",
+        "writes and listings beyond the limits on their sizes",
+        2,
+        edges::sizes,
     ),
 ];
 

@@ -1,0 +1,208 @@
+//! The scenarios for the content of reconfigurations, for changes of roles, and for an operator's
+//! requests that meet other events.
+//!
+//! Spec: `spec/17-replica-model.md`.
+
+use super::{
+    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE,
+    WITH_OBSERVER, WRITE, change, clients, move_server_1, move_to, operator,
+};
+use crate::scenario::Fault::{Crash, Reconnect, Tick, Timeout};
+use crate::scenario::kinds::ACKS;
+use crate::scenario::{Scenario, Suspects};
+use models::service::script::Op::{Reconfigure, Watch};
+use models::service::script::{MembershipChange, WatchKind, without_reconnect};
+use znode::CONFIG;
+
+/// Returns a request that replaces the whole list.
+const fn list(name: &'static str, members: &'static str) -> MembershipChange {
+    MembershipChange {
+        members,
+        ..change(name, "", "")
+    }
+}
+
+/// Returns a request for a list of three servers with these further lines.
+macro_rules! three_with {
+    ($lines:literal) => {
+        Reconfigure(&list(
+            $lines,
+            concat!(
+                "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9,",
+                $lines
+            ),
+        ))
+    };
+}
+
+pub const INVALID: Scenario = Scenario {
+    name: "invalid",
+    about: "reconfigurations that are malformed, outdated, too small or not permitted",
+    workload: clients(&[
+        operator(3, 1).sends(&[
+            Reconfigure(&change("remove 1 and 2", "", "1, 2")),
+            Reconfigure(&change("add nonsense", "nonsense", "")),
+            Reconfigure(&change("add a wildcard", "server.4=0.0.0.0:3:4;8", "")),
+            Reconfigure(&MembershipChange {
+                version: 7,
+                ..change("at version 7", "", "1")
+            }),
+            DEMOTE_1_AT_FIRST_VERSION,
+            DEMOTE_1_AT_FIRST_VERSION,
+        ]),
+        without_reconnect(2, 1).sends(&[
+            REMOVE_1,
+            Reconfigure(&change(
+                "replace 1 and 2",
+                "server.4=d:1:2;9,server.5=e:1:2;9",
+                "1,2",
+            )),
+        ]),
+    ]),
+    ..BASE
+};
+
+pub const SHRINK: Scenario = Scenario {
+    name: "shrink",
+    about: "an operator removes the leader, and writes behind the request",
+    workload: clients(&[operator(1, 3).sends(&[REMOVE_3, WRITE, WRITE])]),
+    unreliable: ACKS,
+    only_at: Some(2),
+    faulty: &[3],
+    ticking: &[3],
+    faults: &[(Crash, 1), (Tick, 1)],
+    ..BASE
+};
+
+pub const SOLE_VOTER: Scenario = Scenario {
+    name: "sole_voter",
+    about: "an operator removes all voters but one while saves are pending",
+    configure: |service, _| service.standalone = false,
+    workload: clients(&[operator(2, 1).sends(&[REMOVE_1])]),
+    pending_saves: true,
+    ticking: &[2],
+    faults: &[(Crash, 1), (Tick, 2)],
+    ..PAIR
+};
+
+pub const RIVALS: Scenario = Scenario {
+    name: "rivals",
+    about: "two operators reconfigure and move the leader at the same time",
+    members: |_| Some(WITH_OBSERVER),
+    workload: clients(&[
+        operator(3, 1).sends(&[PROMOTE_1]),
+        operator(2, 1).sends(&[ADD_4, move_to(1)]),
+    ]),
+    unreliable: ACKS,
+    only_at: Some(2),
+    ticking: &[3],
+    faults: &[(Tick, 2)],
+    ..BASE
+};
+
+pub const LINES: Scenario = Scenario {
+    name: "lines",
+    about: "an operator changes addresses, with and without conflicts, and a server restarts",
+    configure: |service, zab| (service.snap_count, zab.retain) = (4, 1),
+    workload: clients(&[operator(3, 1).sends(&[
+        Reconfigure(&change("omit a client port", "server.1=a:1:2", "")),
+        Reconfigure(&change("share a port", "server.1=b:3:1;9", "")),
+        Reconfigure(&change("remove and add 1", "server.1=z:1:2;9", "1")),
+        Reconfigure(&change(
+            "move 2 and add an observer",
+            "server.2=b:3:2;8, server.4=d:1:2:observer;9",
+            "",
+        )),
+        Reconfigure(&change("remove an observer and a non-member", "", "4,5")),
+    ])]),
+    faulty: &[2],
+    faults: &[(Crash, 1)],
+    ..BASE
+};
+
+pub const IDS: Scenario = Scenario {
+    name: "ids",
+    about: "reconfigurations name invalid ids or lines, with and without permission",
+    workload: clients(&[
+        operator(3, 1).sends(&[
+            Reconfigure(&change("remove 256", "", "256")),
+            Reconfigure(&change("add a weight", "weight.1=2", "")),
+            Reconfigure(&list("only an observer", "server.1=a:1:2:observer;9")),
+        ]),
+        without_reconnect(3, 1).sends(&[
+            Reconfigure(&change("remove 256", "", "256")),
+            Reconfigure(&change("remove x", "", "x")),
+        ]),
+    ]),
+    ..BASE
+};
+
+pub const GROUPS: Scenario = Scenario {
+    name: "groups",
+    about: "an operator sets valid and invalid groups and weights",
+    workload: clients(&[operator(3, 1).sends(&[
+        three_with!("group.1=1:2"),
+        three_with!("group.1=1:2,group.2=2:3"),
+        three_with!("group.1=1:2:3:4"),
+        three_with!("group.1=1:2,group.2=3,weight.1=2"),
+        three_with!("group.1=1,group.2=2:3,weight.1=0"),
+        REMOVE_1,
+    ])]),
+    ..BASE
+};
+
+pub const ROLES: Scenario = Scenario {
+    name: "roles",
+    about: "an operator demotes the leader and promotes it again, while a client watches the list",
+    workload: clients(&[
+        operator(1, 1).sends(&[
+            Reconfigure(&change("demote 3", "server.3=c:1:2:observer;9", "")),
+            Reconfigure(&change("promote 3", "server.3=c:1:2;9", "")),
+        ]),
+        without_reconnect(2, 1).sends(&[Watch(CONFIG, WatchKind::Persistent), WRITE]),
+    ]),
+    faults: &[(Timeout, 2), (Reconnect, 1)],
+    ..BASE
+};
+
+pub const PROMOTION: Scenario = Scenario {
+    name: "promotion",
+    about: "a reconfiguration needs the acknowledgements of the observer that it promotes",
+    members: |_| Some("server.1=a:1:2:observer;9,server.2=b:1:2;9"),
+    workload: clients(&[operator(1, 2).sends(&[PROMOTE_1, WRITE])]),
+    pending_saves: true,
+    faults: &[(Crash, 1)],
+    ..PAIR
+};
+
+pub const OUTAGE: Scenario = Scenario {
+    name: "outage",
+    about: "an operator reconfigures and moves the leader while a follower may be down",
+    workload: clients(&[operator(2, 1).sends(&[REMOVE_3, move_to(1)])]),
+    suspects: Suspects::LostPeer,
+    faulty: &[1],
+    ticking: &[3],
+    faults: &[(Crash, 1), (Timeout, 1), (Tick, 2)],
+    ..BASE
+};
+
+pub const OLD_LIST: Scenario = Scenario {
+    name: "old_list",
+    about: "an operator sets a list that has the old address of a server that has moved",
+    configure: |service, _| move_server_1(service),
+    workload: clients(&[operator(3, 1).sends(&[Reconfigure(&list("keep the old list", THREE))])]),
+    unreliable: ACKS,
+    ticking: &[3],
+    faults: &[(Tick, 1)],
+    ..BASE
+};
+
+pub const YIELDING: Scenario = Scenario {
+    name: "yielding",
+    about: "a follower rejoins its leader before a leadership transfer is committed",
+    workload: clients(&[operator(3, 1).sends(&[move_to(1)])]),
+    unreliable: ACKS,
+    suspects: Suspects::Any,
+    faults: &[(Timeout, 1)],
+    ..BASE
+};

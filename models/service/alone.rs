@@ -1,0 +1,179 @@
+//! A copy of one server that leads an ensemble of its own, and commits each proposal at once.
+//!
+//! Some duties of a leader take too many steps for an exhaustive search. The model instead starts
+//! one deterministic run from each state of a server. These runs add no states.
+
+use super::client::ADDRESS;
+use super::oracle::{BelievedRole, Copy, Oracle};
+use super::state::Server;
+use jute::{ConnectRequest, ConnectResponse, Request};
+use service::clock::Time;
+use service::replication::settle;
+use service::{ClientInput, ClientOutput, Config, Effect, Env, Service};
+use stateright::actor::Id;
+use types::{Epoch, Zxid};
+use zab::{History, Snapshot};
+use znode::{AuthId, SessionId};
+
+/// The first id of the connections of a run. No scripted client has such an id.
+const CONNECTIONS: usize = 1 << 16;
+
+/// A way in which a server gets its tree again.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Reload {
+    /// The server restarts and replays its log.
+    Log,
+    /// The server takes a snapshot and restarts from it.
+    Snapshot,
+    /// The server starts with an empty disk and receives a snapshot.
+    Transfer,
+}
+
+/// The state of one run.
+#[derive(Clone)]
+pub struct Alone {
+    pub service: Service,
+    pub config: Config,
+    pub copy: Copy,
+    /// The messages to the run's connections so far.
+    pub outputs: Vec<ClientOutput>,
+    pub now_ms: i64,
+}
+
+impl Alone {
+    /// Copies a server that is running and has applied a transaction, and makes it the leader at
+    /// the time `now_ms`. No session times out during the run.
+    pub fn new(server: &Server, config: &Config, now_ms: i64) -> Option<Self> {
+        let service = server
+            .service
+            .clone()
+            .filter(|it| it.applied() > Zxid::ZERO)?;
+        let config = Config {
+            min_session_timeout_ms: 1000,
+            max_session_timeout_ms: 1000,
+            ..config.clone()
+        };
+        let (copy, outputs) = (server.copy.clone(), Vec::new());
+        let mut alone = Self {
+            service,
+            config,
+            copy,
+            outputs,
+            now_ms,
+        };
+        alone.lead();
+        Some(alone)
+    }
+
+    /// Starts a new epoch.
+    fn lead(&mut self) {
+        self.set_clock();
+        (self.copy.role, self.copy.epoch) = (BelievedRole::Looking, Epoch(self.copy.epoch.0 + 1));
+        self.run(&|_, _| {});
+        self.copy.role = BelievedRole::Leading;
+        self.run(&|_, _| {});
+    }
+
+    /// Replaces the service by that of a new process with the same incarnation id.
+    pub fn reload(&mut self, how: Reload) {
+        if how != Reload::Log {
+            let (zxid, state) = (self.service.applied(), self.service.tree().clone());
+            self.copy.history = History::from_snapshot(Snapshot { zxid, state });
+        }
+        self.service = match how {
+            Reload::Log | Reload::Snapshot => Service::recover(&self.copy.history),
+            Reload::Transfer => Service::default(),
+        };
+        self.lead();
+    }
+
+    fn set_clock(&mut self) {
+        let (stamp_ms, elapsed_ms) = (self.now_ms, self.now_ms);
+        self.service.on_clock(Time {
+            stamp_ms,
+            elapsed_ms,
+        });
+    }
+
+    /// Lets `ms` milliseconds and one session tick pass, while all sessions are active.
+    pub fn tick(&mut self, ms: i64) {
+        self.now_ms += ms;
+        self.set_clock();
+        self.run(&|service, env| {
+            service.on_session_timeout(env);
+            service.on_touch(service.tree().sessions().keys().copied().collect(), 0);
+        });
+    }
+
+    /// Calls a handler of the service, and commits all proposals.
+    pub fn run(&mut self, handler: &dyn Fn(&mut Service, &mut Env)) {
+        let (mut env, me) = (Env::new(&self.config), self.config.sid);
+        handler(&mut self.service, &mut env);
+        loop {
+            self.copy.committed = self.copy.history.last_zxid();
+            settle(
+                &mut self.service,
+                &mut env,
+                &mut Oracle {
+                    me,
+                    copy: &mut self.copy,
+                },
+                &mut 0,
+            );
+            if self.copy.committed == self.copy.history.last_zxid() {
+                break;
+            }
+        }
+        for effect in env.out {
+            match effect {
+                Effect::ToClient(id, output) if id >= connection(0) => self.outputs.push(output),
+                _ => {}
+            }
+        }
+    }
+
+    /// Sends a handshake on the connection `number`, and returns the response.
+    pub fn connect(&mut self, number: usize, request: &ConnectRequest) -> Option<ConnectResponse> {
+        self.outputs.clear();
+        self.run(&|service, env| service.on_client(env, connection(number), handshake(request)));
+        match std::mem::take(&mut self.outputs).into_iter().next() {
+            Some(ClientOutput::Connected(response)) => Some(response),
+            _ => None,
+        }
+    }
+
+    /// Sends a request on the connection `number`.
+    pub fn send(&mut self, number: usize, request: &Request) {
+        let input = || ClientInput::Request {
+            xid: 1,
+            request: request.clone(),
+        };
+        self.run(&|service, env| service.on_client(env, connection(number), input()));
+    }
+}
+
+/// Returns the id of a connection of a run.
+pub fn connection(number: usize) -> Id {
+    Id::from(CONNECTIONS + number)
+}
+
+/// Returns the handshake of a client that has no session.
+pub fn new_session() -> ConnectRequest {
+    ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: Zxid::ZERO,
+        timeout_ms: 1,
+        session: SessionId::default(),
+        password: vec![0; 16].into(),
+        read_only: None,
+    }
+}
+
+/// Returns the input for a handshake of the superuser.
+pub fn handshake(request: &ConnectRequest) -> ClientInput {
+    ClientInput::Connect {
+        request: request.clone(),
+        from: ADDRESS,
+        auth_ids: vec![AuthId::superuser()],
+    }
+}

@@ -1,0 +1,174 @@
+//! Rules for single steps of a server.
+//!
+//! A client sees only its current connection. These rules also cover the connections that clients
+//! have dropped, because a server cannot distinguish them from slow connections.
+//!
+//! Spec: `spec/5-service.md`.
+
+use super::client::{Violations, number_of};
+use super::explain::name;
+use super::oracle::Transaction;
+use super::script::Op;
+use super::state::{LocalStep, Server, World};
+use super::transition::Input;
+use super::{Model, SWEEP_MS, startup, sweeps};
+use search::intern::Interned;
+use service::leader::NO_CXID;
+use service::{ClientInput, ClientOutput, Service};
+use stateright::actor::Id;
+use std::collections::BTreeSet;
+use types::ServerId;
+use znode::{ErrorCode, SessionId, Txn, TxnBody};
+
+/// The messages of one step to client connections.
+type Outputs = [(Id, Interned<ClientOutput>)];
+
+/// Returns the rules that a step breaks, as far as they depend only on the server.
+pub fn check(before: &Server, input: Input, after: &Server, outputs: &Outputs) -> Violations {
+    let id = after.id;
+    let (Some(before), Some(after)) = (&before.service, &after.service) else {
+        return Vec::new();
+    };
+    let problem = match input {
+        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs),
+        Input::Client(message) => find_lost_local_session(before, &message.input, after, outputs),
+        _ => None,
+    };
+    let problem = problem.or_else(|| find_stray_connection(after));
+    Vec::from_iter(problem.map(|what| ("connection_stays_open", format!("server {id} {what}"))))
+}
+
+/// Checks that each open connection has a session of its own.
+fn find_stray_connection(service: &Service) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    service.connections().find_map(|connection| {
+        let session = connection.session?;
+        let exists = service.tree().sessions().contains_key(&session)
+            || service.local_sessions().timeout_ms(session).is_some();
+        (!exists || !seen.insert(session))
+            .then(|| format!("keeps a connection that has lost its session {session}"))
+    })
+}
+
+/// If `txn` moves or expires a session, checks that the session's connection is closed after its
+/// pending requests have failed with the right error.
+fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs) -> Option<String> {
+    let error = match txn.body {
+        TxnBody::CloseSession { .. } if txn.cxid == NO_CXID => ErrorCode::SessionExpired,
+        TxnBody::CreateSession { .. } | TxnBody::Error(None) if is_handshake(txn) => {
+            ErrorCode::SessionMoved
+        }
+        _ => return None,
+    };
+    let old = before
+        .connections()
+        .find(|it| it.session == Some(txn.session))?;
+    let (mut failed, mut is_closed) = (0, false);
+    for (_, output) in outputs.iter().filter(|(id, _)| *id == old.id) {
+        match output.get() {
+            ClientOutput::Reply { reply, .. } => failed += usize::from(reply.result == Err(error)),
+            output => is_closed |= *output == ClientOutput::Close,
+        }
+    }
+    (!is_closed || failed != old.outstanding).then(|| {
+        let session = txn.session;
+        format!("does not fail the requests of {session} with {error:?} and close their connection")
+    })
+}
+
+/// Checks that a local session outlasts its connection.
+fn find_lost_local_session(
+    before: &Service,
+    input: &ClientInput,
+    after: &Service,
+    outputs: &Outputs,
+) -> Option<String> {
+    let is_rejection =
+        |output: &ClientOutput| matches!(output, ClientOutput::Connected(it) if it.timeout_ms == 0);
+    let session = before.local_sessions().ids().find(|session| match input {
+        ClientInput::Connect { request, .. } if request.session == *session => {
+            outputs.iter().any(|(_, output)| is_rejection(output))
+                || !after.local_sessions().contains(*session)
+        }
+        ClientInput::Connect { .. } | ClientInput::Disconnected => {
+            !after.local_sessions().contains(*session)
+        }
+        _ => false,
+    })?;
+    Some(format!(
+        "ends the local session {session} before its timeout"
+    ))
+}
+
+/// Returns whether a transaction is the result of a handshake.
+fn is_handshake(txn: &Txn) -> bool {
+    txn.cxid < 0 && txn.cxid != NO_CXID && txn.session != SessionId::default()
+}
+
+impl Model {
+    /// Records the rules that a step of the server `id` breaks. `world` is the state before it.
+    pub(super) fn check_step(&self, world: &mut World, id: ServerId, step: &'static LocalStep) {
+        let mut neglected: &[_] = &[];
+        if world.scenario.tests_duties {
+            let server = step.after.get();
+            neglected = server.cache.neglected.get_or_init(|| {
+                let (config, now_ms) = (
+                    self.config(server),
+                    u32::from(self.bounds.sweeps) * SWEEP_MS,
+                );
+                let all = [
+                    ("unused_deleted", sweeps::check(server, &config, now_ms)),
+                    ("handshakes_checked", startup::check(server, &config)),
+                ];
+                let found = all
+                    .into_iter()
+                    .filter_map(|(invariant, result)| Some((invariant, result.err()?)));
+                found
+                    .map(|(invariant, what)| {
+                        (
+                            invariant,
+                            format!("if server {id} leads from here on, it {what}"),
+                        )
+                    })
+                    .collect()
+            });
+        }
+        for (invariant, how) in step.violations.iter().chain(neglected) {
+            self.violate(world, invariant, how.clone());
+        }
+        for entry in &step.proposed {
+            if let Some((invariant, how)) = world
+                .leads(id)
+                .then(|| find_invalid(world, entry))
+                .flatten()
+            {
+                self.violate(world, invariant, how);
+            }
+        }
+    }
+}
+
+/// Checks that a proposal is for no request behind closeSession, and that a server cannot mistake
+/// it for the transaction of another handshake.
+fn find_invalid(world: &World, entry: &Transaction) -> Option<(&'static str, String)> {
+    let (zxid, Txn { session, cxid, .. }) = (entry.zxid, &*entry.txn);
+    if is_handshake(&entry.txn) {
+        let mut all = world.log.committed.iter().chain(&world.log.in_flight);
+        let other = all
+            .find(|it| (it.txn.session, it.txn.cxid) == (*session, *cxid))?
+            .zxid;
+        let how = format!("the handshakes {other} and {zxid} of {session} have the same cxid");
+        return Some(("handshakes_checked", how));
+    }
+    let client = world.clients.iter().position(|it| it.session == *session)?;
+    let earlier = world.scenario.clients[client]
+        .ops
+        .get(..number_of(*cxid)?.into())?;
+    earlier.contains(&Op::Close).then(|| {
+        let how = format!(
+            "{zxid} is a request that {} sent after closeSession",
+            name(client)
+        );
+        ("requests_in_order", how)
+    })
+}

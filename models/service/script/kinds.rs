@@ -1,0 +1,72 @@
+//! The kinds of ACLs, watches, znodes and sessions that scripts use.
+
+use znode::{Acl, AclList, AuthId, Perms, acl};
+
+/// The ACL of a znode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Access {
+    /// Every client has all permissions.
+    Public,
+    /// Privileged clients have all permissions, and other clients have none.
+    Restricted,
+}
+
+/// Returns the identity of a privileged client.
+pub(in crate::service) fn privileged_id() -> AuthId {
+    AuthId::new("digest", "insider:hash")
+}
+
+impl Access {
+    /// Returns the entries of the ACL.
+    pub fn acl(self) -> AclList {
+        let (perms, who) = (Perms::ALL, privileged_id());
+        match self {
+            Self::Public => acl::open_unsafe(),
+            Self::Restricted => [Acl { perms, who }].into(),
+        }
+    }
+}
+
+/// A kind of watch, as client libraries distinguish them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum WatchKind {
+    /// Set by getData, or by exists on an existing znode.
+    Data,
+    /// Set by exists on a missing znode.
+    Exist,
+    /// Set by getChildren.
+    Child,
+    /// Set by ClickHouse Keeper's listing with data. It also covers the data of the children.
+    Contents,
+    /// Set by addWatch. It stays until it is removed.
+    Persistent,
+    /// Like `Persistent`, but it also covers the znode's descendants.
+    Recursive,
+}
+
+impl WatchKind {
+    /// Returns whether the watch stays after it fires.
+    pub fn stays(self) -> bool {
+        matches!(self, Self::Persistent | Self::Recursive)
+    }
+}
+
+/// A kind of znode that the leader deletes when it is unused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ExpiringKind {
+    /// A container znode.
+    Container,
+    /// A TTL znode. Its TTL is between one and two sweep intervals.
+    Ttl,
+}
+
+/// The kind of the sessions that a scenario creates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Sessions {
+    /// Global sessions, which the whole ensemble tracks.
+    Global,
+    /// Local sessions that are never upgraded.
+    Local,
+    /// Local sessions that become global when they create an ephemeral.
+    Upgraded,
+}
