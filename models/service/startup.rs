@@ -24,12 +24,15 @@ const MANY_SESSIONS: usize = 129;
 /// A session of a ZooKeeper server.
 const IMPORTED: SessionId = SessionId(0x100_0000_0001);
 
+/// A check of one run. It fails with `None` if an expected response is missing.
+type Check = fn(Alone) -> Option<bool>;
+
 /// Runs each check from the state of `server`.
 pub fn check(server: &Server, config: &Config) -> Result<(), String> {
     let Some(alone) = Alone::new(server, config, 0) else {
         return Ok(());
     };
-    let checks: [(fn(Alone) -> Option<bool>, &str); 5] = [
+    let checks: [(Check, &str); 5] = [
         (keeps_ids_apart, "gives a client the id of an open session"),
         (
             closes_after_wrong_credentials,
