@@ -111,11 +111,16 @@ impl Model {
         if status.has_ended {
             return;
         }
-        if let Some((server, _)) = status.connection.filter(|_| status.is_open) {
+        if let Some((server, id)) = status.connection.filter(|_| status.is_open) {
             if status.sent < script.ops.len() && status.waiting < script.window.into() {
                 all.push(Action::Client(client, server, Request::Next));
             }
-            if scenario.pings && status.waiting == 0 {
+            // A server without a leader can hold a ping, and the client then waits for it.
+            let is_held = |state: &State| {
+                let mut connections = state.service().connections();
+                connections.any(|it| it.id == id && it.outstanding > 0)
+            };
+            if scenario.pings && status.waiting == 0 && !world.state(server).is_some_and(is_held) {
                 all.push(Action::Client(client, server, Request::Ping));
             }
         }

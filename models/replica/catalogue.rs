@@ -7,13 +7,13 @@
 //! Spec: `spec/17-replica-model.md`.
 
 mod operators;
+mod elections;
 
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout};
 use crate::scenario::kinds::{self, COMMITS, PROPOSALS, SERVICE, SYNC};
 use crate::scenario::{Bounds, Scenario, Start, Suspects};
 use crate::step::incarnation;
 use crate::suffix::shown_members;
-use crate::time::TIMEOUT_TICKS;
 use jute::CreateMode;
 use members::{Address, Members, Move};
 use models::service::script::Op::{self, Create, Get, MoveLeader, Reconfigure, Set, Sync};
@@ -122,16 +122,6 @@ pub(crate) const PAIR: Scenario = Scenario {
     ..BASE
 };
 
-/// The default field values for a scenario with real time.
-const TIMED: Scenario = Scenario {
-    configure: |service, _| {
-        service.min_session_timeout_ms = TIMEOUT_TICKS.into();
-        service.max_session_timeout_ms = TIMEOUT_TICKS.into();
-    },
-    is_timed: true,
-    ..BASE
-};
-
 /// All scenarios.
 pub const ALL: &[Scenario] = &[
     Scenario {
@@ -182,86 +172,14 @@ pub const ALL: &[Scenario] = &[
         faults: &[(Crash, 1), (Timeout, 1), (Reconnect, 1)],
         ..BASE
     },
-    Scenario {
-        name: "in_flight",
-        about: "a follower's client has two writes in flight through several elections",
-        workload: clients(&[without_reconnect(1, 2).sends(&[WRITE, WRITE])]),
-        unreliable: PROPOSALS,
-        only_at: Some(1),
-        suspects: Suspects::Any,
-        faults: &[(Timeout, 2)],
-        ..PAIR
-    },
-    Scenario {
-        name: "step_down",
-        about: "a leader's client has two writes in flight when the leader is isolated",
-        workload: clients(&[without_reconnect(3, 2).sends(&[WRITE, WRITE])]),
-        suspects: Suspects::LostPeer,
-        faulty: &[3],
-        faults: &[(Partition, 1), (Timeout, 3)],
-        ..BASE
-    },
-    Scenario {
-        name: "skipped",
-        about: "a snapshot skips a write whose client is still waiting",
-        configure: |service, zab| (service.snap_count, zab.retain) = (1, 0),
-        workload: clients(&[
-            without_reconnect(1, 2).sends(&[WRITE, WRITE]),
-            without_reconnect(3, 1).sends(&[WRITE]),
-        ]),
-        unreliable: COMMITS,
-        only_at: Some(1),
-        faulty: &[1],
-        faults: &[(Partition, 1)],
-        ..BASE
-    },
-    Scenario {
-        name: "moved_away",
-        about: "a snapshot skips the move of a session that has writes in flight",
-        configure: |service, zab| (service.snap_count, zab.retain) = (1, 0),
-        workload: clients(&[client(1, 2).sends(&[WRITE, WRITE])]),
-        unreliable: SERVICE,
-        moves: true,
-        faulty: &[1],
-        faults: &[(Partition, 1), (Reconnect, 1)],
-        ..BASE
-    },
-    Scenario {
-        name: "waiting",
-        about: "a client connects to a server that is waiting for a leader",
-        workload: clients(&[client(2, 1).sends(&[WATCH, WRITE])]),
-        connects_early: true,
-        faulty: &[2],
-        ticking: &[1],
-        faults: &[(Crash, 1), (Timeout, 1), (Reconnect, 1), (Tick, 2)],
-        ..PAIR
-    },
-    Scenario {
-        name: "lease",
-        about: "in real time, a session expires while its follower is isolated",
-        workload: clients(&[without_reconnect(1, 1).sends(&[READ])]),
-        faulty: &[1],
-        faults: &[(Partition, 1), (Timeout, 1)],
-        ..TIMED
-    },
-    Scenario {
-        name: "leader_lease",
-        about: "in real time, a new leader expires a session of the isolated leader",
-        workload: clients(&[without_reconnect(3, 1)]),
-        suspects: Suspects::LostPeer,
-        faulty: &[3],
-        faults: &[(Partition, 1), (Timeout, 4)],
-        ..TIMED
-    },
-    Scenario {
-        name: "closing",
-        about: "servers close their connections at an election, as ZooKeeper does",
-        configure: |service, _| service.hold_connections = false,
-        workload: clients(&[client(1, 1).sends(&[WRITE])]),
-        suspects: Suspects::Any,
-        faults: &[(Timeout, 1), (Reconnect, 1)],
-        ..PAIR
-    },
+    elections::IN_FLIGHT,
+    elections::STEP_DOWN,
+    elections::SKIPPED,
+    elections::MOVED_AWAY,
+    elections::WAITING,
+    elections::LEASE,
+    elections::LEADER_LEASE,
+    elections::CLOSING,
     Scenario {
         name: "streams",
         about: "messages of earlier forwarding streams arrive late",

@@ -116,7 +116,7 @@ pub const ALL: &[Case] = &[
         .within("streams", &[])
         .violates("writes_exactly_once"),
     case("reattach_unchecked", Mutant::ReattachUnchecked)
-        .within("skipped", &[Partition])
+        .within("skipped", &[Partition, Timeout])
         .violates("writes_exactly_once"),
     case("resent_in_reverse", Mutant::ResentInReverse)
         .within("in_flight", &[Timeout])

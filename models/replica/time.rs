@@ -2,7 +2,7 @@
 //!
 //! The servers tick in turn, so their clocks run at the same rate but out of phase. The unit of
 //! time is the interval between two of these ticks. The first client behaves like ZooKeeper's
-//! libraries: it pings after a third of its timeout without a request, and gives up after two
+//! libraries: it pings after a third of its timeout without a request, and disconnects after two
 //! thirds without a response. A partition is permanent, and the isolated server detects it within
 //! one session tick. Elections can take any time.
 //!
@@ -60,7 +60,7 @@ impl Model {
     }
 
     /// Updates the time for a step. If the step commits the expiry of the session, checks that the
-    /// server has closed the connection, and that the client would have given up even without that.
+    /// server has closed the connection, and that the client's read timeout has ended.
     pub(crate) fn pass_time(&self, world: &mut World, envelope: &Envelope, step: &Step) {
         let (servers, interval) = (self.scenario().servers, self.ping_interval());
         let (is_isolated, time) = (world.isolated.is_some(), &mut world.time);

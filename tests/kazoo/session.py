@@ -219,7 +219,8 @@ def the_leader_is_killed_and_the_client_carries_on(ensemble, client):
     client.create("/survivor", b"still mine", ephemeral=True)
     writer = Writer(ensemble.hosts, "/failover")
     leader = ensemble.leader()
-    survivor = Writer(ensemble.host(next(sid for sid in ensemble.ids if sid != leader)), "/unnoticed")
+    follower = next(sid for sid in ensemble.ids if sid != leader)
+    survivor = Writer(ensemble.host(follower), "/unnoticed")
     states = []
     survivor.client.add_listener(states.append)
     writer.wait_for_more(100)

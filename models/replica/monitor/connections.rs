@@ -93,6 +93,7 @@ impl Connections {
     fn is_overdue(&self, t: &Transition<'_>, connection: &Connection) -> bool {
         let ticks = self.held.unwrap_or(0);
         match connection.session {
+            Some(_) if !t.is_tick() => false,
             Some(_) => 3 * i32::from(ticks) > t.config().max_session_timeout_ms,
             None => ticks >= HANDSHAKE_TICKS && !t.after.service().is_serving(),
         }

@@ -2,7 +2,6 @@ import java.util.ArrayList;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import org.apache.curator.framework.CuratorFramework;
@@ -15,7 +14,6 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
 import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
 import org.apache.curator.framework.recipes.nodes.PersistentNode;
-import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryNTimes;
 import org.apache.zookeeper.CreateMode;
 
@@ -107,11 +105,6 @@ public class Recipes {
 
     static void cache(CuratorFramework client, CuratorFramework other) throws Exception {
         report("- a cache and a persistent node, before and after the leader is killed");
-        var lost = new CountDownLatch(1);
-        var back = new CountDownLatch(1);
-        client.getConnectionStateListenable().addListener((any, state) -> {
-            (state == ConnectionState.SUSPENDED ? lost : back).countDown();
-        });
         other.create().creatingParentContainersIfNeeded().forPath("/cached/0", "old".getBytes());
         client.sync().forPath("/cached");
         try (var cache = CuratorCache.build(client, "/cached");
@@ -125,8 +118,6 @@ public class Recipes {
                 other.create().orSetData().forPath("/cached/" + number % 70, Integer.toString(number).getBytes());
             }
             other.delete().forPath("/cached/0");
-            check(lost.await(LIMIT, TimeUnit.SECONDS), "the connection is not lost");
-            check(back.await(LIMIT, TimeUnit.SECONDS), "there is no new connection");
             var real = children(other, "/cached");
             eventually(() -> real.equals(children(cache, "/cached")), "the cache differs from the tree");
             other.sync().forPath("/here");

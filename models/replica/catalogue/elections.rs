@@ -1,0 +1,109 @@
+//! The scenarios in which clients keep their connections during an election.
+//!
+//! Spec: `spec/19-elections-and-clients.md`.
+
+use super::{BASE, PAIR, READ, WATCH, WRITE, clients};
+use crate::scenario::Fault::{Crash, Partition, Reconnect, Tick, Timeout};
+use crate::scenario::kinds::{COMMITS, PROPOSALS};
+use crate::scenario::{Scenario, Suspects};
+use crate::time::TIMEOUT_TICKS;
+use models::service::script::{client, without_reconnect};
+
+/// The default field values for a scenario with real time.
+const TIMED: Scenario = Scenario {
+    configure: |service, _| {
+        service.min_session_timeout_ms = TIMEOUT_TICKS.into();
+        service.max_session_timeout_ms = TIMEOUT_TICKS.into();
+    },
+    is_timed: true,
+    ..BASE
+};
+
+pub const IN_FLIGHT: Scenario = Scenario {
+    name: "in_flight",
+    about: "a follower's client has two writes in flight through several elections",
+    workload: clients(&[without_reconnect(1, 2).sends(&[WRITE, WRITE])]),
+    unreliable: PROPOSALS,
+    only_at: Some(1),
+    suspects: Suspects::Any,
+    faults: &[(Timeout, 2)],
+    ..PAIR
+};
+
+pub const STEP_DOWN: Scenario = Scenario {
+    name: "step_down",
+    about: "a leader's client has two writes in flight when the leader is isolated",
+    workload: clients(&[without_reconnect(3, 2).sends(&[WRITE, WRITE])]),
+    suspects: Suspects::LostPeer,
+    faulty: &[3],
+    faults: &[(Partition, 1), (Timeout, 3)],
+    ..BASE
+};
+
+pub const SKIPPED: Scenario = Scenario {
+    name: "skipped",
+    about: "a snapshot skips a write whose client is still waiting",
+    configure: |service, zab| (service.snap_count, zab.retain) = (1, 0),
+    workload: clients(&[
+        without_reconnect(1, 2).sends(&[WRITE, WRITE]),
+        without_reconnect(3, 1).sends(&[WRITE]),
+    ]),
+    unreliable: COMMITS,
+    only_at: Some(1),
+    suspects: Suspects::LostPeer,
+    faulty: &[1],
+    faults: &[(Partition, 1), (Timeout, 1)],
+    ..BASE
+};
+
+pub const MOVED_AWAY: Scenario = Scenario {
+    name: "moved_away",
+    about: "a snapshot skips the move of a session that has writes in flight",
+    configure: |service, zab| (service.snap_count, zab.retain) = (1, 0),
+    workload: clients(&[client(1, 1).sends(&[WRITE, WRITE])]),
+    suspects: Suspects::LostPeer,
+    moves: true,
+    faulty: &[1],
+    faults: &[(Partition, 1), (Timeout, 1), (Reconnect, 1)],
+    ..BASE
+};
+
+pub const WAITING: Scenario = Scenario {
+    name: "waiting",
+    about: "a client connects to a server that is waiting for a leader",
+    workload: clients(&[client(2, 1).sends(&[WATCH, WRITE])]),
+    connects_early: true,
+    faulty: &[2],
+    ticking: &[1],
+    faults: &[(Crash, 1), (Timeout, 1), (Reconnect, 1), (Tick, 2)],
+    ..PAIR
+};
+
+pub const LEASE: Scenario = Scenario {
+    name: "lease",
+    about: "in real time, a session expires while its follower is isolated",
+    workload: clients(&[without_reconnect(1, 1).sends(&[READ])]),
+    faulty: &[1],
+    faults: &[(Partition, 1), (Timeout, 1)],
+    ..TIMED
+};
+
+pub const LEADER_LEASE: Scenario = Scenario {
+    name: "leader_lease",
+    about: "in real time, a new leader expires a session of the isolated leader",
+    workload: clients(&[without_reconnect(3, 1)]),
+    suspects: Suspects::LostPeer,
+    faulty: &[3],
+    faults: &[(Partition, 1), (Timeout, 4)],
+    ..TIMED
+};
+
+pub const CLOSING: Scenario = Scenario {
+    name: "closing",
+    about: "servers close their connections at an election, as ZooKeeper does",
+    configure: |service, _| service.hold_connections = false,
+    workload: clients(&[client(1, 1).sends(&[WRITE])]),
+    suspects: Suspects::Any,
+    faults: &[(Timeout, 1), (Reconnect, 1)],
+    ..PAIR
+};
