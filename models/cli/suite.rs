@@ -49,7 +49,8 @@ const QUICK_REPLICA_SCENARIOS: &[&str] = &[
     "expiry",
     "in_flight",
     "lease",
-    "transfer",
+    "stopping",
+    "sync",
     "invalid",
 ];
 

@@ -208,8 +208,7 @@ impl Script {
 /// An option of the servers that differs from its default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Feature {
-    /// Connections stay open during elections and snapshots. The replica model checks this in
-    /// nearly all its scenarios.
+    /// Connections stay open during elections and snapshots.
     HeldConnections,
     /// Znodes may have a TTL.
     Ttl,
