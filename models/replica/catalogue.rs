@@ -6,8 +6,8 @@
 //!
 //! Spec: `spec/17-replica-model.md`.
 
-mod operators;
 mod elections;
+mod operators;
 
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout};
 use crate::scenario::kinds::{self, COMMITS, PROPOSALS, SERVICE, SYNC};

@@ -542,6 +542,7 @@ fn on_requests(server: &mut Server) {
     {
         if let ClientInput::Connect { request, .. } = &input
             && server.state().service().is_behind(request)
+            && !server.state().service().is_holding()
         {
             let applied = server.state().service().applied();
             port.on_client_ahead(connection, request.last_zxid_seen, applied);

@@ -14,7 +14,7 @@ use types::Zxid;
 use watches::{NO_ZXID, WatchKind};
 use znode::{Tree, TreeEvent, TreeEventKind, path};
 
-/// What a watch has missed.
+/// The effect of the skipped transactions on one watch.
 #[derive(Clone)]
 enum Missed {
     Nothing,

@@ -33,9 +33,10 @@ impl Rounds {
     /// Registers a sync of the connection `id`, and returns the round that it must wait for.
     pub(crate) fn join(&mut self, id: Id) -> u64 {
         // The round in flight may have been confirmed before this sync arrived.
-        let (waiting, ahead) = match self.current.is_empty() {
-            true => (&mut self.current, 1),
-            false => (&mut self.next, 2),
+        let (waiting, ahead) = if self.current.is_empty() {
+            (&mut self.current, 1)
+        } else {
+            (&mut self.next, 2)
         };
         if !waiting.contains(&id) {
             waiting.insert(id);
@@ -62,7 +63,7 @@ impl Service {
 
     /// If the tree has reached the read index, serves the syncs of the round and starts the next.
     pub fn complete_round(&mut self, env: &mut Env) {
-        if !self.rounds.index.is_some_and(|it| it <= self.applied) || !self.is_serving() {
+        if self.rounds.index.is_none_or(|it| it > self.applied) || !self.is_serving() {
             return;
         }
         let rounds = &mut self.rounds;

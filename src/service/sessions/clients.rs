@@ -55,7 +55,7 @@ impl Service {
                 auth_ids,
                 result,
             } => self.on_auth(env, id, xid, auth_ids, result),
-            ClientInput::Disconnected => self.forget_connection(env.config, id),
+            ClientInput::Disconnected => self.on_disconnected(env, id),
         }
     }
 
@@ -395,7 +395,7 @@ impl Service {
         self.forget_connection(env.config, id);
     }
 
-    fn forget_connection(&mut self, config: &Config, id: Id) {
+    pub(crate) fn forget_connection(&mut self, config: &Config, id: Id) {
         let Some(connection) = self.connections.remove(&id) else {
             return;
         };

@@ -40,6 +40,8 @@ pub struct Connection {
     /// If a snapshot has skipped transactions since the connection was last attached, the last
     /// transaction before them.
     pub gap: Option<Zxid>,
+    /// Whether the client has disconnected. The connection stays only until its writes are sent.
+    pub is_abandoned: bool,
 }
 
 /// Whether a connection may send writes to the leader. See [`super::reattach`].
@@ -79,6 +81,7 @@ pub struct Pending {
 
 /// The reason why a request is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::enum_variant_names, reason = "the names read as phrases")]
 pub enum Waiting {
     /// A write waits for its transaction to be applied. It may have to be sent again.
     ForTransaction(ResponseKind, Arc<Submission>),
@@ -99,6 +102,7 @@ impl Connection {
             pending: Vector::new(),
             attachment: Attachment::Attached,
             gap: None,
+            is_abandoned: false,
         };
         connection.add_auth(handshake.auth_ids);
         connection

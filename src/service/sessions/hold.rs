@@ -1,8 +1,8 @@
 //! Keeps client connections open while the server has no leader.
 //!
 //! When a serving period ends, the server *holds* its connections. Their requests wait in the usual
-//! queues, and the next serving period continues with them. [`super::reattach`] completes the writes
-//! that were in flight.
+//! queues, and the next serving period continues with them. [`super::reattach`] completes the
+//! writes that were in flight.
 //!
 //! Meanwhile, a leader elsewhere may be counting down the same sessions. A client that holds a lock
 //! must learn of that danger before its session expires, and it takes every response as a sign that

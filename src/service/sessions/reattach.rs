@@ -65,7 +65,9 @@ impl Service {
             return;
         };
         let is_needed = || connection.writes().next().is_some() || connection.gap.is_some();
-        if connection.attachment != Attachment::Detached || !is_needed() {
+        if connection.is_abandoned && connection.writes().next().is_none() {
+            return self.forget_connection(env.config, id);
+        } else if connection.attachment != Attachment::Detached || !is_needed() {
             return;
         }
         let seen = connection.gap.unwrap_or(self.applied);
@@ -103,6 +105,20 @@ impl Service {
         mutant!(env.config.hooks, writes = writes_resent());
         self.serve_queued_reads(env, id);
         self.resend(env, id, session, writes);
+        if self.connections.get(&id).is_some_and(|it| it.is_abandoned) {
+            self.forget_connection(env.config, id);
+        }
+    }
+
+    /// Forgets a closed connection, unless it must first reattach in order to send its writes. A
+    /// client may send closeSession and disconnect without waiting for the response.
+    pub(crate) fn on_disconnected(&mut self, env: &mut Env, id: Id) {
+        match self.connections.get_mut(&id) {
+            Some(it) if it.attachment != Attachment::Attached && it.writes().next().is_some() => {
+                it.is_abandoned = true;
+            }
+            Some(_) | None => self.forget_connection(env.config, id),
+        }
     }
 
     fn resend(&mut self, env: &mut Env, id: Id, session: SessionId, writes: Vec<Arc<Submission>>) {

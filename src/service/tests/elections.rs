@@ -101,6 +101,21 @@ fn writes_that_the_same_leader_still_commits_are_not_sent_again() {
 }
 
 #[test]
+fn write_takes_effect_although_its_client_disconnects_before_it_is_sent() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    lose_leader(&mut harness, 0);
+    elect(&mut harness, 2);
+    harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+    harness.at(2, |service, env| {
+        service.on_client(env, client.id, ClientInput::Disconnected);
+    });
+    harness.settle();
+    assert!(harness.service(2).tree().contains("/a"));
+    assert_eq!(harness.service(2).connections().count(), 0);
+}
+
+#[test]
 fn reads_wait_for_a_leader_and_idle_connections_cause_no_transaction() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
