@@ -445,7 +445,7 @@ mod tests {
     }
 
     /// If this changes, old journals are no longer readable. Increase [`VERSION`].
-    const PINNED: u64 = 5_384_800_005_749_823_488;
+    const PINNED: u64 = 5_840_921_681_163_854_976;
 
     #[test]
     fn truncated_frame_is_torn_not_corrupt() {

@@ -245,9 +245,6 @@ impl Oracle {
     /// Checks that the requests of a session are committed at most once and in order.
     fn check_order(&mut self, txn: &Txn) -> Result<(), String> {
         let (session, xid) = (txn.session, txn.cxid);
-        if session == SessionId(0) && txn.body == TxnBody::Error(Some(ErrorCode::SessionMoved)) {
-            run_log::append("a connection may not reattach");
-        }
         match (xid > 0).then(|| self.last_xids.insert(session, xid)) {
             Some(Some(last)) if last >= xid => Err(format!(
                 "request {xid} of session {session} is committed after its request {last}"

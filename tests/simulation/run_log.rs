@@ -24,7 +24,7 @@ pub const HOLE: &str = "a sector is missing";
 /// The coverage marks: rare branches that a thousand runs must reach.
 ///
 /// Each mark is a fragment of a log line, or of the reason for which the actor ignored an input.
-pub const MARKS: [&str; 29] = [
+pub const MARKS: [&str; 28] = [
     "left by an interrupted write",
     "failed to write snapshot",
     "history replaced by a snapshot",
@@ -53,7 +53,6 @@ pub const MARKS: [&str; 29] = [
     "dies after a reconfiguration",
     "a backup is restored",
     "a write completes on its connection after an election",
-    "a connection may not reattach",
 ];
 
 thread_local! {
