@@ -12,7 +12,7 @@ use crate::{Env, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use types::Zxid;
 use watches::{NO_ZXID, WatchKind};
-use znode::{Tree, TreeEvent, TreeEventKind, path};
+use znode::{Tree, TreeEvent, TreeEventKind, acl, path};
 
 /// The effect of the skipped transactions on one watch.
 #[derive(Clone)]
@@ -83,10 +83,15 @@ fn missed(old: &Tree, new: &Tree, seen: Zxid, path: &str, kind: WatchKind) -> Mi
     if kind.stays() || node.aversion != first_aversion {
         return Missed::Unknown;
     }
-    let (path, acl) = (path.to_owned(), node.acl.clone());
+    // The last ACL of a deleted znode is unknown. As with setWatches, every watcher gets the event.
+    let acl = if change == Deleted {
+        acl::read_unsafe()
+    } else {
+        node.acl.clone()
+    };
     Missed::Event(TreeEvent {
         kind: change,
-        path,
+        path: path.to_owned(),
         acl,
     })
 }
