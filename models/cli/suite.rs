@@ -38,7 +38,15 @@ const QUICK_EXTRAS: &[&str] = &[
 ];
 
 /// The small scenarios of the service that the quick suite omits, because it has no time left.
-const OMITTED_SERVICE_SCENARIOS: &[&str] = &["duties", "crowds", "superuser", "closings", "sizes"];
+const OMITTED_SERVICE_SCENARIOS: &[&str] = &[
+    "duties",
+    "crowds",
+    "superuser",
+    "closings",
+    "sizes",
+    "skips",
+    "holds",
+];
 
 /// The scenarios of the replica model in the quick suite. Together they reach every witness.
 const QUICK_REPLICA_SCENARIOS: &[&str] = &[

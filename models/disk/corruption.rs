@@ -16,6 +16,9 @@ const BODY_OFFSET: usize = 12;
 const FOREIGN_MARKER: &str = "1\nadler32 00320032\n";
 /// The offsets of a byte in each field of a record: its checksum, length, body and end marker.
 const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
+/// The offsets of the high bytes of a record's header. A changed bit there makes the checksum
+/// impossible, moves the end of the record beyond the file, or moves it into the body.
+const HIGH_BYTES: [usize; 3] = [3, 8, 10];
 
 /// One corruption.
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -32,6 +35,8 @@ pub enum Kind {
     Lose,
     /// Loses all files of a directory.
     LoseAll,
+    /// Loses the first log together with all snapshots.
+    LosePrefix,
     /// Truncates the file to this length.
     Truncate(usize),
     /// Changes one bit at this offset.
@@ -75,6 +80,11 @@ impl Model {
         };
         for (dir, duty) in self.dirs.iter().zip([Duty::StartAsNew, Duty::Detect]) {
             add(dir, Kind::LoseAll, duty);
+        }
+        let logs = files.list(self.log_dir());
+        let mut logs = logs.filter(|path| has_transactions(files, path));
+        if let (Some(first), Some(_)) = (logs.next(), logs.next()) {
+            add(first, Kind::LosePrefix, Duty::Detect);
         }
         let paths = self.dirs.iter().flat_map(|dir| files.list(dir));
         for path in paths.filter(|path| !file_name(path).ends_with(".tmp")) {
@@ -171,11 +181,7 @@ impl Model {
     fn log_corruptions(&self, state: &State, path: &Path, content: &[u8]) -> Vec<(Kind, Duty)> {
         let files = &state.files;
         let mut later = files.list(self.log_dir()).filter(|other| *other > path);
-        let is_last = !later.any(|other| {
-            let name = file_name(other);
-            let is_log = name.starts_with("log.") && !name.ends_with(".tmp");
-            is_log && records(&files.read(other).unwrap_or_default()) > 0
-        });
+        let is_last = !later.any(|other| has_transactions(files, other));
         // The high-water mark always covers the first record of a log.
         let cut_at = |offset| {
             if is_last && offset >= LOG_HEADER_BYTES + RECORD_BYTES {
@@ -193,6 +199,12 @@ impl Model {
             let lengths = [start, start + RECORD_BYTES / 2];
             all.extend(lengths.map(|length| (Kind::Truncate(length), cut_at(length))));
             all.extend(RECORD_FIELDS.map(|field| (Kind::Flip(start + field), Duty::Detect)));
+            // If no valid record follows, a long record and a torn tail look like one torn record.
+            let next = start + RECORD_BYTES;
+            let is_clean = next < end || content[next..].iter().all(|byte| *byte == 0);
+            if is_clean && !state.expected.lost_power {
+                all.extend(HIGH_BYTES.map(|field| (Kind::Flip(start + field), Duty::Detect)));
+            }
             // Only the digests reveal a forged record, and only one that is replayed on a snapshot.
             let entry = self.format.decode_entry(&content[start + BODY_OFFSET..]);
             let snapshot = self
@@ -244,6 +256,14 @@ impl Model {
                 content[start..][..RECORD_BYTES].copy_from_slice(&forged[LOG_HEADER_BYTES..]);
             }
             Kind::Lose => return files.set(path, None),
+            Kind::LosePrefix => {
+                let all = files.list(&self.dirs[0]);
+                let snapshots = all.filter(|path| file_name(path).starts_with("snapshot."));
+                for snapshot in Vec::from_iter(snapshots.map(Path::to_owned)) {
+                    files.set(&snapshot, None);
+                }
+                return files.set(path, None);
+            }
             Kind::LoseAll => {
                 // A power loss must not bring back a file whose removal was not flushed.
                 files.apply(&FileOp::SyncDir(path.clone()));
@@ -260,6 +280,13 @@ impl Model {
         }
         files.set(path, Some(content));
     }
+}
+
+/// Returns whether `path` is a log with at least one record.
+fn has_transactions(files: &FileSystem, path: &Path) -> bool {
+    let name = file_name(path);
+    let is_log = name.starts_with("log.") && !name.ends_with(".tmp");
+    is_log && records(&files.read(path).unwrap_or_default()) > 0
 }
 
 /// Returns the number of records at the start of a log that have their end marker.

@@ -148,6 +148,7 @@ fn describe_corruption(Corruption { path, kind, .. }: &Corruption) -> String {
         Kind::Lose => format!("{name} is lost"),
         Kind::LoseAll => format!("all files in {} are lost", path.display()),
         Kind::Truncate(length) => format!("{name} is truncated to {length} bytes"),
+        Kind::LosePrefix => format!("{name} and all snapshots are lost"),
         Kind::Flip(offset) => format!("a bit of {name} changes at offset {offset}"),
         Kind::Forge(offset) => format!("the record at offset {offset} of {name} is forged"),
         Kind::Foreign => format!("{name} is replaced by that of another server"),

@@ -567,6 +567,12 @@ pub const ALL: &[Scenario] = &[
     operators::OUTAGE,
     operators::OLD_LIST,
     operators::YIELDING,
+    operators::BYSTANDER,
+    operators::SUCCESSORS,
+    operators::NO_SUCCESSOR,
+    operators::RELINK,
+    elections::DEPOSED,
+    elections::HELD_SYNCS,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -66,7 +66,7 @@ impl Alone {
     }
 
     /// Starts a new epoch.
-    fn lead(&mut self) {
+    pub fn lead(&mut self) {
         self.set_clock();
         (self.copy.role, self.copy.epoch) = (BelievedRole::Looking, Epoch(self.copy.epoch.0 + 1));
         self.run(&|_, _| {});

@@ -527,11 +527,13 @@ impl<'a> Receiver<'a> {
         client.ghost.persistent_after_reconnect |= is_kept && client.connects > 1;
     }
 
-    /// Handles an event for a change that the server has skipped by installing a snapshot.
+    /// Handles an event for a change that the server has skipped by installing a snapshot. As with
+    /// setWatches, every client may learn that a znode is deleted.
     fn on_skipped_change(&mut self, event: &WatchEvent) {
         let is_same = |change: &&Change| {
             (change.kind, &change.path) == (event.kind, &event.path)
                 && self.watch_for(change).is_some_and(|it| !it.kind.stays())
+                && (change.kind == EventType::Deleted || self.may_see(change))
         };
         let (path, what) = (&event.path, describe_change(event.kind));
         let Some(change) = self.unreported().map(|(_, it)| it).find(is_same) else {

@@ -11,6 +11,7 @@
 use super::Model;
 use super::actions::awaits_index;
 use super::explain::name;
+use super::script::Feature;
 use super::state::{Client, Waiting, World};
 use super::successors::{ClientAction, has_unread};
 use super::transition::Input;
@@ -114,12 +115,18 @@ impl Model {
             return (Some(endless), None);
         };
         let waits = self.waiting(&state);
+        // A held connection can outlive its client, but it must not wait for the session's expiry.
+        let holds = state.scenario.feature == Some(Feature::HeldConnections);
+        let abandoned = state
+            .ids()
+            .filter(|_| holds)
+            .find_map(|id| find_abandoned(&state, id));
         self.let_expire(&mut state);
         let stays = match self.run_to_quiescence(state) {
             Some(state) => self.remains(&state),
             None => Some("the servers never become quiescent after the sessions expire".to_owned()),
         };
-        (waits, stays)
+        (waits, stays.or(abandoned))
     }
 
     /// Runs rounds until the state stops changing. Returns `None` if it keeps changing.
@@ -238,13 +245,8 @@ impl Model {
                 ));
             }
             let service = state.server(id).get().service.as_ref()?;
-            let here = |client: &&Client| client.connection.as_ref().is_some_and(|c| c.server == id);
-            let clients = || state.clients.iter().map(|client| &client.value).filter(here);
-            let (kept, there) = (service.connections().count(), clients().count());
-            if kept > there {
-                return Some(format!(
-                    "server {id} keeps {kept} connections forever, but has {there} clients"
-                ));
+            if let Some(why) = find_abandoned(state, id) {
+                return Some(why);
             }
             if service.pending_session_count() > 0 {
                 return Some(format!("server {id} keeps a pending handshake forever"));
@@ -255,12 +257,27 @@ impl Model {
                     "leader {id} tracks {tracked} sessions forever, but only {open} are open"
                 ));
             }
-            let (kept, set) = (service.watch_count(), clients().map(|c| c.watches.len()).sum());
+            let set = clients_of(state, id).map(|client| client.watches.len()).sum();
+            let kept = service.watch_count();
             (kept > set).then(|| {
                 format!("server {id} keeps {kept} watches forever, but its clients have {set}")
             })
         })
     }
+}
+
+/// Returns the clients that are connected to the server `id`.
+fn clients_of(state: &World, id: ServerId) -> impl Iterator<Item = &Client> {
+    let all = state.clients.iter().map(|client| &client.value);
+    all.filter(move |client| client.connection.as_ref().is_some_and(|c| c.server == id))
+}
+
+/// Describes the connections of the server `id` if it has more of them than clients.
+fn find_abandoned(state: &World, id: ServerId) -> Option<String> {
+    let kept = state.service(id)?.connections().count();
+    let there = clients_of(state, id).count();
+    (kept > there)
+        .then(|| format!("server {id} keeps {kept} connections forever, but has {there} clients"))
 }
 
 /// Returns the sessions of the connected clients.

@@ -190,6 +190,10 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::of("superuser", &[]).on(1),
     Bounds::of("closings", &[]).on(2),
     Bounds::of("sizes", &[]).on(1),
+    Bounds::of("skips", &[Snapshot]).on(2),
+    Bounds::of("holds", &[Election, Snapshot]).on(2),
+    Bounds::of("holds", &[Election, Reconnect]).on(2),
+    Bounds::of("holds", &[Expiration, Snapshot, Snapshot]).on(2),
 ];
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.

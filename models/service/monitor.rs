@@ -25,12 +25,12 @@ type Outputs = [(Id, Interned<ClientOutput>)];
 
 /// Returns the rules that a step breaks, as far as they depend only on the server.
 pub fn check(before: &Server, input: Input, after: &Server, outputs: &Outputs) -> Violations {
-    let id = after.id;
+    let (id, has_gap) = (after.id, before.may_have_gap());
     let (Some(before), Some(after)) = (&before.service, &after.service) else {
         return Vec::new();
     };
     let problem = match input {
-        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs),
+        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs, has_gap),
         Input::Client(message) => find_lost_local_session(before, &message.input, after, outputs),
         _ => None,
     };
@@ -51,8 +51,8 @@ fn find_stray_connection(service: &Service) -> Option<String> {
 }
 
 /// If `txn` moves or expires a session, checks that the session's connection is closed after its
-/// pending requests have failed with the right error.
-fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs) -> Option<String> {
+/// pending requests have failed with the right error. After a gap, their outcome can be unknown.
+fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs, has_gap: bool) -> Option<String> {
     let error = match txn.body {
         TxnBody::CloseSession { .. } if txn.cxid == NO_CXID => ErrorCode::SessionExpired,
         TxnBody::CreateSession { .. } | TxnBody::Error(None) if is_handshake(txn) => {
@@ -70,7 +70,7 @@ fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs) -> Option<Strin
             output => is_closed |= *output == ClientOutput::Close,
         }
     }
-    (!is_closed || failed != old.outstanding).then(|| {
+    (!is_closed || failed != old.outstanding && !has_gap).then(|| {
         let session = txn.session;
         format!("does not fail the requests of {session} with {error:?} and close their connection")
     })

@@ -4,6 +4,7 @@
 //! Spec: `spec/5-service.md`.
 
 use super::alone::{Alone, Reload, connection, handshake, new_session};
+use super::script::Op;
 use super::state::Server;
 use jute::ConnectRequest;
 use service::leader::NO_CXID;
@@ -32,7 +33,15 @@ pub fn check(server: &Server, config: &Config) -> Result<(), String> {
     let Some(alone) = Alone::new(server, config, 0) else {
         return Ok(());
     };
-    let checks: [(Check, &str); 5] = [
+    let checks: [(Check, &str); 7] = [
+        (
+            ignores_failed_handshakes,
+            "disturbs a session because another connection fails to resume it",
+        ),
+        (
+            sends_writes_after_disconnect,
+            "drops the last write of a connection that it has held",
+        ),
         (keeps_ids_apart, "gives a client the id of an open session"),
         (
             closes_after_wrong_credentials,
@@ -111,6 +120,44 @@ fn closes_after_wrong_credentials(mut alone: Alone) -> Option<bool> {
         alone.outputs[..],
         [Connected(_), Reply { .. }, Close]
     ))
+}
+
+/// A scripted client never returns to its old connection, but anyone can name its session.
+fn ignores_failed_handshakes(mut alone: Alone) -> Option<bool> {
+    let own = alone.connect(0, &new_session())?;
+    let wrong_password = ConnectRequest {
+        session: own.session,
+        ..new_session()
+    };
+    let ahead = ConnectRequest {
+        password: own.password,
+        last_zxid_seen: Zxid(u64::MAX >> 1),
+        ..wrong_password.clone()
+    };
+    Some([wrong_password, ahead].iter().all(|request| {
+        let is_rejected = alone
+            .connect(1, request)
+            .is_none_or(|it| it.timeout_ms == 0);
+        alone.run(&|service, env| service.on_client(env, connection(1), ClientInput::Disconnected));
+        alone.send(0, &Op::Set("/", -1).request(0));
+        match &alone.outputs[..] {
+            [ClientOutput::Reply { reply, .. }] => is_rejected && reply.result.is_ok(),
+            _ => false,
+        }
+    }))
+}
+
+/// A client can send closeSession and disconnect before its connection has reattached.
+fn sends_writes_after_disconnect(mut alone: Alone) -> Option<bool> {
+    alone.config.hold_connections = true;
+    let session = alone.connect(0, &new_session())?.session;
+    alone.lead();
+    alone.run(&|service, env| {
+        let (xid, request) = (1, Op::Close.request(0));
+        service.on_client(env, connection(0), ClientInput::Request { xid, request });
+        service.on_client(env, connection(0), ClientInput::Disconnected);
+    });
+    Some(!alone.service.tree().sessions().contains_key(&session))
 }
 
 /// ZooKeeper's data has no secret, and can have an ephemeral whose session has ended.

@@ -18,7 +18,7 @@ use search::intern::Interned;
 use service::leader::NO_CXID;
 use service::{ClientInput, ClientOutput, PeerMsg};
 use types::{Epoch, ServerId, Zxid};
-use znode::TxnBody;
+use znode::{SessionId, TxnBody};
 
 /// A step that changes only one client.
 #[derive(Clone, Copy)]
@@ -527,8 +527,12 @@ fn may_close(world: &World, id: ServerId, input: Input, index: usize) -> bool {
         Input::Peer(envelope) => is_valid_rejection(world, envelope),
         // Only handshakes and expirations have negative cxids.
         Input::Committed(entry) => {
-            entry.txn.session == client.session
-                && (is_closing() || entry.txn.cxid < 0 && !is_local())
+            let is_own = entry.txn.session == client.session;
+            // The rejection of a reattachment names no session.
+            let is_rejection = entry.txn.session == SessionId::default()
+                && matches!(entry.txn.body, TxnBody::Error(Some(_)));
+            is_own && (is_closing() || entry.txn.cxid < 0 && !is_local())
+                || (is_own || is_rejection) && server.may_have_gap()
         }
         Input::SessionTimeout(_) | Input::LocalSessionTimeout(_) | Input::SessionTick => is_local(),
         Input::Leads(_)

@@ -186,6 +186,12 @@ impl Server {
             retransmit_timer: false,
         }
     }
+
+    /// Returns whether a snapshot may have hidden the outcome of a held connection's writes.
+    pub(super) fn may_have_gap(&self) -> bool {
+        self.settings.feature == Some(Feature::HeldConnections)
+            && self.copy.history.snapshot().zxid > Zxid::ZERO
+    }
 }
 
 fn take(server: &mut Server, env: &mut Env, input: Input) {

@@ -2,11 +2,12 @@
 //!
 //! Spec: `spec/19-elections-and-clients.md`.
 
-use super::{BASE, PAIR, READ, WATCH, WRITE, clients};
+use super::{BASE, PAIR, READ, WATCH, WITH_OBSERVER, WRITE, clients};
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Tick, Timeout};
-use crate::scenario::kinds::{COMMITS, PROPOSALS};
+use crate::scenario::kinds::{COMMITS, PROPOSALS, SERVICE};
 use crate::scenario::{Scenario, Suspects};
 use crate::time::TIMEOUT_TICKS;
+use models::service::script::Op::Sync;
 use models::service::script::{client, without_reconnect};
 
 /// The default field values for a scenario with real time.
@@ -106,4 +107,33 @@ pub const CLOSING: Scenario = Scenario {
     suspects: Suspects::Any,
     faults: &[(Timeout, 1), (Reconnect, 1)],
     ..PAIR
+};
+
+pub const DEPOSED: Scenario = Scenario {
+    name: "deposed",
+    about: "a leader is replaced between two syncs, and confirmations of the first arrive late",
+    workload: clients(&[
+        without_reconnect(3, 1).sends(&[Sync("/a"), Sync("/a")]),
+        without_reconnect(2, 1).sends(&[WRITE]),
+    ]),
+    unreliable: SERVICE,
+    only_at: Some(3),
+    faulty: &[3],
+    faults: &[(Partition, 1), (Timeout, 2)],
+    ..BASE
+};
+
+pub const HELD_SYNCS: Scenario = Scenario {
+    name: "held_syncs",
+    about: "the syncs of an observer's client share rounds, and continue across an election",
+    members: |_| Some(WITH_OBSERVER),
+    workload: clients(&[
+        without_reconnect(1, 2).sends(&[Sync("/a"), Sync("/a")]),
+        without_reconnect(3, 1).sends(&[WRITE]),
+    ]),
+    unreliable: SERVICE | COMMITS,
+    only_at: Some(1),
+    suspects: Suspects::Any,
+    faults: &[(Timeout, 1)],
+    ..BASE
 };

@@ -7,11 +7,13 @@ use super::{
     ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE,
     WITH_OBSERVER, WRITE, change, clients, move_server_1, move_to, operator,
 };
-use crate::scenario::Fault::{Crash, Reconnect, Tick, Timeout};
+use crate::scenario::Fault::{Crash, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
 use crate::scenario::{Scenario, Suspects};
-use models::service::script::Op::{Reconfigure, Watch};
+use models::service::script::Op::{MoveLeader, Reconfigure, Watch};
 use models::service::script::{MembershipChange, WatchKind, without_reconnect};
+use service::Input;
+use types::ServerId;
 use znode::CONFIG;
 
 /// Returns a request that replaces the whole list.
@@ -204,5 +206,49 @@ pub const YIELDING: Scenario = Scenario {
     unreliable: ACKS,
     suspects: Suspects::Any,
     faults: &[(Timeout, 1)],
+    ..BASE
+};
+
+pub const BYSTANDER: Scenario = Scenario {
+    name: "bystander",
+    about: "another session writes while a reconfiguration waits for an absent voter",
+    workload: clients(&[
+        operator(3, 1).sends(&[ADD_4]),
+        without_reconnect(3, 1).sends(&[WRITE, WRITE]),
+    ]),
+    ticking: &[3],
+    faults: &[(Tick, 2)],
+    ..BASE
+};
+
+pub const SUCCESSORS: Scenario = Scenario {
+    name: "successors",
+    about: "the requested successor has crashed, or a reconfiguration is in progress",
+    workload: clients(&[operator(3, 2).sends(&[move_to(1), REMOVE_1, MoveLeader(None)])]),
+    suspects: Suspects::LostPeer,
+    faulty: &[1],
+    faults: &[(Crash, 1), (Timeout, 1)],
+    ..BASE
+};
+
+pub const NO_SUCCESSOR: Scenario = Scenario {
+    name: "no_successor",
+    about: "an operator moves the leadership away from the only remaining voter",
+    configure: |service, _| service.standalone = false,
+    workload: clients(&[operator(2, 1).sends(&[REMOVE_1, MoveLeader(None), move_to(1)])]),
+    ..PAIR
+};
+
+pub const RELINK: Scenario = Scenario {
+    name: "relink",
+    about: "a leader's link to a voter that must yield is restored during the transfer",
+    workload: clients(&[operator(2, 1).sends(&[move_to(1), move_to(2)])]),
+    reports: || {
+        let links = |ids: &[u8]| Input::Links(ids.iter().copied().map(ServerId).collect());
+        vec![links(&[2]), links(&[2, 3])]
+    },
+    unreliable: ACKS,
+    only_at: Some(1),
+    faults: &[(Report, 2)],
     ..BASE
 };

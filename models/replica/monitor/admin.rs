@@ -49,6 +49,7 @@ struct Context<'a> {
 impl Admin {
     pub fn check(&mut self, t: &Transition<'_>, connections: &Connections) -> Verdict {
         self.receive(t, connections);
+        let delays_others = self.probe.is_some() && delays_idle_session(t, connections);
         let mut must_yield = match (t.input, self.announced) {
             (Input::Links(links), Some((_, others))) => {
                 let known = t.before.zab().links().unwrap_or_default();
@@ -85,6 +86,11 @@ impl Admin {
         }
         self.own.retain(|(session, _), _| connections.has(*session));
         verdict?;
+        ensure!(
+            RECONFIG,
+            !delays_others,
+            "server {id} delays the write of another session behind a reconfiguration"
+        );
         ensure!(
             RECONFIG,
             waited < MAX_DELAY_TICKS || zab.next_zxid().is_none(),
@@ -285,6 +291,18 @@ impl Admin {
             Ok(next)
         })
     }
+}
+
+/// Returns whether the input is a write of a session without other requests, and the leader could
+/// propose it but does not.
+fn delays_idle_session(t: &Transition<'_>, connections: &Connections) -> bool {
+    let Some((from, _, Request::SetData { .. })) = connections.request(t) else {
+        return false;
+    };
+    let mut all = t.before.service().connections();
+    all.any(|it| it.session == from.session && it.outstanding == 0)
+        && t.after.zab().next_zxid().is_some()
+        && t.proposals().next().is_none()
 }
 
 /// Returns the member list that `request` asks for, or ZooKeeper's error for it.

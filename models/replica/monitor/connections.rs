@@ -262,6 +262,12 @@ fn check_handshake(
             response.is_empty(),
             "server {id} has just lost its leader, but would not hold a handshake"
         );
+        send(ClientInput::Disconnected);
+        ensure!(
+            CONNECTIONS,
+            copy.is_some_and(|it| it.service() == service),
+            "server {id} would keep a held handshake after its client has disconnected"
+        );
         return Ok(());
     }
     ensure!(

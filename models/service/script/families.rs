@@ -343,16 +343,15 @@ fn watches_on(path: &'static str) -> [Op; 6] {
     ]
 }
 
-/// Tests each watch with each sequence of changes by a privileged client. The ping shows whether
-/// an event is missing.
-pub fn watchers() -> Vec<Scenario> {
+/// Returns sequences of changes to watched znodes and their ACLs.
+fn changes() -> Vec<Vec<Op>> {
     let (hide, show) = (|path| Permit(path, Restricted), |path| Permit(path, Public));
     let (set, add, delete) = (
         Set("/a/b", -1),
         Create("/a/n", PERSISTENT),
         Delete("/a/b", -1),
     );
-    let changes = [
+    vec![
         vec![set, set],
         vec![add],
         vec![delete],
@@ -373,13 +372,24 @@ pub fn watchers() -> Vec<Scenario> {
             show("/a/b"),
             remove_all("/a/b", 2),
         ],
-    ];
+    ]
+}
+
+/// Tests each watch with each sequence of changes by a privileged client.
+pub fn watchers() -> Vec<Scenario> {
+    watching(&changes(), &[])
+}
+
+/// Combines each of `changes` with each watch, including those in `more`. The ping shows whether an
+/// event is missing.
+fn watching(changes: &[Vec<Op>], more: &[Op]) -> Vec<Scenario> {
     let mut watches = product!(path in PATHS, watch in watches_on(path) => watch);
     // A failed read sets no watch, which the family `reads` tests.
     watches.retain(|watch| ![Get("/a/n", true), Children("/a/n", true)].contains(watch));
     watches.push(Watch("/", Recursive));
+    watches.extend(more);
     let ping = other(Request::Ping);
-    product!(watch in watches, change in &changes => {
+    product!(watch in watches, change in changes => {
         of([sending(client(2, 1), &[watch, ping]), sending(privileged(1, 1), change)])
     })
 }

@@ -70,3 +70,22 @@ pub enum Sessions {
     /// Local sessions that become global when they create an ephemeral.
     Upgraded,
 }
+
+/// An option of the servers that differs from its default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Feature {
+    /// Connections stay open during elections and snapshots.
+    HeldConnections,
+    /// Znodes may have a TTL.
+    Ttl,
+    /// Hard quotas are enforced.
+    Quotas,
+    /// Each read waits for a sync.
+    QuorumReads,
+    /// The runtime builds the response to each read that had to wait.
+    LongReads,
+    /// An origin forwards two writes at a time, and retransmits one.
+    FewForwards,
+    /// The limits in bytes let an origin forward and retransmit one write at a time.
+    SmallForwards,
+}

@@ -10,7 +10,7 @@ mod families;
 mod kinds;
 
 pub(super) use kinds::privileged_id;
-pub use kinds::{Access, ExpiringKind, Sessions, WatchKind};
+pub use kinds::{Access, ExpiringKind, Feature, Sessions, WatchKind};
 
 use families::edges;
 use jute::{CreateMode, Reconfiguration, Request};
@@ -203,25 +203,6 @@ impl Script {
     pub(super) fn authenticates_before(&self, number: u8) -> bool {
         self.ops[..usize::from(number)].contains(&Op::Authenticate)
     }
-}
-
-/// An option of the servers that differs from its default.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Feature {
-    /// Connections stay open during elections and snapshots.
-    HeldConnections,
-    /// Znodes may have a TTL.
-    Ttl,
-    /// Hard quotas are enforced.
-    Quotas,
-    /// Each read waits for a sync.
-    QuorumReads,
-    /// The runtime builds the response to each read that had to wait.
-    LongReads,
-    /// An origin forwards two writes at a time, and retransmits one.
-    FewForwards,
-    /// The limits in bytes let an origin forward and retransmit one write at a time.
-    SmallForwards,
 }
 
 /// The model of session ticks.
@@ -653,6 +634,18 @@ pub const ALL: &[Scenario] = &[
         "writes and listings beyond the limits on their sizes",
         2,
         edges::sizes,
+    ),
+    family(
+        "skips",
+        "each kind of watch, with changes that a snapshot skips",
+        2,
+        edges::skips,
+    ),
+    family(
+        "holds",
+        "requests of each kind of session on a held connection",
+        1,
+        edges::holds,
     ),
 ];
 

@@ -1,17 +1,17 @@
-//! The families that leave the common paths: several timeouts, the superuser, closed sessions and
-//! large requests.
+//! The families that leave the common paths: several timeouts, the superuser, closed sessions,
+//! large requests and held connections.
 //!
 //! Spec: `spec/5-service.md`.
 
 use super::super::Access::{Public, Restricted};
-use super::super::Op::{self, Children, Close, Create, Delete, Get, Permit, Set};
+use super::super::Op::{self, Children, Close, Create, Delete, Exists, Get, Permit, Set, Sync};
 use super::super::{
     EPHEMERAL, Feature, PERSISTENT, SEQUENTIAL, Scenario, Script, Sessions, Ticks, client,
     without_reconnect,
 };
 use super::{
-    SESSIONS, multi, of, other, reads_of, remove_all, requests, sending, set_data, watches_on,
-    writes_to,
+    SESSIONS, changes, multi, of, other, reads_of, remove_all, requests, sending, set_data,
+    watches_on, watching, writes_to,
 };
 use jute::Request;
 
@@ -87,4 +87,45 @@ pub fn sizes() -> Vec<Scenario> {
         ..pair(&list, &[])
     }));
     all
+}
+
+/// Tests each watch of a held connection with changes that a snapshot skips. The further changes
+/// undo each other, or are far from the watched znode, so a comparison of trees can overlook them.
+pub fn skips() -> Vec<Scenario> {
+    let (add, delete) = (|path| Create(path, PERSISTENT), |path| Delete(path, -1));
+    let (hide, show) = (Permit("/a/b", Restricted), Permit("/a/b", Public));
+    let branch = multi(&[add("/a/b/n"), add("/a/b/n/n")]);
+    let mut changes = changes();
+    changes.extend([
+        vec![multi(&[remove_all("/a", 2), add("/a"), add("/a/b")])],
+        vec![multi(&[add("/a/b/n"), delete("/a/b/n")])],
+        vec![multi(&[add("/a/n"), add("/a/n/n"), remove_all("/a/n", 2)])],
+        vec![branch, Set("/a/b/n/n", -1)],
+        vec![hide, Set("/a/b", -1), show],
+        vec![hide, show, delete("/a/b")],
+    ]);
+    let all = watching(&changes, &[Exists("/a/n/n", true)]).into_iter();
+    all.map(held).collect()
+}
+
+/// Tests the requests of a held connection with each kind of session. They are in flight when the
+/// hold begins, or arrive during it.
+pub fn holds() -> Vec<Scenario> {
+    let (set, ephemeral) = (Set("/a", -1), Create("/a/n", EPHEMERAL));
+    let pairs = [
+        [set, Get("/a", true)],
+        [set, ephemeral],
+        [ephemeral, Close],
+        [Sync("/a"), set],
+    ];
+    product!(sessions in SESSIONS, ops in pairs => {
+        held(Scenario { sessions, ..of([sending(client(2, 2), &ops)]) })
+    })
+}
+
+fn held(scenario: Scenario) -> Scenario {
+    Scenario {
+        feature: Some(Feature::HeldConnections),
+        ..scenario
+    }
 }
