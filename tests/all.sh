@@ -20,6 +20,7 @@ export PATH="$PATH:$PWD/target/tools/bin"
 parts=(
     "tests: cargo test --locked"
     "models: check --all"
+    "coverage: cargo run --locked --manifest-path tests/coverage/Cargo.toml"
     "bugs: check bugs"
     "mutants: check mutants"
     "liveness: check live"
