@@ -114,6 +114,10 @@ impl Model {
         if let Some((server, id)) = status.connection.filter(|_| status.is_open) {
             if status.sent < script.ops.len() && status.waiting < script.window.into() {
                 all.push(Action::Client(client, server, Request::Next));
+                let choices = (0..scenario.choices.len()).filter(|_| status.sent == 0);
+                all.extend(
+                    choices.map(|it| Action::Client(client, server, Request::Choice(it as u8))),
+                );
             }
             // A server without a leader can hold a ping, and the client then waits for it.
             let is_held = |state: &State| {

@@ -97,6 +97,7 @@ const BASE: Scenario = Scenario {
     members: |_| Some(THREE),
     configure: |_, _| {},
     workload: script::EMPTY,
+    choices: &[],
     start: Start::Serving,
     unreliable: 0,
     only_at: None,
@@ -571,6 +572,8 @@ pub const ALL: &[Scenario] = &[
     operators::SUCCESSORS,
     operators::NO_SUCCESSOR,
     operators::RELINK,
+    operators::ASSIGN,
+    operators::ASSIGN_SOLE,
     elections::DEPOSED,
     elections::HELD_SYNCS,
 ];

@@ -37,6 +37,7 @@ impl fmt::Debug for Action {
                 let verb = match request {
                     Request::Connect => "connects to",
                     Request::Next => "sends its next request to",
+                    Request::Choice(_) => "sends a reconfiguration to",
                     Request::Ping => "pings",
                 };
                 write!(f, "client {} {verb} server {server}", client + 1)
@@ -212,6 +213,9 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
                 let ops = scenario.workload.clients[client].ops;
                 let label = match (request, ops[..world.status(client).sent].last()) {
                     (Request::Next, Some(op)) => short(&describe_op(op)),
+                    (Request::Choice(index), _) => {
+                        short(&describe_op(&scenario.choices[usize::from(index)]))
+                    }
                     (Request::Ping, _) => "ping".to_owned(),
                     _ => "connect".to_owned(),
                 };

@@ -44,6 +44,8 @@ pub enum Request {
     Connect,
     /// The next operation of the client's script.
     Next,
+    /// The scenario's choice with this index, instead of the next operation.
+    Choice(u8),
     /// A ping.
     Ping,
 }
@@ -118,13 +120,26 @@ impl Model {
         request: Request,
     ) -> &'static Sent {
         let (cache, workload) = (&self.observers, &self.scenario().workload);
-        let what = [client as u32, server.0.into(), request as u32];
+        let code = match request {
+            Request::Connect => 0,
+            Request::Next => 1,
+            Request::Ping => 2,
+            Request::Choice(index) => 3 + u32::from(index),
+        };
+        let what = [client as u32, server.0.into(), code];
         let numbers = [observer.number()].into_iter().chain(what);
         cache.requests.get(key(numbers), || {
             let mut clients = observer.clients.get().clone();
             let mut inputs = match request {
                 Request::Connect => clients.connect(workload, client, server),
                 Request::Next => vec![clients.send(workload, client, last_zxid(&observer.log))],
+                Request::Choice(index) => {
+                    let mut input = clients.send(workload, client, last_zxid(&observer.log));
+                    if let ClientInput::Request { request, .. } = &mut input {
+                        *request = self.scenario().choices[usize::from(index)].request(0);
+                    }
+                    vec![input]
+                }
                 Request::Ping => {
                     let (xid, request) = (PING_XID, jute::Request::Ping);
                     vec![ClientInput::Request { xid, request }]

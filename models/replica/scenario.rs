@@ -31,6 +31,9 @@ pub struct Scenario {
     pub(crate) configure: fn(&mut service::Config, &mut zab::Config),
     /// The clients and the initial znodes. A privileged client is the superuser.
     pub(crate) workload: script::Scenario,
+    /// The reconfigurations that a client can send instead of its first operation, which must also
+    /// be a reconfiguration. The search tries each one.
+    pub(crate) choices: &'static [script::Op],
     pub(crate) start: Start,
     /// The kinds of messages that are unreliable, as a union of the constants in [`kinds`]. All
     /// other messages are timely.

@@ -10,7 +10,7 @@ use super::{
 use crate::scenario::Fault::{Crash, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
 use crate::scenario::{Scenario, Suspects};
-use models::service::script::Op::{MoveLeader, Reconfigure, Watch};
+use models::service::script::Op::{self, MoveLeader, Reconfigure, Watch};
 use models::service::script::{MembershipChange, WatchKind, without_reconnect};
 use service::Input;
 use types::ServerId;
@@ -150,6 +150,15 @@ pub const GROUPS: Scenario = Scenario {
         three_with!("group.1=1,group.2=2:3,weight.1=0"),
         REMOVE_1,
     ])]),
+    choices: &[
+        three_with!("nonsense"),
+        three_with!("color=red"),
+        three_with!("version=100000002"),
+        three_with!("weight.1=2"),
+        three_with!("group.1=1:1:2:3"),
+        three_with!("group.1=x:2:3"),
+        three_with!("group.1=1:2:3,weight.1=0,weight.2=0,weight.3=0"),
+    ],
     ..BASE
 };
 
@@ -251,4 +260,56 @@ pub const RELINK: Scenario = Scenario {
     only_at: Some(1),
     faults: &[(Report, 2)],
     ..BASE
+};
+
+/// Returns the requests for every assignment of voter, observer or absent to servers 1 and 2, with
+/// this line for server 3. Each is sent as an incremental change, as a complete list, and as an
+/// edited copy of a committed list, which still has its version line.
+macro_rules! assignments {
+    ($three:literal) => {
+        [
+            assignments!("server.1=a:1:2;9,", $three),
+            assignments!("server.1=a:1:2:observer;9,", $three),
+            assignments!("", $three),
+        ]
+    };
+    ($one:literal, $three:literal) => {
+        [
+            assignments!(@forms concat!($one, "server.2=b:1:2;9,", $three)),
+            assignments!(@forms concat!($one, "server.2=b:1:2:observer;9,", $three)),
+            assignments!(@forms concat!($one, $three)),
+        ]
+    };
+    (@forms $lines:expr) => {
+        [
+            Reconfigure(&change(concat!("replace all by ", $lines), $lines, "1,2,3")),
+            Reconfigure(&list(concat!("set ", $lines), concat!($lines, ","))),
+            Reconfigure(&list(
+                concat!("set a copy with ", $lines),
+                concat!($lines, ",version=0000000100000002"),
+            )),
+        ]
+    };
+}
+
+/// The requests for all 27 assignments, indexed by the roles of servers 3, 1 and 2.
+const BY_ROLE: &[[[[Op; 3]; 3]; 3]; 3] = &[
+    assignments!("server.3=c:1:2;9"),
+    assignments!("server.3=c:1:2:observer;9"),
+    assignments!(""),
+];
+
+pub const ASSIGN: Scenario = Scenario {
+    name: "assign",
+    about: "an operator requests any combination of roles, in any form",
+    workload: clients(&[operator(3, 1).sends(&[REMOVE_1])]),
+    choices: BY_ROLE.as_flattened().as_flattened().as_flattened(),
+    ..BASE
+};
+
+pub const ASSIGN_SOLE: Scenario = Scenario {
+    name: "assign_sole",
+    about: "an operator requests any combination of roles, and a single voter is allowed",
+    configure: |service, _| service.standalone = false,
+    ..ASSIGN
 };

@@ -173,6 +173,7 @@ impl Admin {
         Transaction { zxid, txn }: &Transaction,
         must_yield: &mut ServerSet,
     ) -> Verdict {
+        members::check_version(t.id, *zxid, &txn.body)?;
         let key = (txn.session, txn.cxid);
         let Some((request, is_superuser)) = self.requests.get(&key).or(self.own.get(&key)).cloned()
         else {

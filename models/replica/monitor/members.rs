@@ -164,6 +164,22 @@ impl List {
     }
 }
 
+/// If `body` proposes a list, checks that its only version is `zxid`. This also applies to a list
+/// that no operator has requested.
+pub fn check_version(id: ServerId, zxid: Zxid, body: &TxnBody) -> Verdict {
+    let TxnBody::Reconfigure { data } = body else {
+        return Ok(());
+    };
+    let text = String::from_utf8_lossy(data);
+    let found = Vec::from_iter(items(&text).filter_map(|line| line.strip_prefix("version=")));
+    ensure!(
+        RECONFIG,
+        found == [format!("{:016x}", zxid.0)],
+        "server {id} proposes a list with the versions {found:?} in {zxid}"
+    );
+    Ok(())
+}
+
 fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', '\n'])
         .map(str::trim)
