@@ -42,7 +42,9 @@ fn suspicion_of_one_server_does_not_take_a_link_down() {
 
 #[test]
 fn short_outage_of_the_whole_network_raises_no_suspicion() {
-    for millis in (100..400).step_by(35) {
+    // Server 3 is silent for 50 ms longer. A silence of more than 400 ms can span ten ticks, so the
+    // ordinary timeout would apply.
+    for millis in (100..350).step_by(35) {
         let mut net = Net::empty().connect();
         net.drops = |_, _| true;
         net.run(millis);
