@@ -83,9 +83,9 @@ fn run(mut alone: Alone, plan: Plan) -> Result<(), String> {
             deleted.push(path.to_owned());
         }
         if let (Plan::Limit(limit), count @ 1..) = (plan, deleted.len() - before) {
-            let is_early = swept_ms
-                .replace(now_ms)
-                .is_some_and(|ms| now_ms - ms < CHECK_MS);
+            let is_early = swept_ms.is_some_and(|ms| now_ms - ms < CHECK_MS);
+            // A new leader deletes overdue znodes at its first tick, in addition to its sweeps.
+            swept_ms = (tick > 1).then_some(now_ms);
             if is_early || count > limit as usize {
                 return Err(format!("exceeds the rate of deletions at {now_ms} ms"));
             }
