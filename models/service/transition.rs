@@ -280,7 +280,14 @@ fn take(server: &mut Server, env: &mut Env, input: Input) {
 
 /// Starts a service at the time `now_ms`. The service measures time from its first clock reading.
 fn start(tree: Tree, applied: Zxid, now_ms: u32) -> Service {
-    let mut service = Service::new(tree, applied);
+    // Recovery starts the timers of container and TTL znodes. It also records the recovered zxid,
+    // which would distinguish otherwise equal states, so the model omits it for other trees.
+    let mut service = if tree.containers_and_ttl_znodes().next().is_some() {
+        let (zxid, state) = (applied, tree);
+        Service::recover(&History::from_snapshot(Snapshot { zxid, state }))
+    } else {
+        Service::new(tree, applied)
+    };
     service.on_clock(time(now_ms));
     service
 }
