@@ -5,6 +5,9 @@ use search::engine::Limits;
 use search::memory;
 use std::time::Duration;
 
+/// The CPU time after which a search reports that a step does not return.
+const MAX_CALL_TIME: Duration = Duration::from_secs(60);
+
 /// The limits of an exhaustive search.
 #[derive(Args, Clone, Copy)]
 pub struct SearchLimits {
@@ -46,6 +49,7 @@ impl SearchLimits {
     pub fn get(&self) -> Limits {
         Limits {
             max_states: self.max_states,
+            max_call_time: Some(MAX_CALL_TIME),
             max_memory: match self.max_memory {
                 Some(megabytes) => Some((megabytes as u64) << 20),
                 None => memory::limit(),

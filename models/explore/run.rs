@@ -5,9 +5,10 @@ use super::coverage::Coverage;
 use super::progress::{self, ProgressTracker};
 use super::trace::TraceReport;
 use search::engine::{self, Discovery, Limits, Outcome, Progress};
+use search::watchdog::Watchdog;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The result of searching one model within one set of bounds.
 pub struct Run {
@@ -64,7 +65,8 @@ impl Run {
 }
 
 /// Searches a model and reports progress under `title`. Calls `visit` with each state and its
-/// depth. SIGINT and SIGTERM stop the search early.
+/// depth. SIGINT and SIGTERM stop the search early. If a step exceeds
+/// [`Limits::max_call_time`], the process prints an error and exits with code 1.
 pub fn explore<M: Checked>(
     title: &str,
     model: &M,
@@ -75,12 +77,36 @@ pub fn explore<M: Checked>(
     stop_on_interrupt(&progress);
     let started = Instant::now();
     let mut tracker = ProgressTracker::new(title);
+    let mut exit_if_stuck = watch(title, &progress, limits.max_call_time);
     let outcome = progress::report_while(
         || engine::search_and_visit(model, limits, &progress, visit),
-        || tracker.status(&progress, started.elapsed()),
+        || {
+            exit_if_stuck();
+            tracker.status(&progress, started.elapsed())
+        },
     );
     progress::add_finished_states(outcome.distinct);
     outcome
+}
+
+/// Returns a function that ends the process if a call into the model has used `limit` of CPU time.
+/// A thread cannot be stopped from outside, so the search cannot return a result.
+fn watch(title: &str, progress: &Progress, limit: Option<Duration>) -> impl FnMut() + Send {
+    let mut watchdog = limit.map(Watchdog::new);
+    move || {
+        if let (Some(watchdog), Some(limit)) = (&mut watchdog, limit)
+            && watchdog.is_stuck(&progress.activity)
+        {
+            console::errln!(
+                "\ncheck: {title}: a step at depth {} has not returned after {} s of CPU time, so \
+                 a handler probably loops forever. To find it, repeat the search in a debugger and \
+                 interrupt it.",
+                progress.depth.load(Relaxed),
+                limit.as_secs()
+            );
+            std::process::exit(1);
+        }
+    }
 }
 
 /// Runs `work` while showing the text from `line`: continuously on a terminal, otherwise every ten

@@ -22,6 +22,7 @@ mod tests;
 
 use super::collisions;
 use super::visited::{NO_PARENT, Visited};
+use super::watchdog::Activity;
 use super::workers::{Failure, WorkerGroup};
 pub use checkpoint::{CheckpointConfig, CheckpointInfo};
 use distributed::DistributedSearch;
@@ -47,6 +48,9 @@ pub struct Limits {
     pub max_states: Option<usize>,
     /// The time after which the search stops.
     pub max_time: Option<Duration>,
+    /// The CPU time after which a call into the model counts as endless. The engine cannot end
+    /// such a call, so its caller must enforce this with a [`Watchdog`](crate::watchdog::Watchdog).
+    pub max_call_time: Option<Duration>,
     /// The resident memory in bytes at which the search stops.
     pub max_memory: Option<u64>,
     /// The number of states that are expanded before their successors are recorded. The successors
@@ -73,6 +77,7 @@ impl Limits {
             stop_at_first: true,
             max_states: None,
             max_time: None,
+            max_call_time: None,
             max_memory: None,
             batch_size: 1 << 13,
             workers: None,
@@ -102,6 +107,8 @@ pub struct Progress {
     pub depth: AtomicUsize,
     /// The number of states that wait to be expanded.
     pub queue: AtomicUsize,
+    /// The calls into the model, which show whether it still makes progress.
+    pub activity: Activity,
     /// Set this flag to stop the search early.
     pub stop: AtomicBool,
 }

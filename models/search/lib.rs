@@ -13,4 +13,5 @@ pub mod memory;
 pub mod row;
 pub mod schedule;
 pub mod visited;
+pub mod watchdog;
 pub mod workers;

@@ -90,7 +90,8 @@ impl<'a> Search<'a> {
 
     /// Returns the initial states and marks them as visited.
     pub fn first_level(&mut self) -> Level {
-        let mut states = self.space.initial_states();
+        let activity = &self.progress.activity;
+        let mut states = activity.call(|| self.space.initial_states());
         let hashes = self.space.hashes(Piece::Whole(&*states, 0..states.len()));
         self.progress.generated.fetch_add(hashes.len(), Relaxed);
         let mut visited = self.visited.split(1).next().expect("one partition");
@@ -195,7 +196,8 @@ impl<'a> Search<'a> {
         let work = shares.into_iter().zip(&mut expansions);
         run_parallel(threads, work, |(piece, expansion)| {
             expansion.keys.resize_with(task.groups(), Vec::new);
-            self.space.expand(piece, task, expansion);
+            let activity = &self.progress.activity;
+            activity.call(|| self.space.expand(piece, task, expansion));
         });
         expansions
     }
