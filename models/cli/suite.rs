@@ -31,6 +31,7 @@ const QUICK_EXTRAS: &[&str] = &[
     "alone (3,2,0,0) wipes 1",
     "health (3,1,0,0) link failures 1",
     "unbounded 3 servers; in flight: 2",
+    "service renewals (2,0,0,1,0)",
     "disk purging (2,1,1) corruption all",
     "disk zookeeper (2,1,2)",
     "paxos proposers 2, acceptors 3, crashes 1",
@@ -46,6 +47,7 @@ const OMITTED_SERVICE_SCENARIOS: &[&str] = &[
     "sizes",
     "skips",
     "holds",
+    "detours",
 ];
 
 /// The scenarios of the replica model in the quick suite. Together they reach every witness.

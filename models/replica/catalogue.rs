@@ -576,6 +576,9 @@ pub const ALL: &[Scenario] = &[
     operators::ASSIGN_SOLE,
     elections::DEPOSED,
     elections::HELD_SYNCS,
+    elections::TWO_HOLDS,
+    elections::LEADER_HOLDS,
+    elections::READ_ONLY_AGAIN,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -221,9 +221,8 @@ impl<'a> Receiver<'a> {
             self.client.connection = None;
             return;
         }
-        let (shortest, longest) = self.scenario.settings().timeouts_ms;
-        let requested = self.script().timeouts_ms[usize::from(self.client.connects > 1)];
-        let (granted, correct) = (response.timeout_ms, requested.clamp(shortest, longest));
+        let granted = response.timeout_ms;
+        let correct = self.scenario.timeout_ms(self.number, self.client.connects);
         if granted == 0 || self.scenario.ticks.is_some() && granted != correct {
             let how = format!("gets a session timeout of {granted} ms instead of {correct} ms");
             self.violate("handshakes_checked", how);

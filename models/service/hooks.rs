@@ -4,10 +4,11 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
+use super::script::TICKED_TIMEOUTS_MS;
 use jute::Request;
 use service::hooks::{Condition, Hooks, watches_mut};
-use service::leader::LeaderState;
-use service::requests::classify::{Disposition, Read, Submission};
+use service::leader::{LeaderState, NO_CXID};
+use service::requests::classify::{Disposition, Read, Submission, Write};
 use service::requests::forward::Forward;
 use service::watches::{WatchKind, Watches};
 use service::{Env, PeerMsg, Service};
@@ -114,6 +115,8 @@ pub enum Mutant {
     PasswordIgnored,
     /// Session ids lack the bit that distinguishes them from the owners of TTL znodes.
     SessionIdLooksLikeTtl,
+    /// A local session that is upgraded gets the shortest timeout.
+    UpgradeLosesTimeout,
     /// The leader lets a connection reattach although it has missed transactions of its session.
     ReattachUnchecked,
     /// A connection that has reattached sends its writes in reverse order.
@@ -191,6 +194,13 @@ impl Hooks for Mutant {
                 *stream = service.stream().unwrap_or(*stream);
             }
             (Self::RepeatedTouchExtends, PeerMsg::Touch { ticks_ago, .. }) => *ticks_ago = 0,
+            (Self::UpgradeLosesTimeout, PeerMsg::Forward(forward)) => {
+                for write in forward.writes.iter_mut().filter(|it| it.cxid == NO_CXID) {
+                    if let Write::CreateSession { timeout_ms } = &mut Arc::make_mut(write).write {
+                        *timeout_ms = TICKED_TIMEOUTS_MS.0;
+                    }
+                }
+            }
             _ => {}
         }
         message

@@ -194,6 +194,8 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::of("holds", &[Election, Snapshot]).on(2),
     Bounds::of("holds", &[Election, Reconnect]).on(2),
     Bounds::of("holds", &[Expiration, Snapshot, Snapshot]).on(2),
+    Bounds::of("detours", &[Snapshot]).on(2),
+    Bounds::of("detours", &[Election]).on(2),
 ];
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.

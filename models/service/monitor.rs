@@ -9,12 +9,12 @@ use super::client::{Violations, number_of};
 use super::explain::name;
 use super::oracle::Transaction;
 use super::script::Op;
-use super::state::{LocalStep, Server, World};
+use super::state::{Envelope, LocalStep, Server, World};
 use super::transition::Input;
 use super::{Model, SWEEP_MS, startup, sweeps};
 use search::intern::Interned;
 use service::leader::NO_CXID;
-use service::{ClientInput, ClientOutput, Service};
+use service::{ClientInput, ClientOutput, PeerMsg, Service};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 use types::ServerId;
@@ -25,17 +25,50 @@ type Outputs = [(Id, Interned<ClientOutput>)];
 
 /// Returns the rules that a step breaks, as far as they depend only on the server.
 pub fn check(before: &Server, input: Input, after: &Server, outputs: &Outputs) -> Violations {
-    let (id, has_gap) = (after.id, before.may_have_gap());
+    let (id, gaps) = (after.id, &before.gaps);
     let (Some(before), Some(after)) = (&before.service, &after.service) else {
         return Vec::new();
     };
     let problem = match input {
-        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs, has_gap),
+        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs, gaps),
         Input::Client(message) => find_lost_local_session(before, &message.input, after, outputs),
         _ => None,
     };
     let problem = problem.or_else(|| find_stray_connection(after));
     Vec::from_iter(problem.map(|what| ("connection_stays_open", format!("server {id} {what}"))))
+}
+
+/// Returns the connections that have a gap after a step, which has led to `server`.
+///
+/// A snapshot opens a gap for each connection. The gap is over at the latest when the server passes
+/// on a request of that connection, because only a connection that has reattached may send one.
+pub fn gaps_after(
+    server: &Server,
+    input: Input,
+    sent: &[Interned<Envelope>],
+    proposed: &[Interned<Transaction>],
+) -> Vec<Id> {
+    let is_snapshot = matches!(input, Input::InstallsSnapshot(_));
+    let forwards = |id: Id| {
+        sent.iter().any(|envelope| match &envelope.message {
+            PeerMsg::Forward(it) => it
+                .writes
+                .iter()
+                .any(|it| it.connection == id && it.cxid > 0),
+            _ => false,
+        })
+    };
+    // A proposal for a forwarded write can belong to another connection of the same session.
+    let proposes = |session: Option<SessionId>| {
+        let mut txns = proposed.iter().map(|entry| &entry.txn);
+        !matches!(input, Input::Peer(_))
+            && txns.any(|it| Some(it.session) == session && it.cxid > 0)
+    };
+    let has_gap =
+        |id: Id, session| server.gaps.contains(&id) && !forwards(id) && !proposes(session);
+    let connections = server.service.iter().flat_map(Service::connections);
+    let with_gap = connections.filter(|it| is_snapshot || has_gap(it.id, it.session));
+    with_gap.map(|it| it.id).collect()
 }
 
 /// Checks that each open connection has a session of its own.
@@ -52,7 +85,7 @@ fn find_stray_connection(service: &Service) -> Option<String> {
 
 /// If `txn` moves or expires a session, checks that the session's connection is closed after its
 /// pending requests have failed with the right error. After a gap, their outcome can be unknown.
-fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs, has_gap: bool) -> Option<String> {
+fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs, gaps: &[Id]) -> Option<String> {
     let error = match txn.body {
         TxnBody::CloseSession { .. } if txn.cxid == NO_CXID => ErrorCode::SessionExpired,
         TxnBody::CreateSession { .. } | TxnBody::Error(None) if is_handshake(txn) => {
@@ -70,7 +103,7 @@ fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs, has_gap: bool) 
             output => is_closed |= *output == ClientOutput::Close,
         }
     }
-    (!is_closed || failed != old.outstanding && !has_gap).then(|| {
+    (!is_closed || failed != old.outstanding && !gaps.contains(&old.id)).then(|| {
         let session = txn.session;
         format!("does not fail the requests of {session} with {error:?} and close their connection")
     })

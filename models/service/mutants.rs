@@ -199,6 +199,10 @@ pub const ALL: &[Case] = &[
         .within("handshakes", &[])
         .on(2)
         .violates("handshakes_checked"),
+    Named("upgrade_loses_timeout", UpgradeLosesTimeout)
+        .within("renewals", &[])
+        .on(2)
+        .violates("handshakes_checked"),
 ];
 
 /// Returns the name and the case of every mutant.

@@ -89,6 +89,9 @@ pub struct Server {
     pub incarnation: u64,
     /// Whether the retransmission timer for forwarded writes is set.
     pub retransmit_timer: bool,
+    /// The connections for which a snapshot may have hidden the outcome of a write. Only the
+    /// invariants read it.
+    pub gaps: Vec<Id>,
 }
 
 /// A datagram between the services of two servers.

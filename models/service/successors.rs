@@ -10,7 +10,8 @@ use super::oracle::{Log, Transaction};
 use super::record::{deletion, expiry, slot};
 use super::script::Op;
 use super::state::{
-    Client, ClientStep, Envelope, Ghost, Late, Message, SharedClient, SharedRecord, World,
+    Client, ClientStep, Connection, Envelope, Ghost, Late, Message, SharedClient, SharedRecord,
+    World,
 };
 use super::transition::{FIRST_INCARNATION, Input};
 use super::{Action, Model, SWEEP_MS};
@@ -531,8 +532,9 @@ fn may_close(world: &World, id: ServerId, input: Input, index: usize) -> bool {
             // The rejection of a reattachment names no session.
             let is_rejection = entry.txn.session == SessionId::default()
                 && matches!(entry.txn.body, TxnBody::Error(Some(_)));
+            let has_gap = |own: &Connection| server.gaps.contains(&own.id);
             is_own && (is_closing() || entry.txn.cxid < 0 && !is_local())
-                || (is_own || is_rejection) && server.may_have_gap()
+                || (is_own || is_rejection) && client.connection.as_ref().is_some_and(has_gap)
         }
         Input::SessionTimeout(_) | Input::LocalSessionTimeout(_) | Input::SessionTick => is_local(),
         Input::Leads(_)

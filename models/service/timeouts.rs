@@ -111,9 +111,21 @@ impl Model {
         clock.turn = (clock.turn + 1) % world.servers.len();
         clock.timers.retain_mut(|timer| {
             let session = world.clients[timer.client].session;
-            let Some((timeout, delay)) = limits(&before, timer, session) else {
+            let Some((stored_ms, delay)) = limits(&before, timer, session) else {
                 return false; // The session had already ended.
             };
+            // The client relies on the timeout of its last handshake, whatever happened since.
+            let connects = world.clients[timer.client].connects;
+            let granted_ms = world.scenario.timeout_ms(timer.client, connects);
+            if stored_ms != granted_ms {
+                let client = name(timer.client);
+                let how = format!(
+                    "{client} was granted a timeout of {granted_ms} ms, but its session has \
+                     {stored_ms} ms"
+                );
+                self.violate(world, "handshakes_checked", how);
+            }
+            let timeout = ticks(granted_ms);
             timer.idle += i32::from(timer.server == server);
             // The repetition of a lost Touch arrives one tick later.
             let margin = i32::from(world.scenario.ticks == Some(Ticks::Lossy));
@@ -139,23 +151,23 @@ impl Model {
     }
 }
 
-/// For an open session, returns its timeout in ticks and the number of further ticks within which
-/// it must expire.
+/// For an open session, returns its stored timeout in milliseconds, and the number of ticks after
+/// the timeout within which it must expire.
 fn limits(world: &World, timer: &Timer, session: SessionId) -> Option<(i32, i32)> {
     // The first tick can occur immediately after a request.
     if let Some(host) = world.host(session) {
         return Some((
-            ticks(world.service(host)?.local_sessions().timeout_ms(session)?),
+            world.service(host)?.local_sessions().timeout_ms(session)?,
             1,
         ));
     }
     let leader = world.log.leader?;
-    let timeout = ticks(*world.service(leader)?.tree().sessions().get(&session)?);
+    let timeout_ms = *world.service(leader)?.tree().sessions().get(&session)?;
     // The leader adds a tick. A Touch is sent at the next tick and can take one more. This also
     // applies to the last Touch from a server that the client has left.
     let has_moved = world.clients[timer.client].connects > 1;
     Some((
-        timeout,
+        timeout_ms,
         2 + 2 * i32::from(timer.server != leader) + 2 * i32::from(has_moved),
     ))
 }

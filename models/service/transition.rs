@@ -163,6 +163,7 @@ impl Model {
             let entries = server.copy.history.after(known);
             proposed.extend(entries.map(|entry| self.entries.intern(entry.clone())));
         }
+        server.gaps = super::monitor::gaps_after(&server, input, &sent, &proposed);
         LocalStep {
             violations: super::monitor::check(&before, input, &server, &to_clients),
             after: self.servers.share(server),
@@ -184,13 +185,8 @@ impl Server {
             service: Some(start(Tree::default(), Zxid::ZERO, 0)),
             incarnation: FIRST_INCARNATION,
             retransmit_timer: false,
+            gaps: Vec::new(),
         }
-    }
-
-    /// Returns whether a snapshot may have hidden the outcome of a held connection's writes.
-    pub(super) fn may_have_gap(&self) -> bool {
-        self.settings.feature == Some(Feature::HeldConnections)
-            && self.copy.history.snapshot().zxid > Zxid::ZERO
     }
 }
 

@@ -80,6 +80,46 @@ pub const WAITING: Scenario = Scenario {
     ..PAIR
 };
 
+pub const TWO_HOLDS: Scenario = Scenario {
+    name: "two_holds",
+    about: "a follower holds two connections twice, with ticks during and between the holds",
+    configure: |service, _| {
+        // A connection outlasts one tick of a hold, but not two.
+        (
+            service.min_session_timeout_ms,
+            service.max_session_timeout_ms,
+        ) = (5, 5);
+    },
+    workload: clients(&[
+        without_reconnect(1, 1).sends(&[WRITE]),
+        without_reconnect(1, 1),
+    ]),
+    suspects: Suspects::Any,
+    ticking: &[1],
+    faults: &[(Timeout, 2), (Tick, 3)],
+    ..PAIR
+};
+
+pub const LEADER_HOLDS: Scenario = Scenario {
+    name: "leader_holds",
+    about: "a leader holds two connections twice, with ticks during and between the holds",
+    workload: clients(&[
+        without_reconnect(2, 1).sends(&[WRITE]),
+        without_reconnect(2, 1),
+    ]),
+    ticking: &[2],
+    ..TWO_HOLDS
+};
+
+pub const READ_ONLY_AGAIN: Scenario = Scenario {
+    name: "read_only_again",
+    about: "a server loses its leader twice, and can enter read-only mode each time",
+    configure: |service, _| service.read_only_mode = true,
+    workload: clients(&[without_reconnect(1, 1)]),
+    faults: &[(Timeout, 2), (Tick, 8)],
+    ..TWO_HOLDS
+};
+
 pub const LEASE: Scenario = Scenario {
     name: "lease",
     about: "in real time, a session expires while its follower is isolated",

@@ -9,7 +9,7 @@ use jute::{ConnectRequest, Request};
 use models::service::script::Op;
 use service::replica::State;
 use service::sessions::secret::Secret;
-use service::{ClientInput, ClientOutput, Input, reconfig};
+use service::{ClientInput, ClientOutput, Input, PeerMsg, reconfig};
 use stateright::actor::Id;
 use std::net::Ipv4Addr;
 use types::Zxid;
@@ -43,7 +43,7 @@ pub struct Connection {
     /// The session, once the handshake is complete.
     pub session: Option<SessionId>,
     pub is_superuser: bool,
-    /// Whether a snapshot has skipped transactions while the connection was open.
+    /// Whether a snapshot has skipped transactions since the connection last forwarded a request.
     has_gap: bool,
 }
 
@@ -107,7 +107,8 @@ impl Connections {
         let is_read = self.request(t).is_some_and(|(.., it)| *it != Request::Ping);
         let mut lost = None;
         for connection in &mut self.open {
-            connection.has_gap |= t.skips_transactions();
+            connection.has_gap =
+                connection.has_gap && !forwards_request(t, connection.id) || t.skips_transactions();
         }
         if let Input::Client(id, ClientInput::Connect { auth_ids, .. }) = t.input {
             self.open.push(Connection {
@@ -177,8 +178,19 @@ impl Connections {
     }
 }
 
+/// Returns whether the server forwards a request of a connection, which has therefore reattached.
+fn forwards_request(t: &Transition<'_>, id: Id) -> bool {
+    t.sent().any(|(_, message)| match message {
+        PeerMsg::Forward(it) => it
+            .writes
+            .iter()
+            .any(|it| it.connection == id && it.cxid > 0),
+        _ => false,
+    })
+}
+
 /// Returns the session of a connection that is closed although nothing has happened to the session.
-/// After a snapshot, the monitor cannot know that.
+/// During a gap, the monitor cannot know that.
 fn needless_close(t: &Transition<'_>, connection: &Connection) -> Option<SessionId> {
     let session = connection.session.filter(|_| !connection.has_gap)?;
     let [before, after] = [t.before, t.after].map(State::service);

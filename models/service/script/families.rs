@@ -488,14 +488,16 @@ pub fn timeouts() -> Vec<Scenario> {
     all
 }
 
-/// Tests a session that is resumed with the same timeout, a longer one and a shorter one.
+/// Tests a session that is resumed with the same timeout, a longer one and a shorter one. An
+/// upgrade can come before or after the resumption.
 pub fn renewals() -> Vec<Scenario> {
     product!(
         timeouts_ms in [[5, 5], [1, 99], [8, 5]],
         server in [1, 2],
-        sessions in [Sessions::Global, Sessions::Local]
+        sessions in SESSIONS
         => {
-            let script = Script { timeouts_ms, ..client(server, 1) };
+            let upgrade = (sessions == Sessions::Upgraded).then_some(Create("/a/n", EPHEMERAL));
+            let script = sending(Script { timeouts_ms, ..client(server, 1) }, upgrade.as_slice());
             Scenario { sessions, ticks: Some(Ticks::Reliable), ..of([script]) }
         }
     )

@@ -22,6 +22,10 @@ use znode::acl;
 /// The duration of a session tick. The shortest timeout is not a multiple of it.
 pub(super) const TICK_MS: i32 = 2;
 
+/// The shortest and the longest session timeout in a scenario with ticks. With three ticks, a
+/// session outlasts a lost Touch only if the Touch is repeated.
+pub(super) const TICKED_TIMEOUTS_MS: (i32, i32) = (5, 8);
+
 /// Converts a session timeout to the number of ticks that covers it.
 pub(super) fn ticks(timeout_ms: i32) -> i32 {
     (timeout_ms + TICK_MS - 1) / TICK_MS
@@ -272,13 +276,18 @@ impl Scenario {
             .or_insert_with(|| generate().leak())
     }
 
+    /// Returns the session timeout that a client must get when it has connected `connects` times.
+    pub(super) fn timeout_ms(&self, client: usize, connects: u8) -> i32 {
+        let (shortest, longest) = self.settings().timeouts_ms;
+        self.clients[client].timeouts_ms[usize::from(connects > 1)].clamp(shortest, longest)
+    }
+
     pub(super) fn settings(&self) -> Settings {
         Settings {
             sessions: self.sessions,
             feature: self.feature,
             zab_proposes: self.zab_proposes,
-            // With three ticks, a session outlasts a lost Touch only if the Touch is repeated.
-            timeouts_ms: self.ticks.map_or((1, 1), |_| (5, 8)),
+            timeouts_ms: self.ticks.map_or((1, 1), |_| TICKED_TIMEOUTS_MS),
         }
     }
 }
@@ -646,6 +655,12 @@ pub const ALL: &[Scenario] = &[
         "requests of each kind of session on a held connection",
         1,
         edges::holds,
+    ),
+    family(
+        "detours",
+        "two held connections of one server, with requests before and after the hold",
+        2,
+        edges::detours,
     ),
 ];
 

@@ -123,6 +123,16 @@ pub fn holds() -> Vec<Scenario> {
     })
 }
 
+/// Tests that a hold leaves no trace on either of two connections. The first client waits for each
+/// response, so the hold can come before, during or between its requests.
+pub fn detours() -> Vec<Scenario> {
+    let (set, ephemeral) = (Set("/a", -1), Create("/a/n", EPHEMERAL));
+    product!(sessions in SESSIONS, ops in [[ephemeral, set], [Get("/a", true), set]] => {
+        let scripts = [&ops[..], &[set]].map(|ops| sending(without_reconnect(2, 1), ops));
+        held(Scenario { sessions, ..of(scripts) })
+    })
+}
+
 fn held(scenario: Scenario) -> Scenario {
     Scenario {
         feature: Some(Feature::HeldConnections),
