@@ -9,6 +9,8 @@
 mod addresses;
 #[path = "server/client.rs"]
 mod client;
+#[path = "server/containers.rs"]
+mod containers;
 #[path = "server/deploy.rs"]
 mod deploy;
 #[path = "server/diagnostics.rs"]

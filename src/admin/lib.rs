@@ -6,13 +6,17 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+mod backup;
+mod connections;
 mod pages;
 mod rates;
 mod status_page;
 mod template;
 
+use backup::{AnyResponse, Backups, Requester};
 use config::{HttpAddress, Monitoring};
-use http_body_util::Full;
+use connections::{Connections, Lease};
+use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
@@ -29,13 +33,8 @@ use std::time::Duration;
 use tls::ReloadingAcceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-/// The maximum number of concurrent connections per port. Further connections are closed.
-const MAX_CONNECTIONS: usize = 32;
-/// The maximum lifetime of a connection, which serves a single request.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for reading the request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -48,6 +47,8 @@ type Response = hyper::Response<Full<Bytes>>;
 struct Site {
     port: Arc<ClientPort>,
     pages: Pages,
+    /// The backup endpoint, which only the AdminServer has.
+    backups: Option<Backups>,
     /// The TLS acceptor, if TLS is configured.
     tls: Option<Arc<ReloadingAcceptor>>,
 }
@@ -62,7 +63,13 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
                 let (address, protocol) = (admin.address.clone(), admin.protocol());
                 let pages = Pages::Admin(admin, StatusPage::start(&port));
                 let port = Arc::clone(&port);
-                let site = Site { port, pages, tls };
+                let backups = Some(Backups::new(port.config().clone()));
+                let site = Site {
+                    port,
+                    pages,
+                    backups,
+                    tls,
+                };
                 site.start("AdminServer", protocol, &address).await;
             }
             Err(error) => {
@@ -72,7 +79,12 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
     }
     if let Some(metrics) = monitoring.metrics {
         let (address, pages, tls) = (metrics.address.clone(), Pages::Metrics(metrics), None);
-        let site = Site { port, pages, tls };
+        let site = Site {
+            port,
+            pages,
+            backups: None,
+            tls,
+        };
         site.start("Prometheus", "HTTP", &address).await;
     }
 }
@@ -100,7 +112,7 @@ impl Site {
     }
 
     async fn accept(self: Rc<Self>, listener: TcpListener) {
-        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let mut connections = Connections::default();
         loop {
             let stream = match listener.accept().await {
                 Ok((stream, _)) => stream,
@@ -110,38 +122,45 @@ impl Site {
                     continue;
                 }
             };
-            let (site, permits) = (Rc::clone(&self), Arc::clone(&permits));
-            tokio::task::spawn_local(async move {
-                if let Ok(_permit) = permits.try_acquire() {
-                    // A timeout affects only this client, so it is not logged.
-                    let _ = timeout(CONNECTION_TIMEOUT, site.serve_connection(stream)).await;
-                }
-            });
+            let site = Rc::clone(&self);
+            let serve = |lease| async move { site.serve_connection(stream, &lease).await };
+            connections.add(serve).await;
         }
     }
 
     /// Serves one connection, with TLS if it is configured.
-    async fn serve_connection(&self, stream: TcpStream) {
+    async fn serve_connection(&self, stream: TcpStream, lease: &Lease) {
+        let Ok(address) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
+            return;
+        };
+        let requester = |uses_tls| Requester { address, uses_tls };
         let Some(acceptor) = &self.tls else {
-            return self.serve(stream).await;
+            return self.serve(stream, requester(false), lease).await;
         };
         let mut first = [0];
         match stream.peek(&mut first).await {
             Ok(1) if first == [HANDSHAKE] => match acceptor.tls().accept(stream).await {
-                Ok(stream) => self.serve(stream).await,
+                Ok(stream) => self.serve(stream, requester(true), lease).await,
                 Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
             },
             Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
                 self.port.on_plaintext_admin();
-                self.serve(stream).await;
+                self.serve(stream, requester(false), lease).await;
             }
             _ => {}
         }
     }
 
     /// Serves a single HTTP request on an established stream.
-    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let service = service_fn(async |request| Ok::<_, Infallible>(self.respond(request).await));
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        requester: Requester,
+        lease: &Lease,
+    ) {
+        let service = service_fn(async |request| {
+            Ok::<_, Infallible>(self.route(request, requester, lease).await)
+        });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
@@ -149,6 +168,23 @@ impl Site {
             .serve_connection(TokioIo::new(stream), service);
         if let Err(error) = connection.await {
             tracing::debug!(%error, "HTTP connection failed");
+        }
+    }
+
+    async fn route(
+        &self,
+        request: Request<Incoming>,
+        requester: Requester,
+        lease: &Lease,
+    ) -> AnyResponse {
+        lease.on_request();
+        match &self.backups {
+            Some(backups)
+                if request.method() == Method::GET && request.uri().path() == backup::PATH =>
+            {
+                backups.get(request.headers(), requester, lease).await
+            }
+            _ => self.respond(request).await.map(Either::Left),
         }
     }
 

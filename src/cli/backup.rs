@@ -1,19 +1,26 @@
 //! `keepright backup` and `keepright restore`.
 
-use crate::data_dir::{Directory, parse_zxid};
+use crate::data_dir::parse_zxid;
+use crate::tls_options::TlsOptions;
+use crate::{auth_file, download};
 use anyhow::{anyhow, bail};
 use console::{errln, outln};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, BufWriter, IsTerminal};
 use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use storage::Layout;
-use storage::backup::{self, RestorePoint};
+use storage::backup::{self, RestorePoint, ZxidRange};
 use types::{Epoch, Zxid};
 
 pub const BACKUP_HELP: &str = "\
 A backup does not block a running server. The file is a tar archive of files in ZooKeeper's formats.
 Protect it: it contains all client data and the secret from which session passwords are derived.
+
+A download is unpacked and checked in a temporary directory next to the file. For standard output,
+that directory is in $TMPDIR.
 
 Exit codes:
   0  the backup is complete and durable
@@ -22,7 +29,8 @@ Exit codes:
 Examples:
   keepright backup /var/lib/keepright /backup/$(date +%F).tar.gz
   keepright backup /var/lib/zookeeper --log-dir /var/log/zookeeper copy.tar.gz
-  keepright backup /var/lib/keepright - > piped.tar.gz";
+  keepright backup /var/lib/keepright - > piped.tar.gz
+  keepright backup http://one.example.org:8080 remote.tar.gz --auth super.txt";
 
 pub const RESTORE_HELP: &str = "\
 Stop all servers of the ensemble and move their data away. Then restore the same file with the same
@@ -41,10 +49,22 @@ Examples:
 
 #[derive(clap::Args)]
 pub struct BackupOptions {
-    #[command(flatten)]
-    directory: Directory,
+    /// The dataDir of a keepright or ZooKeeper server, or the URL of a keepright AdminServer.
+    source: PathBuf,
     /// The backup file to create, or - for standard output.
     file: PathBuf,
+    /// The dataLogDir, if the transaction log is in a separate directory.
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
+    /// With a URL: a file with the superuser's credentials, such as `digest super:secret`. Use -
+    /// for standard input.
+    #[arg(long, value_name = "FILE")]
+    auth: Option<PathBuf>,
+    /// With a URL: the time limit of the download.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
+    timeout: u32,
+    #[command(flatten)]
+    tls: TlsOptions,
 }
 
 #[derive(clap::Args)]
@@ -67,22 +87,60 @@ pub struct RestoreOptions {
 }
 
 pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
-    let (layout, file) = (options.directory.layout()?, &options.file);
+    let file = &options.file;
+    let mut stream = None;
     if file == Path::new("-") || file == Path::new("/dev/stdout") {
         if io::stdout().is_terminal() {
             bail!("a backup is binary data: redirect standard output to a file or a pipe");
         }
         // Rust's standard output is buffered by lines, which does not suit binary data.
         let out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let range = backup::backup_to_stream(&layout, &mut BufWriter::new(out))?;
-        let (Zxid(first), Zxid(last)) = (range.first, range.last);
-        errln!("the backup covers every state from zxid {first:#x} to {last:#x}");
-        return Ok(());
+        stream = Some(BufWriter::new(out));
     }
-    let range = backup::backup(&layout, file)?;
+    let is_url = |text: &&str| text.starts_with("http://") || text.starts_with("https://");
+    let range = match options.source.to_str().filter(is_url) {
+        Some(url) => download(url, options, stream.as_mut())?,
+        None => {
+            let layout = Layout::existing(&options.source, options.log_dir.as_deref())?;
+            match &mut stream {
+                Some(out) => backup::backup_to_stream(&layout, out)?,
+                None => backup::backup(&layout, file)?,
+            }
+        }
+    };
     let (file, Zxid(first), Zxid(last)) = (file.display(), range.first, range.last);
-    outln!("{file} covers every state from zxid {first:#x} to {last:#x}");
+    match stream {
+        Some(_) => errln!("the backup covers every state from zxid {first:#x} to {last:#x}"),
+        None => outln!("{file} covers every state from zxid {first:#x} to {last:#x}"),
+    }
     Ok(())
+}
+
+/// Downloads and checks a backup, and then writes it to `stream` or to the file.
+fn download(
+    url: &str,
+    options: &BackupOptions,
+    stream: Option<&mut BufWriter<File>>,
+) -> anyhow::Result<ZxidRange> {
+    // The disk that receives the file is more likely to have space than /tmp.
+    let parent = match stream {
+        Some(_) => std::env::temp_dir(),
+        None => std::path::absolute(&options.file)?.with_file_name(""),
+    };
+    let mut scratch = tempfile::Builder::new();
+    let scratch = scratch.permissions(Permissions::from_mode(0o700));
+    let scratch = scratch.prefix(".keepright").tempdir_in(parent);
+    let scratch =
+        scratch.map_err(|error| anyhow!("cannot create a temporary directory: {error}"))?;
+    let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
+    let timeout = Duration::from_secs(options.timeout.into());
+    let mut archive = download::request(url, auth, &options.tls, timeout)?;
+    let received = backup::receive(&mut archive, Path::new(url), scratch.path())?;
+    match stream {
+        Some(out) => received.write(out)?,
+        None => received.save(&options.file)?,
+    }
+    Ok(received.range)
 }
 
 pub fn restore(options: &RestoreOptions) -> anyhow::Result<()> {

@@ -1,16 +1,20 @@
 //! The `keepright` program: the server, a local test cluster, and the tools for operators.
 
+mod auth_file;
 mod backup;
 mod bench;
 mod cluster;
 mod config_check;
 mod data_dir;
 mod docs;
+mod download;
 mod force_new_cluster;
 mod keygen;
 mod log;
 mod move_leader;
+mod ready;
 mod serve;
+mod set_members;
 mod shell;
 mod status;
 mod tls_options;
@@ -47,7 +51,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one server from a ZooKeeper configuration file.
+    /// Run one server. Without options, it is standalone and accepts clients at 127.0.0.1:2181.
     #[command(after_help = serve::HELP)]
     Server(serve::Options),
     /// Run a test ensemble on this machine, with one process per server.
@@ -57,6 +61,9 @@ enum Command {
     /// Show the role, address, version, epoch, lag and latency of each server.
     #[command(after_help = status::HELP)]
     Status(status::Options),
+    /// Check whether one server is ready for clients.
+    #[command(after_help = ready::HELP)]
+    Ready(ready::Options),
     /// Read and write znodes with the commands of zkCli.sh: ls, get, set, create and others.
     #[command(after_help = shell::HELP, override_usage = shell::USAGE)]
     Shell(shell::Options),
@@ -66,6 +73,9 @@ enum Command {
     /// Transfer leadership to another server, for example before maintenance.
     #[command(after_help = move_leader::HELP)]
     MoveLeader(move_leader::Options),
+    /// Add and remove servers, so that the ensemble has the given members.
+    #[command(after_help = set_members::HELP)]
+    SetMembers(set_members::Options),
     /// Inspect a configuration file.
     #[command(subcommand)]
     Config(config_check::Command),
@@ -88,7 +98,7 @@ enum Command {
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
-    /// Copy a server's data to one file. The server may be running.
+    /// Copy a server's data to one file, from its directory or over the network.
     #[command(after_help = backup::BACKUP_HELP)]
     Backup(backup::BackupOptions),
     /// Create a data directory from a backup, optionally at an earlier transaction.
@@ -120,13 +130,12 @@ fn main() -> ExitCode {
         let code = if error.use_stderr() { EXIT_USAGE } else { 0 };
         std::process::exit(code.into())
     });
-    // The tools log only warnings, so that log lines do not obscure their output.
-    let log_filter = match &arguments.command {
-        Command::Server(options) => log::init(options.log, log::SERVER_LEVEL),
-        Command::Cluster(_) => log::init(log::Format::Text, log::SERVER_LEVEL),
-        _ => log::init(log::Format::Text, "warn"),
+    let log = match &arguments.command {
+        Command::Server(options) => log::for_server(options.log),
+        Command::Cluster(_) => log::for_server(log::Format::Text),
+        _ => log::for_tool(),
     };
-    run(&arguments.command, &log_filter).unwrap_or_else(|error| {
+    run(&arguments.command, &log.filter).unwrap_or_else(|error| {
         // Each message already contains its cause, so the chain of sources is not printed.
         match arguments.command {
             Command::Server(_) | Command::Cluster(_) => tracing::error!("{error}"),
@@ -157,6 +166,8 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Cluster(options) => runtime()?.block_on(cluster::run(options))?,
         Command::Shell(options) => shell::run(options)?,
         Command::MoveLeader(options) => move_leader::run(options)?,
+        Command::Ready(options) => ready::run(options)?,
+        Command::SetMembers(options) => set_members::run(options)?,
         Command::ResetData(directory) => data_dir::reset_data(directory)?,
         Command::ForceNewCluster(options) => force_new_cluster::run(options)?,
         Command::Keygen { file } => keygen::run(file.as_deref())?,

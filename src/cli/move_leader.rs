@@ -1,14 +1,14 @@
 //! `keepright move-leader`: transfers leadership to another server.
 
+use crate::auth_file;
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
 use client::status::{self, QueryOptions};
 use client::{ConnectString, RequestError, Session};
 use console::outln;
 use jute::Request;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use std::{fs, io};
 use types::ServerId;
 use znode::ErrorCode;
 
@@ -49,7 +49,7 @@ pub struct Options {
 
 /// Requests the transfer, waits for the new leader, and prints the outcome.
 pub fn run(options: &Options) -> Result<()> {
-    let auth = options.auth.as_deref().map(read_auth).transpose()?;
+    let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
     let connector = options.tls.connector()?;
     let query = QueryOptions {
         timeout: Duration::from_secs(3),
@@ -126,23 +126,6 @@ pub fn run(options: &Options) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Reads the file of `--auth` and returns the authentication request.
-fn read_auth(file: &Path) -> Result<Request> {
-    let text = match file.to_str() {
-        Some("-") => io::read_to_string(io::stdin()),
-        _ => fs::read_to_string(file),
-    };
-    let name = file.display();
-    let text = text.map_err(|error| anyhow!("cannot read {name}: {error}"))?;
-    let Some((scheme, auth)) = text.trim().split_once(' ') else {
-        bail!("{name} must contain a scheme and credentials, such as `digest super:secret`");
-    };
-    Ok(Request::Auth {
-        scheme: scheme.to_owned(),
-        auth: auth.trim().as_bytes().to_vec().into(),
-    })
 }
 
 /// Explains why the transfer to the server `target` failed.

@@ -1,7 +1,7 @@
 //! `keepright server`: loads the configuration and runs one server.
 
 use crate::log;
-use config::{Config, ConfigFile};
+use config::{Config, ConfigFile, Environment};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io;
@@ -9,6 +9,9 @@ use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
 pub const HELP: &str = "\
+Without --config, the server keeps its data in ./keepright-data. You can change this and any other
+key with -D, or with the environment variables of the official ZooKeeper container image.
+
 Signals:
   SIGTERM, SIGINT  stop the server cleanly
   SIGHUP           reload logLevel from the configuration file
@@ -19,13 +22,14 @@ Keys and certificates are reloaded automatically when their files change.
 Environment:
   RUST_LOG       the log level, unless the configuration sets logLevel
   NOTIFY_SOCKET  where to send readiness and watchdog notifications; systemd sets it
-  OTEL_*         export traces with OpenTelemetry";
+  OTEL_*         export traces with OpenTelemetry
+  ZOO_*          without --config: ZOO_MY_ID, ZOO_SERVERS, ZOO_DATA_DIR, ZOO_CFG_EXTRA and others";
 
 #[derive(clap::Args)]
 pub struct Options {
     /// The configuration file (zoo.cfg).
     #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    config: Option<PathBuf>,
     /// Record every input of the replication protocol in a new file in this directory, for
     /// `check replay`. Use a separate directory for each server.
     #[arg(long, value_name = "DIR")]
@@ -50,7 +54,11 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
             let _ = kill(Pid::this(), Signal::SIGTERM);
         });
     }
-    let load = || Config::load_with(&options.config, &options.define);
+    let environment = Environment::of_process();
+    let load = || match &options.config {
+        Some(path) => Config::load_with(path, &options.define),
+        None => environment.load(&options.define),
+    };
     let config = load()?;
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
@@ -62,7 +70,10 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         }
         Err(error) => tracing::error!(%error, "cannot reload configuration; nothing changed"),
     };
-    let file = ConfigFile::new(&options.config, &options.define);
+    let file = match &options.config {
+        Some(path) => ConfigFile::new(path, &options.define),
+        None => environment.config_file(&options.define),
+    };
     Ok(server::run(
         config,
         file,

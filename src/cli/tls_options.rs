@@ -1,11 +1,15 @@
 //! The TLS options that all client tools share.
 
+use anyhow::bail;
 use client::{Connector, TlsError};
 use std::path::PathBuf;
+use std::sync::Arc;
+use tls::pem::PemFile;
+use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
 #[derive(clap::Args)]
 pub struct TlsOptions {
-    /// Connect to a secureClientPort with TLS, and trust the certificate authorities in this PEM
+    /// Connect with TLS, and trust the certificate authorities in this PEM
     /// file. Each server's certificate must match its host name.
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -21,5 +25,35 @@ impl TlsOptions {
             None => Ok(Connector::default()),
             Some(ca) => Connector::with_tls(ca, self.tls_cert.as_deref()),
         }
+    }
+
+    /// Returns the settings for an HTTP client. Without `--tls-ca`, it trusts the public
+    /// certificate authorities.
+    pub fn for_https(&self, is_https: bool) -> anyhow::Result<TlsConfig> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut config = TlsConfig::builder();
+        if let Some(ca) = &self.tls_ca {
+            if !is_https {
+                bail!("--tls-ca needs a URL that starts with https://");
+            }
+            let roots = PemFile::new("--tls-ca", ca).certificates()?;
+            let roots = roots
+                .iter()
+                .map(|der| Certificate::from_der(der).to_owned());
+            config = config.root_certs(RootCerts::from(roots));
+        }
+        if let Some(path) = &self.tls_cert {
+            let file = PemFile::new("--tls-cert", path);
+            let chain = file.certified_key(&provider)?.cert;
+            let chain = chain
+                .iter()
+                .map(|der| Certificate::from_der(der).to_owned());
+            let key = PrivateKey::from_pem(&file.contents()?)?;
+            config = config.client_cert(Some(ClientCert::new_with_certs(
+                &Vec::from_iter(chain),
+                key,
+            )));
+        }
+        Ok(config.unversioned_rustls_crypto_provider(provider).build())
     }
 }

@@ -6,6 +6,7 @@
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D48 in `spec/deviations.toml`.
 
 mod ensemble;
+mod environment;
 mod error;
 mod four_letter;
 pub mod jaas;
@@ -23,6 +24,7 @@ mod throttling;
 mod values;
 mod without_effect;
 
+pub use environment::Environment;
 pub use error::{ConfigError, ConfigErrors};
 pub use four_letter::{
     DEFAULT_COMMANDS, LISTING_COMMANDS, RESET_COMMANDS, TRACE_MASK_COMMANDS, all_commands,

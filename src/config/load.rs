@@ -58,7 +58,7 @@ impl Config {
 
 impl Parser {
     /// Reads the files and the command-line options.
-    fn read_all(&mut self, file: &Path, options: &[String]) {
+    pub(crate) fn read_all(&mut self, file: &Path, options: &[String]) {
         let Some(mut properties) = self.read_file(file, "specify the path of a zoo.cfg") else {
             return;
         };
@@ -87,7 +87,7 @@ impl Parser {
     }
 
     /// Reads the dynamic configuration file, which may contain only membership keys.
-    fn read_dynamic(&mut self, file: &Path) {
+    pub(crate) fn read_dynamic(&mut self, file: &Path) {
         let properties = self.read_file(file, "correct or remove dynamicConfigFile");
         for Property { line, key, value } in properties.unwrap_or_default() {
             self.origin.line = Some(line);
@@ -122,7 +122,7 @@ impl Parser {
     }
 
     /// Records the value of a key, or the error in it.
-    fn read_key(&mut self, key: &str, value: &str) {
+    pub(crate) fn read_key(&mut self, key: &str, value: &str) {
         if let Err(error) = self.on_key(keys::canonical(key), value) {
             self.errors.push(error);
         }
@@ -165,7 +165,7 @@ impl Parser {
     }
 
     /// Builds the configuration, and adds spelling suggestions to an error.
-    fn build(&mut self) -> Result<Config, ConfigError> {
+    pub(crate) fn build(&mut self) -> Result<Config, ConfigError> {
         self.finish().map_err(|mut error| {
             // A key that seems to be missing may just be misspelled.
             for warning in self.misspelled.iter().filter(|_| error.line.is_none()) {
@@ -253,7 +253,7 @@ impl Parser {
 }
 
 /// Reads a configuration file. `hint` is the advice if that fails.
-fn read_text(file: &Path, hint: &str) -> Result<String, ConfigError> {
+pub(crate) fn read_text(file: &Path, hint: &str) -> Result<String, ConfigError> {
     let error = |problem: &str| Origin::file(file).error(problem, hint);
     let mut bytes = Vec::new();
     let read = File::open(file)

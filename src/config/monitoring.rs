@@ -11,6 +11,7 @@ use crate::peers::{KEY_STORE, TRUST_STORE};
 use crate::security::{ClientAuth, Tls};
 use crate::values::{PROMETHEUS, is_same_host};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The HTTP endpoints and the log level.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +20,9 @@ pub struct Monitoring {
     pub admin: Option<AdminServer>,
     /// The Prometheus endpoint, if it is enabled.
     pub metrics: Option<MetricsServer>,
+    /// The shortest interval between two backups over HTTP (`admin.rateLimiterIntervalInMS`).
+    /// `None` if they are disabled (`admin.snapshot.enabled`).
+    pub backup_interval: Option<Duration>,
     /// The log filter (`logLevel`). It overrides `RUST_LOG`.
     pub log_level: Option<String>,
 }
@@ -82,6 +86,8 @@ impl Parser {
         Ok(Monitoring {
             admin: has_admin.then(|| self.admin_server()).transpose()?,
             metrics: (provider.as_deref() == Some(PROMETHEUS)).then(metrics),
+            backup_interval: (self.get_or("admin.snapshot.enabled", true))
+                .then(|| Duration::from_millis(self.get_or("admin.rateLimiterIntervalInMS", 0))),
             log_level: self.get("logLevel"),
         })
     }

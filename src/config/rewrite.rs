@@ -19,7 +19,8 @@ use types::ServerId;
 #[derive(Clone, Debug)]
 pub struct ConfigFile {
     path: PathBuf,
-    /// A command-line key that would conflict with a rewritten file at the next start.
+    /// The reason why the file must not be rewritten, such as a command-line key that would
+    /// conflict with it at the next start.
     conflict: Option<String>,
     /// Whether a rewritten file needs `quorumListenOnAllIPs`.
     listens_on_all_ips: bool,
@@ -33,8 +34,16 @@ impl ConfigFile {
         let conflict = names.find(|key| Draft::knows(key) || key.starts_with("clientPort"));
         Self {
             path: path.to_owned(),
-            conflict: conflict.map(str::to_owned),
+            conflict: conflict.map(|key| format!("the command line sets {key}")),
             listens_on_all_ips: false,
+        }
+    }
+
+    /// Stands for the missing file of a server that is configured by its environment.
+    pub(crate) fn absent() -> Self {
+        Self {
+            conflict: Some("the server was started without this file".to_owned()),
+            ..Self::new(Path::new("zoo.cfg"), &[])
         }
     }
 
@@ -63,8 +72,8 @@ impl ConfigFile {
         me: ServerId,
         client: Option<&Endpoint>,
     ) -> io::Result<()> {
-        if let Some(key) = &self.conflict {
-            return Err(io::Error::other(format!("the command line sets {key}")));
+        if let Some(conflict) = &self.conflict {
+            return Err(io::Error::other(conflict.clone()));
         }
         // A rename would succeed in a writable directory, against the wish of the operator.
         let permissions = fs::metadata(&self.path)?.permissions();

@@ -81,6 +81,8 @@ pub enum ClientAuth {
 }
 
 const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
+const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
+const SUPER_FILE: &str = "superDigestAuthFile";
 const JAAS_FILE: &str = "java.security.auth.login.config";
 const REQUIRE_SASL: &str = "sessionRequireClientSASLAuth";
 const SECURE_PORT: &str = "secureClientPort";
@@ -103,7 +105,7 @@ impl Parser {
         let checks_name = has_name || self.has_provider(ENSEMBLE_PROVIDER);
         let sasl_users = self.sasl_users()?;
         let mut security = Security {
-            super_digest: self.text("DigestAuthenticationProvider.superDigest"),
+            super_digest: self.super_digest()?,
             super_subject: self.text("X509AuthenticationProvider.superUser"),
             super_user: self.text("superUser"),
             sasl: self.has_provider(SASL_PROVIDER) || !sasl_users.is_empty(),
@@ -134,6 +136,25 @@ impl Parser {
         }
         security.enforced = self.enforced(&security)?;
         Ok(security)
+    }
+
+    /// Returns the digest id of the superuser, from the configuration or from a credentials file.
+    fn super_digest(&self) -> Result<Option<String>, ConfigError> {
+        let Some(file) = self.text(SUPER_FILE) else {
+            return Ok(self.text(SUPER_DIGEST));
+        };
+        if self.text(SUPER_DIGEST).is_some() {
+            let problem = format!("cannot be combined with {SUPER_DIGEST}");
+            return Err(self.key_error(SUPER_FILE, &problem, "remove one of them"));
+        }
+        let hint = "specify a file with one line such as `digest super:secret`";
+        let text = crate::load::read_text(file.as_ref(), hint)?;
+        let credentials = text.trim().strip_prefix("digest ").map(str::trim);
+        let has_password = |text: &&str| text.split_once(':').is_some_and(|it| !it.1.is_empty());
+        match credentials.filter(has_password) {
+            Some(credentials) => Ok(Some(znode::acl::digest_id(credentials))),
+            None => Err(Origin::file(file).error("contains no digest credentials", hint)),
+        }
     }
 
     /// Iterates over the `authProvider` keys and the classes that they name.

@@ -277,6 +277,12 @@ pub fn on_server(operation: &str) {
     write(Outcome::Success, &line);
 }
 
+/// Logs that the superuser at `address` has started to download a backup.
+pub fn on_backup(address: IpAddr) {
+    let line = format!("user=super\tip={address}\toperation=backup\tresult=success");
+    write(Outcome::Success, &line);
+}
+
 /// Returns the operating system user that runs the server.
 fn owner() -> String {
     std::env::var("USER").unwrap_or_else(|_| "root".to_owned())

@@ -429,6 +429,11 @@ impl ClientPort {
         Some((is_ready, mode.name()))
     }
 
+    /// Returns the configuration of the server.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
     /// Counts a plaintext request to an AdminServer that also offers TLS.
     pub fn on_plaintext_admin(&self) {
         self.stats.lock().connects.plaintext_admin += 1;

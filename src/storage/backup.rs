@@ -219,15 +219,28 @@ impl Files {
 /// Fails if the directory has no data, is corrupt or keeps changing, or if `file` exists or cannot
 /// be written.
 pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
+    must_be_new(file)?;
+    with_retries(layout, |files| {
+        let range = files.examine(layout)?;
+        write_private(file, |out| files.write(layout, out)).map(|()| range)
+    })
+}
+
+fn must_be_new(file: &Path) -> Result<(), BackupError> {
     if file.exists() {
         return Err(BackupError::FileExists(file.to_owned()));
     }
-    let disk = Disk::default().shared();
-    // Only the owner may read the archive, because it contains data that ACLs protect.
+    Ok(())
+}
+
+/// Writes a file atomically. Only its owner may read it, because ACLs protect the data in it.
+fn write_private(
+    file: &Path,
+    content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<(), BackupError> {
     let hide = || fs::set_permissions(temporary(file), Permissions::from_mode(0o600));
-    with_retries(layout, |files| {
-        Ok(disk.write_file(file, |out| hide().and_then(|()| files.write(layout, out)))?)
-    })
+    let disk = Disk::default().shared();
+    Ok(disk.write_file(file, |out| hide().and_then(|()| content(out)))?)
 }
 
 /// Like [`backup`], but writes to a stream such as a pipe. There is no retry after the first byte.
@@ -236,16 +249,85 @@ pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
 /// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
 pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRange, BackupError> {
     with_retries(layout, |files| {
+        let range = files.examine(layout)?;
+        files.write(layout, out).map_err(BackupError::Stream)?;
+        Ok(range)
+    })
+}
+
+/// Like [`backup_to_stream`], but does not load the data. The recipient checks it with [`receive`].
+///
+/// # Errors
+/// Fails if the directory is unreadable or keeps changing, or if `out` cannot be written.
+pub fn send(layout: &Layout, out: &mut dyn Write) -> Result<(), BackupError> {
+    with_retries(layout, |files| {
         files.write(layout, out).map_err(BackupError::Stream)
     })
 }
 
-/// Lists and checks the files, and passes them to `write`. Starts again after a failure that a
+/// A backup from another machine that has been checked. It is stored in a temporary directory.
+pub struct Received {
+    archive: PathBuf,
+    /// The states that the backup can restore.
+    pub range: ZxidRange,
+}
+
+/// Stores the output of [`send`] in the empty, private directory `scratch`, and checks that a
+/// server could start from it. `source` is the name of `archive` in error messages.
+///
+/// # Errors
+/// Fails if the archive is incomplete, corrupt or empty, or if `scratch` cannot be written.
+pub fn receive(
+    archive: &mut dyn Read,
+    source: &Path,
+    scratch: &Path,
+) -> Result<Received, BackupError> {
+    let (path, copy) = (scratch.join("backup.tar.gz"), Layout::new(scratch, scratch));
+    fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
+    let mut stored = File::create_new(&path).map_err(file_error(&path))?;
+    io::copy(archive, &mut stored)
+        .and_then(|_| unpack(&mut File::open(&path)?, &copy.snapshots()))
+        .map_err(file_error(source))?;
+    match Files::of(&copy)?.examine(&copy) {
+        Ok(range) => Ok(Received {
+            archive: path,
+            range,
+        }),
+        Err(BackupError::NoData(_)) => Err(BackupError::NoData(source.to_owned())),
+        Err(error) => Err(error),
+    }
+}
+
+impl Received {
+    /// Writes the backup to a new file, like [`backup`].
+    ///
+    /// # Errors
+    /// Fails if `file` exists or cannot be written.
+    pub fn save(&self, file: &Path) -> Result<(), BackupError> {
+        must_be_new(file)?;
+        write_private(file, |out| self.copy(out))
+    }
+
+    /// Writes the backup to a stream.
+    ///
+    /// # Errors
+    /// Fails if `out` cannot be written.
+    pub fn write(&self, out: &mut dyn Write) -> Result<(), BackupError> {
+        self.copy(out).map_err(BackupError::Stream)
+    }
+
+    fn copy(&self, out: &mut dyn Write) -> io::Result<()> {
+        io::copy(&mut File::open(&self.archive)?, out)?;
+        out.flush()
+    }
+}
+
+/// Lists the files, and passes them to `write`. Starts again after a failure that a
 /// change of the directory can explain.
-fn with_retries(
+fn with_retries<T>(
     layout: &Layout,
-    mut write: impl FnMut(&Files) -> Result<(), BackupError>,
-) -> Result<ZxidRange, BackupError> {
+    mut write: impl FnMut(&Files) -> Result<T, BackupError>,
+) -> Result<T, BackupError> {
     let keeps_changing = || BackupError::KeepsChanging(layout.data_dir.clone());
     let mut attempt = || {
         if pending_replacement(layout)?.is_some() {
@@ -253,10 +335,7 @@ fn with_retries(
         }
         let _lock = PurgeLock::for_reading(layout);
         let files = Files::of(layout)?;
-        match files
-            .examine(layout)
-            .and_then(|range| write(&files).map(|()| range))
-        {
+        match write(&files) {
             Err(error @ BackupError::Stream(_)) => Err(error),
             // An error about a file that has disappeared is not corruption.
             Err(_) if files.have_changed(layout)? => Err(keeps_changing()),

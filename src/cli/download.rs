@@ -1,0 +1,49 @@
+//! Requests a backup from the AdminServer of a running server.
+
+use crate::tls_options::TlsOptions;
+use anyhow::{Result, anyhow, bail};
+use jute::Request;
+use std::io::Read;
+use std::time::Duration;
+use ureq::Agent;
+
+/// The time limit for connecting, and for the start of the response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum length of an error message from the server.
+const MAX_MESSAGE_BYTES: u64 = 500;
+
+/// Returns the archive that the AdminServer at `url` sends. Reading it fails after `timeout`.
+pub fn request(
+    url: &str,
+    auth: Option<Request>,
+    tls: &TlsOptions,
+    timeout: Duration,
+) -> Result<impl Read + use<>> {
+    let config = Agent::config_builder()
+        .tls_config(tls.for_https(url.starts_with("https:"))?)
+        .timeout_connect(Some(RESPONSE_TIMEOUT))
+        .timeout_recv_body(Some(timeout))
+        .timeout_global(Some(RESPONSE_TIMEOUT + timeout))
+        .http_status_as_error(false)
+        // Only the named server may receive the password.
+        .max_redirects(0)
+        .proxy(None);
+    let endpoint = format!("{}/backup", url.trim_end_matches('/'));
+    let mut request = config.build().new_agent().get(endpoint);
+    if let Some(Request::Auth { scheme, auth }) = auth {
+        let credentials = [scheme.as_bytes(), b" ", &auth].concat();
+        request = request.header("Authorization", credentials);
+    }
+    let response = request.call().map_err(|error| {
+        anyhow!("{url}: {error}; specify the address of the AdminServer, usually at port 8080")
+    })?;
+    let (status, body) = (response.status(), response.into_body().into_reader());
+    if status.is_success() {
+        return Ok(body);
+    }
+    let message = std::io::read_to_string(body.take(MAX_MESSAGE_BYTES)).unwrap_or_default();
+    // The text is untrusted, and a terminal would interpret control characters.
+    let message = message.replace(char::is_control, " ");
+    let hint = if status == 401 { "; use --auth" } else { "" };
+    bail!("{url} responded with {status}: {}{hint}", message.trim())
+}
