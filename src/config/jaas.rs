@@ -1,8 +1,9 @@
-//! Parses the JAAS file (`java.security.auth.login.config`), which lists SASL users and passwords.
+//! Parses the JAAS file (`java.security.auth.login.config`), which configures SASL.
 //!
 //! The file consists of sections of the form `Name { module flag option="value" ...; ... };`. Only
 //! the server's section is used. Its `user_NAME="password"` options define the users, as for
-//! ZooKeeper's `DigestLoginModule`. No error message or debug output contains a password.
+//! ZooKeeper's `DigestLoginModule`, and the options of a `Krb5LoginModule` name the server's Kerberos
+//! principal and keytab. No error message or debug output contains a password.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -29,18 +30,36 @@ pub struct SyntaxError {
     pub problem: &'static str,
 }
 
-/// Returns the users in `section`, or `None` if the file has no such section.
+/// The settings in one section of a JAAS file.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Section {
+    /// The users for DIGEST-MD5.
+    pub users: Users,
+    /// The options of the first `Krb5LoginModule`, if there is one.
+    pub kerberos: Option<KerberosModule>,
+}
+
+/// The options of a `Krb5LoginModule` that matter to a server.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct KerberosModule {
+    /// The option `principal`.
+    pub principal: Option<String>,
+    /// The option `keyTab`.
+    pub keytab: Option<String>,
+}
+
+/// Returns the settings in `section`, or `None` if the file has no such section.
 ///
 /// # Errors
 /// Fails if any part of `text` has invalid syntax.
-pub fn users(text: &str, section: &str) -> Result<Option<Users>, SyntaxError> {
+pub fn section(text: &str, section: &str) -> Result<Option<Section>, SyntaxError> {
     let (chars, line) = (text.chars().peekable(), 1);
     let mut reader = Reader { chars, line };
     let mut found = None;
     while let Some(name) = reader.next()? {
-        let users = reader.section()?;
+        let settings = reader.section()?;
         if name.into_text() == section {
-            found = Some(users);
+            found = Some(settings);
         }
     }
     Ok(found)
@@ -84,11 +103,12 @@ impl Reader<'_> {
     }
 
     /// Parses a section from its opening brace to the semicolon after its closing brace.
-    fn section(&mut self) -> Result<Users, SyntaxError> {
+    fn section(&mut self) -> Result<Section, SyntaxError> {
         if self.next()? != Some(Token::Punctuation('{')) {
             return self.fail("the name of a section must be followed by {");
         }
-        let (mut users, mut last) = (Users::new(), None::<String>);
+        let (mut section, mut last) = (Section::default(), None::<String>);
+        let mut is_in_kerberos_module = false;
         loop {
             match self.next()? {
                 None => return self.fail("the section is not closed"),
@@ -97,17 +117,29 @@ impl Reader<'_> {
                     let (Some(key), Some(value)) = (last.take(), self.next()?) else {
                         return self.fail("= must be between an option and its value");
                     };
-                    if let Some(user) = key.strip_prefix("user_") {
-                        users.insert(user.to_owned(), Password(value.into_text()));
+                    let value = value.into_text();
+                    let module = section.kerberos.as_mut().filter(|_| is_in_kerberos_module);
+                    match (key.as_str(), module) {
+                        ("principal", Some(module)) => module.principal = Some(value),
+                        ("keyTab", Some(module)) => module.keytab = Some(value),
+                        (key, _) => {
+                            let user = key.strip_prefix("user_").map(str::to_owned);
+                            section.users.extend(user.zip(Some(Password(value))));
+                        }
                     }
                 }
-                Some(Token::Punctuation(_)) => last = None,
-                // Remember a word in case it is an option name. Modules and flags are ignored.
+                Some(Token::Punctuation(_)) => (last, is_in_kerberos_module) = (None, false),
+                Some(Token::Text(text)) if text.ends_with(".Krb5LoginModule") => {
+                    is_in_kerberos_module = section.kerberos.is_none();
+                    section.kerberos.get_or_insert_default();
+                }
+                // Remember a word in case it is an option name. Other modules and flags are
+                // ignored.
                 Some(Token::Text(text)) => last = Some(text),
             }
         }
         match self.next()? {
-            Some(Token::Punctuation(';')) => Ok(users),
+            Some(Token::Punctuation(';')) => Ok(section),
             _ => self.fail("a section must end with };"),
         }
     }
@@ -163,7 +195,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn read(text: &str) -> Vec<(String, String)> {
-        let users = users(text, "Server").unwrap().unwrap();
+        let users = section(text, "Server").unwrap().unwrap().users;
         users.into_iter().map(|(n, p)| (n, p.0)).collect()
     }
 
@@ -184,8 +216,8 @@ mod tests {
             };"#;
         let expected = [pair("ann", "a \"b\" = ; }"), pair("super", "super_secret")];
         assert_eq!(read(text), expected);
-        assert_eq!(users(text, "Other"), Ok(None));
-        assert_eq!(users("", "Server"), Ok(None));
+        assert_eq!(section(text, "Other"), Ok(None));
+        assert_eq!(section("", "Server"), Ok(None));
     }
 
     #[test]
@@ -199,7 +231,7 @@ mod tests {
             ("/* x", 1, "comment"),
         ];
         for (text, line, problem) in cases {
-            let error = users(text, "Server").unwrap_err();
+            let error = section(text, "Server").unwrap_err();
             assert!(
                 error.line == line && error.problem.contains(problem),
                 "{text}: {error}"
@@ -209,14 +241,14 @@ mod tests {
 
     #[test]
     fn debug_output_omits_passwords() {
-        let users = users("Server { m required user_a=\"secret\"; };", "Server");
+        let users = section("Server { m required user_a=\"secret\"; };", "Server");
         assert!(!format!("{users:?}").contains("secret"));
     }
 
     proptest! {
         #[test]
         fn parser_never_panics(text in r#"([Sserv ]|[{};="'/*#\\\n]|user_a|Server \{)*"#) {
-            let _ = users(&text, "Server");
+            let _ = section(&text, "Server");
         }
     }
 }

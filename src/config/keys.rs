@@ -35,6 +35,8 @@ const PORT: Kind = Number(0, 65_535);
 pub(crate) const DYNAMIC_FILE: &str = "dynamicConfigFile";
 /// The prefix of the keys that enable authentication providers.
 pub(crate) const AUTH_PROVIDER: &str = "authProvider.";
+/// The prefix of the keys that name SASL superusers in addition to `superUser`.
+pub(crate) const MORE_SUPER_USERS: &str = "superUser.";
 
 /// Each key, without the optional prefix `zookeeper.`, and the values that it accepts.
 pub(crate) const KEYS: &[(&str, Kind)] = &[
@@ -96,7 +98,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("connection_throttle_global_session_weight", POSITIVE),
     ("connection_throttle_renew_session_weight", POSITIVE),
     ("connection_throttle_local_session_weight", POSITIVE),
-    // Client authentication and TLS (security.rs).
+    // Client authentication and TLS (security.rs and sasl.rs).
     ("DigestAuthenticationProvider.superDigest", Text),
     ("DigestAuthenticationProvider.digestAlg", Text),
     ("DigestAuthenticationProvider.enabled", Text),
@@ -106,6 +108,11 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("SASLAuthenticationProvider.superPassword", Text),
     ("java.security.auth.login.config", Text),
     ("sasl.serverconfig", Text),
+    ("java.security.krb5.conf", Text),
+    ("java.security.krb5.realm", Text),
+    ("security.auth_to_local", Text),
+    ("kerberos.removeHostFromPrincipal", Text),
+    ("kerberos.removeRealmFromPrincipal", Text),
     ("allowSaslFailedClients", Text),
     ("sessionRequireClientSASLAuth", Text),
     ("enforce.auth.enabled", Text),
@@ -159,7 +166,9 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
 pub(crate) fn kind(key: &str) -> Option<Kind> {
     match KEYS.iter().find(|(name, _)| *name == key) {
         Some((_, kind)) => Some(*kind),
-        None => key.starts_with(AUTH_PROVIDER).then_some(Text),
+        None => {
+            (key.starts_with(AUTH_PROVIDER) || key.starts_with(MORE_SUPER_USERS)).then_some(Text)
+        }
     }
 }
 

@@ -18,6 +18,7 @@ pub mod properties;
 pub mod requests;
 mod restrictions;
 mod rewrite;
+mod sasl;
 mod security;
 mod throttling;
 mod values;
@@ -31,6 +32,7 @@ pub use monitoring::{AdminServer, HttpAddress, MetricsServer, Monitoring};
 pub use peers::{Certificates, Credentials, Peers};
 pub use requests::ServiceOptions;
 pub use rewrite::{ConfigFile, replace_file};
+pub use sasl::Mechanism;
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 

@@ -81,8 +81,6 @@ const MAKE_KEY: &str = "create a key with `keepright keygen FILE`, copy it to al
 impl Parser {
     /// Builds and validates the peer settings.
     pub(crate) fn peers(&mut self, members: Option<&Members>) -> Result<Peers, ConfigError> {
-        let hint = format!("remove the quorum.auth lines, and {MAKE_KEY}");
-        self.reject(&SASL, "SASL between servers is not supported", &hint)?;
         self.reject_revocation("ssl.quorum")?;
         let servers = || members.map(Members::servers).into_iter().flatten();
         let has_several = servers().any(|(_, server)| server.addresses.len() > 1);
@@ -94,6 +92,7 @@ impl Parser {
         }
         let credentials = self.credentials()?;
         let allow_unauthenticated = self.flag("portUnification")?;
+        self.replace_sasl(credentials.as_ref(), allow_unauthenticated)?;
         let listen_on_all_ips = self.flag("quorumListenOnAllIPs")?;
         let has_remote =
             servers().any(|(_, at)| listen_on_all_ips || !is_loopback(&at.peer().host));
@@ -116,6 +115,44 @@ impl Parser {
             is_exposed,
             listen_on_all_ips,
         })
+    }
+
+    /// Accepts the keys for SASL between servers only if another mechanism restricts the ensemble
+    /// to its members. Differs from ZooKeeper: D231 in `spec/deviations.toml`.
+    fn replace_sasl(
+        &mut self,
+        credentials: Option<&Credentials>,
+        allow_unauthenticated: bool,
+    ) -> Result<(), ConfigError> {
+        let hint = match credentials {
+            None => MAKE_KEY,
+            Some(_) if allow_unauthenticated => "set portUnification=false",
+            // Any certificate of the same authority would be accepted, such as that of a client.
+            Some(Credentials::Certificates(it)) if it.verify_hostnames != [true; 2] => {
+                "set ssl.quorum.hostnameVerification=true and \
+                 ssl.quorum.clientHostnameVerification=true"
+            }
+            Some(Credentials::Certificates(_)) if self.get_or("reconfigEnabled", false) => {
+                "set reconfigEnabled=false, because it lets any trusted certificate join; or use a \
+                 certificate authority only for this ensemble, and remove the quorum.auth lines"
+            }
+            Some(credentials) => {
+                let replacement = match credentials {
+                    Credentials::Secret(_) => "the key in ensembleKeyFile",
+                    Credentials::Certificates(_) => "their certificates (sslQuorum)",
+                };
+                let values = SASL.map(|key| self.flag(key)).into_iter();
+                if values.collect::<Result<Vec<_>, _>>()?.contains(&true) {
+                    self.warnings.push(format!(
+                        "quorum.auth.* has no effect; servers authenticate each other with \
+                         {replacement} instead of SASL"
+                    ));
+                }
+                return Ok(());
+            }
+        };
+        let problem = "SASL between servers is not supported, and nothing replaces it";
+        self.reject(&SASL, problem, hint)
     }
 
     fn credentials(&self) -> Result<Option<Credentials>, ConfigError> {

@@ -4,13 +4,12 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::error::{ConfigError, Origin};
-use crate::jaas::{self, Users};
+use crate::error::ConfigError;
 use crate::keys::AUTH_PROVIDER;
 use crate::parser::Parser;
+use crate::sasl::Mechanism;
 use crate::values;
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::PathBuf;
 
 /// The authentication and TLS settings for clients.
@@ -20,10 +19,10 @@ pub struct Security {
     pub super_digest: Option<String>,
     /// The certificate subject of the superuser.
     pub super_subject: Option<String>,
-    /// The SASL user name of the superuser.
-    pub super_user: Option<String>,
-    /// The users who can authenticate with SASL. Empty if SASL authentication is not configured.
-    pub sasl_users: Users,
+    /// The SASL user names of the superusers.
+    pub super_users: BTreeSet<String>,
+    /// The mechanism with which clients can authenticate, if SASL is configured.
+    pub mechanism: Option<Mechanism>,
     /// Whether ACLs may use the scheme `sasl`.
     pub sasl: bool,
     /// Whether the scheme `digest` is disabled.
@@ -81,7 +80,6 @@ pub enum ClientAuth {
 }
 
 const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
-const JAAS_FILE: &str = "java.security.auth.login.config";
 const REQUIRE_SASL: &str = "sessionRequireClientSASLAuth";
 const SECURE_PORT: &str = "secureClientPort";
 
@@ -101,13 +99,13 @@ impl Parser {
         // Setting a name enables the check of the ensemble's name even without the provider.
         let has_name = self.text("ensembleAuthName").is_some();
         let checks_name = has_name || self.has_provider(ENSEMBLE_PROVIDER);
-        let sasl_users = self.sasl_users()?;
+        let mechanism = self.sasl_mechanism()?;
         let mut security = Security {
             super_digest: self.text("DigestAuthenticationProvider.superDigest"),
             super_subject: self.text("X509AuthenticationProvider.superUser"),
-            super_user: self.text("superUser"),
-            sasl: self.has_provider(SASL_PROVIDER) || !sasl_users.is_empty(),
-            sasl_users,
+            super_users: self.super_users(),
+            sasl: self.has_provider(SASL_PROVIDER) || mechanism.is_some(),
+            mechanism,
             no_digest: !self.flag_or_true("DigestAuthenticationProvider.enabled")?,
             ensemble: checks_name.then(|| BTreeSet::from_iter(self.list("ensembleAuthName"))),
             allow_sasl_failed: self.flag("allowSaslFailedClients")?,
@@ -164,8 +162,10 @@ impl Parser {
                 "ip" => continue,
                 "digest" if !security.no_digest => continue,
                 "digest" => "do not disable it with DigestAuthenticationProvider.enabled",
-                "sasl" if !security.sasl_users.is_empty() => continue,
-                "sasl" => "set java.security.auth.login.config to a file with users",
+                "sasl" if security.mechanism.is_some() => continue,
+                "sasl" => {
+                    "set java.security.auth.login.config to a JAAS file with a server section"
+                }
                 "x509" if security.asks_certificates() => continue,
                 "x509" => "set secureClientPort, and ssl.clientAuth to want or need",
                 _ => "choose from digest, ip, sasl and x509",
@@ -174,43 +174,6 @@ impl Parser {
             return Err(self.key_error(key, &problem, hint));
         }
         Ok(schemes)
-    }
-
-    fn sasl_users(&self) -> Result<Users, ConfigError> {
-        let Some(file) = self.text(JAAS_FILE) else {
-            return Ok(Users::new());
-        };
-        let text = fs::read_to_string(&file).map_err(|error| {
-            let problem = format!("{file} cannot be read: {error}");
-            self.key_error(JAAS_FILE, &problem, "specify a readable file")
-        })?;
-        let section = self.text("sasl.serverconfig").unwrap_or("Server".into());
-        let users = jaas::users(&text, &section).map_err(|error| {
-            let hint = format!(
-                "write {section} {{ org.apache.zookeeper.server.auth.DigestLoginModule required \
-                 user_NAME=\"password\"; }};"
-            );
-            let line = Some(error.line);
-            ConfigError {
-                line,
-                ..Origin::file(&file).error(error.problem, &hint)
-            }
-        })?;
-        // As in ZooKeeper, SASL is disabled if the file has no server section.
-        let Some(mut users) = users else {
-            return Ok(Users::new());
-        };
-        if users.is_empty() {
-            let problem = format!("section {section} of {file} has no user_NAME=\"password\"");
-            let hint = "use DigestLoginModule; Kerberos is not supported";
-            return Err(self.key_error(JAAS_FILE, &problem, hint));
-        }
-        if let Some(password) = self.text("SASLAuthenticationProvider.superPassword")
-            && let Some(user) = users.get_mut("super")
-        {
-            user.0 = password;
-        }
-        Ok(users)
     }
 
     fn tls(&self) -> Result<Option<Tls>, ConfigError> {

@@ -7,10 +7,14 @@
 //! Spec: `spec/6-server.md`.
 
 use super::digest_md5::{DigestMd5, TokenOutcome, hex};
-use config::Security;
+use config::jaas::Users;
+use config::{Mechanism, Security};
 use jute::{Request, Response};
+use kerberos::{Acceptor, Exchange, Step};
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::net::SocketAddr;
+use std::time::SystemTime;
 use znode::{AuthId, Data, ErrorCode};
 
 /// The authentication state of one connection.
@@ -19,7 +23,49 @@ pub(super) struct Authenticator<'a> {
     from: SocketAddr,
     /// The schemes under which the client has an identity.
     schemes: BTreeSet<String>,
-    sasl: DigestMd5,
+    sasl: Sasl<'a>,
+}
+
+/// The state of the SASL exchange on one connection.
+enum Sasl<'a> {
+    Disabled,
+    DigestMd5(&'a Users, DigestMd5),
+    /// The state is boxed, because it is large and each connection has an authenticator.
+    Gssapi(&'a Acceptor, Box<Exchange>),
+}
+
+/// The result of accepting a SASL token: the server's token, and the user if the login is complete.
+type SaslStep = (Data, Option<String>);
+
+impl Sasl<'_> {
+    fn step(&mut self, token: &[u8]) -> Result<SaslStep, Box<dyn Error>> {
+        Ok(match self {
+            // ZooKeeper sends a null token if SASL is not configured. Clients treat it as a
+            // failure.
+            Self::Disabled => (Data::NULL, None),
+            Self::DigestMd5(users, exchange) => match exchange.step(users, token, nonce)? {
+                TokenOutcome::Challenge(token) => (token.into(), None),
+                TokenOutcome::Authenticated { user, token } => (token.into(), Some(user)),
+                TokenOutcome::Nothing => (Data::NULL, None),
+            },
+            Self::Gssapi(acceptor, exchange) => {
+                match acceptor.step(exchange, token, SystemTime::now())? {
+                    Step::Challenge(token) => (token.into(), None),
+                    // The Java client waits for a null token before it sends other requests.
+                    Step::Authenticated(user) => (Data::NULL, Some(user)),
+                    Step::Nothing => (Data::NULL, None),
+                }
+            }
+        })
+    }
+}
+
+/// Creates the state that all Kerberos logins share, if the server uses Kerberos.
+pub(super) fn kerberos_acceptor(security: &Security) -> Option<Acceptor> {
+    match security.mechanism.as_ref()? {
+        Mechanism::Gssapi(settings) => Some(Acceptor::new(settings.clone())),
+        Mechanism::DigestMd5(_) => None,
+    }
 }
 
 /// The result of comparing the ensemble name that a client expects with `ensembleAuthName`.
@@ -52,14 +98,24 @@ pub(super) enum Admission {
 
 impl<'a> Authenticator<'a> {
     /// Creates the authenticator of a connection whose TLS certificate established `ids`.
-    pub(super) fn new(security: &'a Security, from: SocketAddr, ids: &[AuthId]) -> Self {
+    /// `kerberos` is the result of [`kerberos_acceptor`].
+    pub(super) fn new(
+        security: &'a Security,
+        kerberos: Option<&'a Acceptor>,
+        from: SocketAddr,
+        ids: &[AuthId],
+    ) -> Self {
         // Every client has an identity of the scheme `ip`.
         let schemes = ids.iter().map(|id| id.scheme.clone());
         Self {
             security,
             from,
             schemes: schemes.chain(["ip".to_owned()]).collect(),
-            sasl: DigestMd5::Fresh,
+            sasl: match (kerberos, &security.mechanism) {
+                (Some(acceptor), _) => Sasl::Gssapi(acceptor, Box::default()),
+                (_, Some(Mechanism::DigestMd5(users))) => Sasl::DigestMd5(users, DigestMd5::Fresh),
+                _ => Sasl::Disabled,
+            },
         }
     }
 
@@ -117,20 +173,14 @@ impl<'a> Authenticator<'a> {
 
     fn on_sasl(&mut self, token: &[u8]) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
         let respond = |token: Data| Ok(Response::Sasl(token));
-        if self.security.sasl_users.is_empty() {
-            // ZooKeeper sends a null token if SASL is not configured. Clients treat it as a
-            // failure.
-            return (Vec::new(), respond(Data::NULL));
-        }
-        match self.sasl.step(&self.security.sasl_users, token, nonce) {
-            Ok(TokenOutcome::Challenge(token)) => (Vec::new(), respond(token.into())),
-            Ok(TokenOutcome::Nothing) => (Vec::new(), respond(Data::NULL)),
-            Ok(TokenOutcome::Authenticated { user, token }) => {
+        match self.sasl.step(token) {
+            Ok((token, None)) => (Vec::new(), respond(token)),
+            Ok((token, Some(user))) => {
                 tracing::debug!(client = %self.from, ?user, "SASL authentication succeeded");
-                let is_super = self.security.super_user.as_ref() == Some(&user);
+                let is_super = self.security.super_users.contains(&user);
                 let superuser = is_super.then(AuthId::superuser);
                 let ids = [AuthId::new("sasl", user)].into_iter().chain(superuser);
-                (ids.collect(), respond(token.into()))
+                (ids.collect(), respond(token))
             }
             Err(error) => {
                 let required = self.security.enforced.contains("sasl");
@@ -162,7 +212,7 @@ mod tests {
     use config::jaas::Password;
 
     fn authenticator(security: &Security) -> Authenticator<'_> {
-        Authenticator::new(security, ([10, 0, 0, 1], 7).into(), &[])
+        Authenticator::new(security, None, ([10, 0, 0, 1], 7).into(), &[])
     }
 
     fn auth(scheme: &str, auth: &'static str) -> Request {
@@ -191,7 +241,9 @@ mod tests {
 
     fn with_sasl() -> Security {
         Security {
-            sasl_users: [("ann".into(), Password("secret".into()))].into(),
+            mechanism: Some(Mechanism::DigestMd5(
+                [("ann".into(), Password("secret".into()))].into(),
+            )),
             ..Security::default()
         }
     }
@@ -234,7 +286,8 @@ mod tests {
             );
         }
         let subject = [AuthId::new("x509", "CN=ann")];
-        let mut authenticator = Authenticator::new(&security, ([10, 0, 0, 1], 7).into(), &subject);
+        let mut authenticator =
+            Authenticator::new(&security, None, ([10, 0, 0, 1], 7).into(), &subject);
         assert_eq!(authenticator.admit(auth("x509", "")), success(&[]));
     }
 
@@ -291,7 +344,8 @@ mod tests {
         late.admit(auth("digest", "a:b"));
         assert_eq!(late.admit(Request::Ping), served());
         let subject = [AuthId::new("x509", "CN=ann")];
-        let mut authenticator = Authenticator::new(&security, ([10, 0, 0, 1], 7).into(), &subject);
+        let mut authenticator =
+            Authenticator::new(&security, None, ([10, 0, 0, 1], 7).into(), &subject);
         assert_eq!(authenticator.admit(Request::Ping), served());
     }
 

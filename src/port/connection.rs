@@ -215,7 +215,8 @@ impl Connection<'_> {
             return Err(invalid(problem));
         }
         let address = self.handle.address;
-        let mut authenticator = Authenticator::new(&self.port.config.security, address, &auth_ids);
+        let (security, kerberos) = (&self.port.config.security, self.port.kerberos.as_ref());
+        let mut authenticator = Authenticator::new(security, kerberos, address, &auth_ids);
         if self.port.config.service.skip_acl {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
             auth_ids.push(AuthId::new("super", requests::SKIP_ACL));

@@ -124,6 +124,8 @@ pub struct ClientPort {
     config: Config,
     /// The TLS acceptor of the secure port, if one is configured.
     tls: Option<Arc<ReloadingAcceptor>>,
+    /// The keys and the replay cache for Kerberos logins, if they are configured.
+    kerberos: Option<kerberos::Acceptor>,
     /// Sends status requests to the event loop.
     status_requests: mpsc::UnboundedSender<StatusRequest>,
     /// The tracer, if tracing is enabled.
@@ -211,6 +213,7 @@ impl ClientPort {
             traces,
             dispatcher,
             view_slot: ViewSlot::new(),
+            kerberos: auth::kerberos_acceptor(&config.security),
             next: AtomicU64::new(ConnectionId::FIRST.0),
             created_at: Instant::now(),
             connections: Mutex::default(),

@@ -1,6 +1,7 @@
 //! Tests of valid configurations, and of the errors and warnings for invalid ones.
 
 mod as_zookeeper;
+mod sasl;
 mod security;
 
 use super::*;
@@ -405,7 +406,10 @@ fn command_line_overrides_the_file() {
     let config = Config::load_with(&file, &options).unwrap();
     let security = &config.security;
     assert_eq!(security.super_digest.as_deref(), Some("super:abc="));
-    let users = security.sasl_users.iter();
+    let Some(Mechanism::DigestMd5(users)) = &security.mechanism else {
+        panic!("{:?}", security.mechanism);
+    };
+    let users = users.iter();
     let users: Vec<_> = users
         .map(|(user, password)| (&user[..], &password.0[..]))
         .collect();

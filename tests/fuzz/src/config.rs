@@ -92,7 +92,8 @@ pub const JAAS: Target = Target {
     name: "jaas",
     seeds: || vec![USERS.into()],
     run: |bytes| {
-        let Ok(Some(users)) = jaas::users(&String::from_utf8_lossy(bytes), "Server") else {
+        let read = |text: &str| jaas::section(text, "Server").map(|it| it.map(|it| it.users));
+        let Ok(Some(users)) = read(&String::from_utf8_lossy(bytes)) else {
             return;
         };
         let quoted = |text: &str| {
@@ -109,7 +110,7 @@ pub const JAAS: Target = Target {
         let text = format!("Server {{ a.B required {}; }};", options.join(" "));
         // A quoted string cannot contain an unescaped newline.
         if !text.contains('\n') {
-            assert_eq!(jaas::users(&text, "Server"), Ok(Some(users)), "{text}");
+            assert_eq!(read(&text), Ok(Some(users)), "{text}");
         }
     },
     memory_limit: (BASE_BYTES, 4 * BYTES_PER_INPUT_BYTE),
