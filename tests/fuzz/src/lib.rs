@@ -9,6 +9,7 @@ mod config;
 mod ensemble;
 mod files;
 mod journal;
+mod kerberos;
 #[cfg(test)]
 mod mutation;
 mod peers;
@@ -31,9 +32,13 @@ const BASE_BYTES: usize = 256 << 10;
 const BYTES_PER_INPUT_BYTE: usize = 64;
 
 /// All fuzz targets.
-pub const ALL: [Target; 13] = [
+pub const ALL: [Target; 17] = [
     client::REQUESTS,
     client::FRAMES,
+    kerberos::TOKENS,
+    kerberos::PLAINTEXTS,
+    kerberos::KEYTABS,
+    kerberos::RULES,
     peers::HANDSHAKES,
     peers::STREAMS,
     peers::MESSAGES,

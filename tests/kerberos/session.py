@@ -1,0 +1,186 @@
+"""Logs in with real Kerberos clients at three servers that map principals in different ways."""
+
+import base64
+import contextlib
+import logging
+import os
+import socket
+import struct
+import sys
+
+import kerberos
+from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
+from kazoo.security import make_acl
+from program import LIMIT, Program, eventually, with_servers
+from realm import AES_TYPES, REALM, SERVICE, TRUSTED_REALM, Realm, run
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+BINARY = sys.argv[1]
+AUTH_FAILED, AUTH_REQUIRED = -115, -124
+OPERATOR, PARTNER = "operator/admin", f"ann@{TRUSTED_REALM}"
+# Server 1 has the default settings, server 2 shortens names, and server 3 requires a login.
+SETTINGS = {
+    1: [f"superUser.1={OPERATOR}@{REALM}"],
+    2: [
+        "kerberos.removeHostFromPrincipal=true",
+        "kerberos.removeRealmFromPrincipal=true",
+        r"security.auth_to_local=RULE:[2:$1@$0](hbase@EXAMPLE\\.ORG)s/.*/hb/ DEFAULT",
+    ],
+    3: ["sessionRequireClientSASLAuth=true"],
+}
+logging.disable(logging.CRITICAL)
+
+
+def address(servers, sid):
+    """Return the address of a server with the host name of its principal."""
+    return f"localhost:{servers.client_ports[sid]}"
+
+
+@contextlib.contextmanager
+def kazoo(servers, sid, logs_in=True):
+    options = {"mechanism": "GSSAPI", "service": "zookeeper", "principal": None}
+    client = KazooClient(address(servers, sid), sasl_options=options if logs_in else None)
+    client.start(LIMIT)
+    try:
+        yield client
+    finally:
+        client.stop()
+        client.close()
+
+
+def kazoo_user(servers, sid):
+    """Log in, and return the user name. In an ACL, the scheme `auth` stands for it."""
+    with kazoo(servers, sid) as client:
+        acl = [make_acl("auth", "", all=True)]
+        path = client.create("/user-", acl=acl, ephemeral=True, sequence=True)
+        ((_, (scheme, user)),) = client.get_acls(path)[0]
+        assert scheme == "sasl", scheme
+        return user
+
+
+def first_token(service=SERVICE):
+    _, context = kerberos.authGSSClientInit(service.replace("/", "@"))
+    kerberos.authGSSClientStep(context, "")
+    return base64.b64decode(kerberos.authGSSClientResponse(context))
+
+
+def send_token(servers, sid, token):
+    """Send a SASL token in a new session, and return the error code of the reply."""
+    with socket.create_connection(("127.0.0.1", servers.client_ports[sid]), LIMIT) as connection:
+        with connection.makefile("rb") as replies:
+
+            def call(message):
+                connection.sendall(struct.pack(">i", len(message)) + message)
+                return replies.read(struct.unpack(">i", replies.read(4))[0])
+
+            call(struct.pack(">iqiqi16x", 0, 0, 10_000, 0, 16))
+            reply = call(struct.pack(">iii", 1, 102, len(token)) + token)
+            return struct.unpack_from(">iqi", reply)[2]
+
+
+def expect(what, found, expected):
+    assert found == expected, f"{what}: {found!r} instead of {expected!r}"
+    print(f"  {what}: {found}", flush=True)
+
+
+def expect_rejection(servers, sid, token, code, cause):
+    """Check that the server rejects a token, and logs one line with the cause."""
+
+    def failures():
+        with open(os.path.join(servers.home(sid), "log")) as log:
+            return [line for line in log if "SASL authentication failed" in line]
+
+    before = len(failures())
+    expect(cause, send_token(servers, sid, token), code)
+    lines = eventually(lambda: failures()[before:], "the failure is logged")
+    assert len(lines) == 1 and cause in lines[0], lines
+
+
+def names_and_acls(realm, servers):
+    for principal, sid, user in [
+        ("ann", 1, f"ann@{REALM}"),
+        ("ann", 2, "ann"),
+        ("ann", 3, f"ann@{REALM}"),
+        ("hbase/node1", 1, f"hbase/node1@{REALM}"),
+        ("hbase/node1", 2, "hb"),
+        (PARTNER, 2, PARTNER),
+    ]:
+        realm.kinit(principal)
+        expect(f"kazoo as {principal} on server {sid}", kazoo_user(servers, sid), user)
+    realm.kinit("ann")
+    with kazoo(servers, 1) as client:
+        client.create("/private", b"secret", acl=[make_acl("auth", "", all=True)])
+    for principal, may_read in [("ann", True), (OPERATOR, True), (PARTNER, False), (None, False)]:
+        realm.kinit(principal or "ann")
+        with kazoo(servers, 1, logs_in=bool(principal)) as client:
+            try:
+                has_read = client.get("/private")[0] == b"secret"
+            except NoAuthError:
+                has_read = False
+        expect(f"{principal or 'an anonymous client'} can read ann's znode", has_read, may_read)
+
+
+def rejections(realm, servers):
+    realm.kinit("ann")
+    token = first_token()
+    expect("a fresh token", send_token(servers, 1, token), 0)
+    expect_rejection(servers, 1, token, AUTH_FAILED, "replay")
+    expect_rejection(servers, 1, first_token("web/localhost"), AUTH_FAILED, "wrong service")
+    expect_rejection(servers, 1, b"", AUTH_FAILED, "does not use Kerberos")
+    expect_rejection(servers, 3, b"", AUTH_REQUIRED, "does not use Kerberos")
+
+
+def rotation_and_encryption_types(realm, servers):
+    """Replace the server's key with one of each type, and log in with each client."""
+    keytab = realm.keytab(SERVICE)
+    realm.kinit("ann")
+    old_token = first_token()
+    realm.admin("cpw", "-randkey", SERVICE)
+    realm.kinit("ann")
+    expect_rejection(servers, 1, first_token(), AUTH_FAILED, "unknown key version")
+    realm.admin("ktadd", "-k", keytab, SERVICE)
+    expect("a ticket with the previous key", send_token(servers, 1, old_token), 0)
+    for kind in AES_TYPES:
+        realm.admin("ktadd", "-k", keytab, "-e", kind, SERVICE)
+        realm.admin("ktremove", "-k", keytab, SERVICE, "old")
+        for principal in (SERVICE, f"krbtgt/{REALM}"):
+            realm.admin("setstr", principal, "session_enctypes", kind)
+        realm.kinit("ann")
+        expect(f"kazoo with {kind}", kazoo_user(servers, 3), f"ann@{REALM}")
+        assert f"{kind}, {kind}" in run("klist", "-e").split(SERVICE)[-1], run("klist", "-e")
+        options = ["-XX:TieredStopAtLevel=1", *realm.java_options("Client", "ann")]
+        java = Program(["java", *options, "-cp", f"{realm.dir}:{os.environ['CLASSPATH']}", "WhoAmI"])
+        try:
+            user = java.ask(address(servers, 3), r"^user (.*)\n").group(1)
+        finally:
+            java.end()
+        expect(f"Java with {kind}", user, f"ann@{REALM}")
+    expect_rejection(servers, 2, old_token, AUTH_FAILED, "unknown key version")
+
+
+def without_kdc(realm, servers):
+    realm.stop_kdc()
+    servers.kill(3)
+    servers.start(3)
+    servers.wait_serving()
+    expect("kazoo after a restart without the KDC", kazoo_user(servers, 3), f"ann@{REALM}")
+
+
+def main():
+    with Realm() as realm:
+        realm.add(SERVICE, "web/localhost", "ann", "hbase/node1", OPERATOR, PARTNER)
+        run("javac", "-d", realm.dir, os.path.join(HERE, "WhoAmI.java"))
+        common = [
+            "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            f"java.security.auth.login.config={realm.jaas('Server', SERVICE)}",
+        ]
+
+        def session(servers):
+            for part in [names_and_acls, rejections, rotation_and_encryption_types, without_kdc]:
+                part(realm, servers)
+
+        with_servers(BINARY, session, lambda sid: common + SETTINGS[sid])
+
+
+main()
