@@ -118,7 +118,7 @@ impl Parser {
     }
 
     /// Accepts the keys for SASL between servers only if another mechanism restricts the ensemble
-    /// to its members. Differs from ZooKeeper: D231 in `spec/deviations.toml`.
+    /// to its members. Differs from ZooKeeper: D187 in `spec/deviations.toml`.
     fn replace_sasl(
         &mut self,
         credentials: Option<&Credentials>,

@@ -9,7 +9,7 @@
 //! signed choice                      ->
 //! ```
 //!
-//! Spec: `spec/kerberos.md`. Differs from ZooKeeper: D230 in `spec/deviations.toml`.
+//! Spec: `spec/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
 
 use crate::messages::{AES_TYPES, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
 use crate::messages::{aes_key, parse_time, random_number, unix_seconds};
@@ -69,7 +69,7 @@ pub struct Exchange(State);
 enum State {
     #[default]
     AwaitingTicket,
-    /// The server has proved its identity, and the client must acknowledge that.
+    /// The server has authenticated, and the client must acknowledge that.
     AwaitingAcknowledgement {
         offer: Vec<u8>,
         client: Client,

@@ -64,7 +64,7 @@ pub struct Login {
     session_key: KerberosKey,
     timestamp: (KerberosTime, i32),
     pub(crate) outgoing: Direction,
-    /// The state for verifying the server's offer, once the server has proved its identity.
+    /// The state for verifying the server's offer, once the server has authenticated.
     incoming: Option<Direction>,
 }
 
