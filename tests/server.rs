@@ -19,6 +19,8 @@ mod ensemble;
 mod failover;
 #[path = "server/http.rs"]
 mod http;
+#[path = "server/kerberos.rs"]
+mod kerberos;
 #[path = "server/move_leader.rs"]
 mod move_leader;
 #[path = "server/operators.rs"]

@@ -1,5 +1,6 @@
 //! `keepright bench`: measures the throughput and latency of an ensemble.
 
+use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use anyhow::anyhow;
 use client::ConnectString;
@@ -61,11 +62,14 @@ pub struct Options {
     json: bool,
     #[command(flatten)]
     tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
 }
 
 /// Runs the load test and prints the results.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let connector = options.tls.connector()?;
+    let connector = connector.with_kerberos(options.kerberos.initiator()?);
     let workload = Workload {
         clients: options.clients,
         outstanding: options.outstanding,

@@ -7,6 +7,7 @@ mod config_check;
 mod data_dir;
 mod docs;
 mod force_new_cluster;
+mod kerberos_options;
 mod keygen;
 mod log;
 mod move_leader;

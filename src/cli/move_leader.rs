@@ -1,5 +1,6 @@
 //! `keepright move-leader`: transfers leadership to another server.
 
+use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
 use client::status::{self, QueryOptions};
@@ -45,12 +46,15 @@ pub struct Options {
     timeout: u16,
     #[command(flatten)]
     tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
 }
 
 /// Requests the transfer, waits for the new leader, and prints the outcome.
 pub fn run(options: &Options) -> Result<()> {
     let auth = options.auth.as_deref().map(read_auth).transpose()?;
     let connector = options.tls.connector()?;
+    let connector = connector.with_kerberos(options.kerberos.initiator()?);
     let query = QueryOptions {
         timeout: Duration::from_secs(3),
         connector: connector.clone(),

@@ -1,5 +1,6 @@
 //! `keepright status`: prints the health of an ensemble as a table or as JSON.
 
+use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use client::ConnectString;
 use client::status::{Health, QueryOptions, Role, ServerStatus, discover};
@@ -40,6 +41,8 @@ pub struct Options {
     timeout: u16,
     #[command(flatten)]
     tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
 }
 
 /// The exit code if no server responded, or if the query failed.
@@ -48,6 +51,7 @@ pub const EXIT_UNKNOWN: u8 = 4;
 /// Prints the status, and returns an exit code that reflects the health of the ensemble.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let connector = options.tls.connector()?;
+    let connector = connector.with_kerberos(options.kerberos.initiator()?);
     let timeout = Duration::from_secs(options.timeout.into());
     let ensemble = discover(&options.hosts.servers, &QueryOptions { timeout, connector })?;
     if options.json {

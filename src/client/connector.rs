@@ -1,5 +1,8 @@
-//! Opens plaintext or TLS connections to the client port of a server.
+//! Opens plaintext or TLS connections to the client port of a server, and logs in with Kerberos.
 
+use crate::sasl;
+use crate::wire::Credentials;
+use kerberos::Initiator;
 use members::Endpoint;
 use rustls::ClientConfig;
 use rustls::crypto::ring;
@@ -8,11 +11,13 @@ use rustls::sign::SingleCertAndKey;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tls::TlsError;
 use tls::pem::PemFile;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use types::Zxid;
 
 /// A plaintext or TLS connection.
 pub(crate) type Stream = Box<dyn Socket>;
@@ -22,9 +27,12 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
-/// Opens connections to servers. The default connector uses plaintext.
+/// Opens connections to servers. The default connector uses plaintext, and does not log in.
 #[derive(Clone, Default)]
-pub struct Connector(Option<TlsConnector>);
+pub struct Connector {
+    tls: Option<TlsConnector>,
+    kerberos: Option<Arc<Initiator>>,
+}
 
 impl Connector {
     /// Creates a connector that uses TLS.
@@ -49,19 +57,49 @@ impl Connector {
                 config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
             }
         };
-        Ok(Self(Some(TlsConnector::from(Arc::new(config)))))
+        Ok(Self {
+            tls: Some(TlsConnector::from(Arc::new(config))),
+            kerberos: None,
+        })
+    }
+
+    /// Makes each session log in with Kerberos, if there is an initiator.
+    pub fn with_kerberos(self, initiator: Option<Initiator>) -> Self {
+        let kerberos = initiator.map(Arc::new);
+        Self { kerberos, ..self }
+    }
+
+    /// Connects to a server, opens or resumes a session, and logs in. Returns the connection and
+    /// the session timeout. See [`Credentials::on_connect_response`] for an expired session.
+    pub(crate) async fn open_session(
+        &self,
+        server: &Endpoint,
+        credentials: &mut Credentials,
+        last_zxid_seen: Zxid,
+    ) -> io::Result<(Stream, Duration)> {
+        // Get the ticket first, so that a failure leaves no session behind.
+        let login = match &self.kerberos {
+            Some(initiator) => Some(sasl::start(initiator, &server.host).await?),
+            None => None,
+        };
+        let mut stream = self.connect(server).await?;
+        let timeout = credentials.handshake(&mut stream, last_zxid_seen).await?;
+        if let Some((login, token)) = login {
+            sasl::log_in(&mut stream, login, token).await?;
+        }
+        Ok((stream, timeout))
     }
 
     /// Returns whether this connector uses TLS.
     pub(crate) fn uses_tls(&self) -> bool {
-        self.0.is_some()
+        self.tls.is_some()
     }
 
     /// Connects to a server. With TLS, the server's certificate must match the host name.
     pub(crate) async fn connect(&self, server: &Endpoint) -> io::Result<Stream> {
         let stream = TcpStream::connect((server.host.as_str(), server.port)).await?;
         stream.set_nodelay(true)?;
-        let Some(tls) = &self.0 else {
+        let Some(tls) = &self.tls else {
             return Ok(Box::new(stream));
         };
         let name = ServerName::try_from(server.host.clone())

@@ -19,6 +19,7 @@ mod connection;
 mod connector;
 pub mod load;
 pub mod requests;
+mod sasl;
 mod session;
 pub mod status;
 pub mod wire;

@@ -236,14 +236,15 @@ impl Driver {
 
     /// Opens or resumes the session on a server, and restores authentication and watches.
     async fn connect(&mut self, server: &Endpoint) -> io::Result<Stream> {
-        let mut stream = self.connector.connect(server).await?;
-        let handshake = self.credentials.handshake(&mut stream, self.last_zxid_seen);
-        self.session_timeout = handshake.await.inspect_err(|error| {
+        let (connector, credentials) = (&self.connector, &mut self.credentials);
+        let open = connector.open_session(server, credentials, self.last_zxid_seen);
+        let (mut stream, session_timeout) = open.await.inspect_err(|error| {
             if error.kind() == ErrorKind::NotFound {
                 self.watches = SetWatches::default();
                 (self.listener)(SessionEvent::Expired);
             }
         })?;
+        self.session_timeout = session_timeout;
         self.shared.lock().id = self.credentials.id;
         for request in &self.auth_requests {
             send(&mut stream, &encode_request(AUTH_XID, request)).await?;

@@ -12,10 +12,12 @@
 //! Spec: `spec/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
 
 use crate::messages::{AES_TYPES, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
+use crate::messages::{BACKUP_BINDINGS, GSS_BINDINGS};
 use crate::messages::{aes_key, parse_time, random_number, unix_seconds};
 use crate::replay::ReplayCache;
 use crate::wrap::{Direction, NO_SECURITY_LAYER};
 use crate::{Keytab, LoginError, NameMapping, Principal};
+use kerbcore::KerberosKey;
 use kerbcore::acceptor::{ApReq, Authenticator, EncTicketPart, build_ap_rep};
 use kerbcore::acceptor::{parse_ap_req, parse_authenticator, parse_enc_ticket_part};
 use kerbcore::client::{AP_OPTS_MUTUAL_REQUIRED, KU_AP_REQ_AUTH};
@@ -78,7 +80,15 @@ enum State {
     Finished,
 }
 
-/// A client whose ticket and authenticator are valid.
+/// The content of a valid first token.
+struct Verified {
+    principal: Principal,
+    session_key: KerberosKey,
+    authenticator: Authenticator,
+    is_mutual: bool,
+}
+
+/// A client whose first token was valid, and that must still send its choice.
 #[derive(Debug)]
 struct Client {
     principal: Principal,
@@ -136,35 +146,30 @@ impl Acceptor {
         Ok(step)
     }
 
-    /// Performs the checks of RFC 4120, section 3.2.3.
-    fn on_ticket(&self, token: &[u8], now: i64) -> Result<(State, Step), LoginError> {
-        let Ok((TOK_ID_AP_REQ, request)) = parse_initial_context_token(token) else {
-            return Err(LoginError::OtherMechanism);
-        };
-        let request = parse_ap_req(&request).map_err(|_| LoginError::Malformed("first token"))?;
-        let ticket = self.open_ticket(&request.ticket)?;
-        let principal = Principal::from_wire(&ticket.cname, &ticket.crealm);
-        if !principal.is_plain() {
-            return Err(LoginError::UnusableName(principal));
+    /// Verifies the token of a request for a backup, and returns the user name.
+    ///
+    /// # Errors
+    /// Fails if the token is invalid, has been used before, or was made for a SASL exchange.
+    pub fn verify_backup_token(&self, token: &[u8], now: SystemTime) -> Result<String, LoginError> {
+        let client = self.verify(token, unix_seconds(now))?;
+        let checksum = client.authenticator.cksum.map(|it| it.checksum);
+        if checksum.unwrap_or_default().get(GSS_BINDINGS) != Some(&BACKUP_BINDINGS) {
+            return Err(LoginError::OtherPurpose(client.principal));
         }
+        Ok(self.settings.names.user(&client.principal))
+    }
 
-        let session_key = aes_key(ticket.key.keytype, &ticket.key.keyvalue)?;
-        let plaintext = session_key.decrypt(KU_AP_REQ_AUTH, &request.enc_auth.cipher);
-        let plaintext = plaintext.map_err(|_| LoginError::Integrity("authenticator"))?;
-        let authenticator =
-            parse_authenticator(&plaintext).map_err(|_| LoginError::Malformed("authenticator"))?;
-        if Principal::from_wire(&authenticator.cname, &authenticator.crealm) != principal {
-            return Err(LoginError::OtherClient(principal));
-        }
-        let is_mutual = is_mutual(&request, &authenticator)?;
+    fn on_ticket(&self, token: &[u8], now: i64) -> Result<(State, Step), LoginError> {
+        let Verified {
+            principal,
+            session_key,
+            authenticator,
+            is_mutual,
+        } = self.verify(token, now)?;
         let key = match &authenticator.subkey {
             Some(subkey) => aes_key(subkey.keytype, &subkey.keyvalue)?,
             None => session_key.clone(),
         };
-        let client_time = parse_time(&authenticator.ctime)?;
-        self.check_times(&principal, &ticket, client_time, now)?;
-        self.check_replay(&principal, &request, client_time, now)?;
-
         let direction = |is_from_server, sequence_number| Direction {
             key: key.clone(),
             is_from_server,
@@ -200,6 +205,37 @@ impl Acceptor {
             }
             _ => Err(LoginError::SecurityLayer),
         }
+    }
+
+    /// Performs the checks of RFC 4120, section 3.2.3, on the first token of a client.
+    fn verify(&self, token: &[u8], now: i64) -> Result<Verified, LoginError> {
+        let Ok((TOK_ID_AP_REQ, request)) = parse_initial_context_token(token) else {
+            return Err(LoginError::OtherMechanism);
+        };
+        let request = parse_ap_req(&request).map_err(|_| LoginError::Malformed("first token"))?;
+        let ticket = self.open_ticket(&request.ticket)?;
+        let principal = Principal::from_wire(&ticket.cname, &ticket.crealm);
+        if !principal.is_plain() {
+            return Err(LoginError::UnusableName(principal));
+        }
+        let session_key = aes_key(ticket.key.keytype, &ticket.key.keyvalue)?;
+        let plaintext = session_key.decrypt(KU_AP_REQ_AUTH, &request.enc_auth.cipher);
+        let plaintext = plaintext.map_err(|_| LoginError::Integrity("authenticator"))?;
+        let authenticator =
+            parse_authenticator(&plaintext).map_err(|_| LoginError::Malformed("authenticator"))?;
+        if Principal::from_wire(&authenticator.cname, &authenticator.crealm) != principal {
+            return Err(LoginError::OtherClient(principal));
+        }
+        let is_mutual = is_mutual(&request, &authenticator)?;
+        let client_time = parse_time(&authenticator.ctime)?;
+        self.check_times(&principal, &ticket, client_time, now)?;
+        self.check_replay(&principal, &request, client_time, now)?;
+        Ok(Verified {
+            principal,
+            session_key,
+            authenticator,
+            is_mutual,
+        })
     }
 
     /// Decrypts a ticket with a key of this server's principal. Other keys in the keytab are never
@@ -280,8 +316,8 @@ impl Acceptor {
     }
 }
 
-/// Returns whether the client expects an AP-REP. Fails if the authenticator was not made for the
-/// GSS-API, but for another protocol that uses Kerberos.
+/// Returns whether the client expects an AP-REP. Fails if the authenticator belongs to a protocol
+/// that uses Kerberos without the GSS-API.
 fn is_mutual(request: &ApReq, authenticator: &Authenticator) -> Result<bool, LoginError> {
     let checksum = authenticator.cksum.as_ref();
     let checksum = checksum.filter(|it| it.cksumtype == GSS_CHECKSUM);

@@ -6,7 +6,9 @@
 //! Spec: `spec/kerberos.md`.
 
 use crate::ccache::Credential;
-use crate::messages::{Authenticator, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
+use crate::messages::{
+    Authenticator, BACKUP_BINDINGS, GSS_BINDINGS, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL,
+};
 use crate::messages::{aes_key, ap_request, encrypt, random_number, unix_seconds};
 use crate::reader::read_file;
 use crate::wrap::{Direction, NO_SECURITY_LAYER};
@@ -106,6 +108,15 @@ impl Initiator {
         Ok(Login::start(&credential, true, SystemTime::now()))
     }
 
+    /// Returns a token with which the server on `host` authenticates one request for a backup. This
+    /// blocks like [`Self::login`].
+    ///
+    /// # Errors
+    /// Fails if no ticket for the server can be obtained.
+    pub fn backup_token(&self, host: &str) -> Result<Vec<u8>, InitiatorError> {
+        Ok(backup_token(&self.credential(host)?, SystemTime::now()))
+    }
+
     fn credential(&self, host: &str) -> Result<Credential, InitiatorError> {
         let now = unix_seconds(SystemTime::now());
         // The file is read each time, because the user may have renewed the tickets.
@@ -195,6 +206,23 @@ pub(crate) fn authenticator(
     }
 }
 
+pub(crate) fn backup_token(credential: &Credential, now: SystemTime) -> Vec<u8> {
+    let mut authenticator = authenticator(&credential.client, false, now);
+    authenticator.checksum.checksum[GSS_BINDINGS].copy_from_slice(&BACKUP_BINDINGS);
+    first_token(credential, &authenticator, false)
+}
+
+fn first_token(
+    credential: &Credential,
+    authenticator: &Authenticator<'_>,
+    is_mutual: bool,
+) -> Vec<u8> {
+    let encrypted = encrypt(&credential.key, KU_AP_REQ_AUTH, &authenticator.encode());
+    let options = u32::from(is_mutual) * AP_OPTS_MUTUAL_REQUIRED;
+    let request = ap_request(options, &credential.ticket, &encrypted);
+    initial_context_token(TOK_ID_AP_REQ, &request)
+}
+
 impl Login {
     /// Returns a login and its first token.
     pub(crate) fn start(
@@ -204,9 +232,6 @@ impl Login {
     ) -> (Self, Vec<u8>) {
         let authenticator = authenticator(&credential.client, is_mutual, now);
         let key = &credential.key;
-        let encrypted = encrypt(key, KU_AP_REQ_AUTH, &authenticator.encode());
-        let options = u32::from(is_mutual) * AP_OPTS_MUTUAL_REQUIRED;
-        let request = ap_request(options, &credential.ticket, &encrypted);
         let direction = |is_from_server| Direction {
             key: key.clone(),
             is_from_server,
@@ -219,7 +244,7 @@ impl Login {
             outgoing: direction(false),
             incoming: (!is_mutual).then(|| direction(true)),
         };
-        (login, initial_context_token(TOK_ID_AP_REQ, &request))
+        (login, first_token(credential, &authenticator, is_mutual))
     }
 
     /// Verifies a token of the server. Returns the response, and whether it is the last one.

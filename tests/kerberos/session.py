@@ -4,8 +4,10 @@ import base64
 import contextlib
 import logging
 import os
+import re
 import socket
 import struct
+import subprocess
 import sys
 
 import kerberos
@@ -147,6 +149,7 @@ def rotation_and_encryption_types(realm, servers):
         for principal in (SERVICE, f"krbtgt/{REALM}"):
             realm.admin("setstr", principal, "session_enctypes", kind)
         realm.kinit("ann")
+        expect(f"the shell with {kind}", shell_user(address(servers, 3)), f"ann@{REALM}")
         expect(f"kazoo with {kind}", kazoo_user(servers, 3), f"ann@{REALM}")
         assert f"{kind}, {kind}" in run("klist", "-e").split(SERVICE)[-1], run("klist", "-e")
         options = ["-XX:TieredStopAtLevel=1", *realm.java_options("Client", "ann")]
@@ -157,6 +160,37 @@ def rotation_and_encryption_types(realm, servers):
             java.end()
         expect(f"Java with {kind}", user, f"ann@{REALM}")
     expect_rejection(servers, 2, old_token, AUTH_FAILED, "unknown key version")
+
+
+def tool(*arguments):
+    """Run a keepright command, and return its exit code and its output."""
+    result = subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=LIMIT)
+    return result.returncode, (result.stdout + result.stderr).strip()
+
+
+def shell_user(host, *options):
+    code, output = tool("shell", "--kerberos", *options, host, "whoami")
+    assert code == 0, output
+    return re.search(r"sasl: (.*)", output).group(1)
+
+
+def tools(realm, servers):
+    host = address(servers, 3)
+    for principal, user in [(PARTNER, PARTNER), ("ann", f"ann@{REALM}")]:
+        realm.kinit(principal)
+        expect(f"the shell as {principal}", shell_user(host), user)
+    named = shell_user(servers.host(3), "--kerberos-service", SERVICE)
+    expect("the shell with --kerberos-service", named, f"ann@{REALM}")
+    _, output = tool("status", "--kerberos", ",".join(address(servers, it) for it in servers.ids))
+    expect("status", sorted(re.findall(r"^\d +(\w+)", output, re.M)), ["follower"] * 2 + ["leader"])
+    expect("bench", tool("bench", "--kerberos", host, "--seconds", "1", "--rate", "10")[0], 0)
+    for options, message in [
+        ([servers.host(3)], "the KDC does not know this principal"),
+        (["--kerberos-service", "web", host], "the server rejected the Kerberos login"),
+    ]:
+        code, output = tool("shell", "--kerberos", "--timeout", "3", *options, "ls", "/")
+        assert code == 1 and message in output, output
+        print(f"  {output}", flush=True)
 
 
 def without_kdc(realm, servers):
@@ -177,8 +211,9 @@ def main():
         ]
 
         def session(servers):
-            for part in [names_and_acls, rejections, rotation_and_encryption_types, without_kdc]:
+            for part in [names_and_acls, rejections, tools, rotation_and_encryption_types]:
                 part(realm, servers)
+            without_kdc(realm, servers)
 
         with_servers(BINARY, session, lambda sid: common + SETTINGS[sid])
 

@@ -6,6 +6,7 @@ mod completion;
 mod output;
 mod quota;
 
+use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
 pub use arguments::Line;
@@ -57,6 +58,8 @@ pub struct Options {
     timeout: u16,
     #[command(flatten)]
     tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
     /// The servers, followed by a command and its arguments.
     #[arg(
         value_name = "HOSTS] [COMMAND",
@@ -90,6 +93,7 @@ pub fn run(options: &Options) -> Result<()> {
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
     let (json, command) = (options.json || json_flags > 0, &command[json_flags..]);
     let connector = options.tls.connector()?;
+    let connector = connector.with_kerberos(options.kerberos.initiator()?);
     // Help and usage errors do not need a connection.
     if !command.is_empty() && parse(command)?.is_none() {
         return Ok(());

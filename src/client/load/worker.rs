@@ -114,8 +114,10 @@ impl Worker {
         let server = self.servers[self.next_server % self.servers.len()].clone();
         self.next_server += 1;
         let open = async {
-            let mut stream = self.connector.connect(&server).await?;
-            self.credentials.handshake(&mut stream, Zxid::ZERO).await?;
+            let (connector, credentials) = (&self.connector, &mut self.credentials);
+            let (mut stream, _) = connector
+                .open_session(&server, credentials, Zxid::ZERO)
+                .await?;
             wire::send(&mut stream, &self.create_frame).await?;
             // The znode already exists if the client resumed its session.
             let reply = wire::read_short_frame(&mut stream).await?;

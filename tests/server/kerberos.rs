@@ -1,0 +1,74 @@
+//! Tests Kerberos logins of the tools at a real server. The tickets are made without a KDC.
+//!
+//! Spec: `spec/kerberos.md`.
+
+use super::{PROGRAM, Server};
+use ::kerberos::testing::{REALM, SERVICE, Ticket, keytab};
+use std::fs;
+use std::process::Command;
+use std::time::SystemTime;
+
+/// Starts a server that requires Kerberos, and whose superuser is `admin`.
+fn start(more: &str) -> Server {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().display();
+    let jaas = format!(
+        "Server {{ com.sun.security.auth.module.Krb5LoginModule required \
+         keyTab=\"{home}/keytab\" principal=\"{SERVICE}\"; }};"
+    );
+    let krb5 = format!("[libdefaults]\ndefault_realm = {REALM}\n");
+    fs::write(dir.path().join("jaas"), jaas).unwrap();
+    fs::write(dir.path().join("krb5.conf"), krb5).unwrap();
+    fs::write(dir.path().join("keytab"), keytab(&[(SERVICE, 1, 18)])).unwrap();
+    let keys = format!(
+        "java.security.auth.login.config={home}/jaas\njava.security.krb5.conf={home}/krb5.conf\n\
+         kerberos.removeRealmFromPrincipal=true\nsessionRequireClientSASLAuth=true\n\
+         superUser.1=admin\n{more}"
+    );
+    let mut server = Server::start_in(dir, &keys);
+    drop(server.client());
+    server
+}
+
+/// Runs a tool with a ticket. Returns its output if it succeeds, and its error if not.
+fn run(server: &Server, ticket: &Ticket, arguments: &[&str]) -> Result<String, String> {
+    let cache = server.dir.path().join("tickets");
+    fs::write(&cache, ticket.cache()).unwrap();
+    let mut tool = Command::new(PROGRAM);
+    tool.env("KRB5_CONFIG", server.dir.path().join("krb5.conf"));
+    let output = tool.env("KRB5CCNAME", cache).args(arguments).output();
+    let output = output.unwrap();
+    if output.status.success() {
+        Ok(String::from_utf8(output.stdout).unwrap())
+    } else {
+        Err(String::from_utf8(output.stderr).unwrap())
+    }
+}
+
+fn ticket(user: &str) -> Ticket {
+    Ticket::new(user, SystemTime::now())
+}
+
+#[test]
+fn the_shell_logs_in_with_kerberos_and_acls_apply() {
+    let mut server = start("");
+    let host = format!("localhost:{}", server.port);
+    let shell = |ticket: &Ticket, words: &[&str]| {
+        run(&server, ticket, &[&["shell", "--kerberos"], words].concat())
+    };
+    let create = [&host, "create", "/a", "secret", "sasl:ann:cdrwa"];
+    shell(&ticket("ann"), &create).unwrap();
+    for (user, may_read) in [("ann", true), ("admin", true), ("bob", false)] {
+        let result = shell(&ticket(user), &[&host, "get", "/a"]);
+        assert_eq!(result.is_ok(), may_read, "{user}: {result:?}");
+    }
+    run(&server, &ticket("ann"), &["shell", &host, "ls", "/"]).unwrap_err();
+
+    let mut invalid = ticket("ann");
+    invalid.key_version = 2;
+    shell(&invalid, &["--timeout", "1", &host, "ls", "/"]).unwrap_err();
+    invalid.expires_at = 1;
+    let error = shell(&invalid, &[&host, "ls", "/"]).unwrap_err();
+    assert!(error.contains("run kinit"), "{error}");
+    server.wait_until(|server| server.log().contains("unknown key version"));
+}
