@@ -9,6 +9,8 @@
 mod addresses;
 #[path = "server/client.rs"]
 mod client;
+#[path = "server/cluster.rs"]
+mod cluster;
 #[path = "server/deploy.rs"]
 mod deploy;
 #[path = "server/diagnostics.rs"]

@@ -50,9 +50,8 @@ enum Command {
     /// Run one server from a ZooKeeper configuration file.
     #[command(after_help = serve::HELP)]
     Server(serve::Options),
-    /// Run a test ensemble on this machine, with one process per server.
-    ///
-    /// Ctrl-C stops all servers. A server that exits or is killed is not restarted.
+    /// Run an ensemble for tests in one process, with a control API that injects faults.
+    #[command(after_help = cluster::HELP)]
     Cluster(cluster::Options),
     /// Show the role, address, version, epoch, lag and latency of each server.
     #[command(after_help = status::HELP)]
@@ -123,13 +122,12 @@ fn main() -> ExitCode {
     // The tools log only warnings, so that log lines do not obscure their output.
     let log_filter = match &arguments.command {
         Command::Server(options) => log::init(options.log, log::SERVER_LEVEL),
-        Command::Cluster(_) => log::init(log::Format::Text, log::SERVER_LEVEL),
         _ => log::init(log::Format::Text, "warn"),
     };
     run(&arguments.command, &log_filter).unwrap_or_else(|error| {
         // Each message already contains its cause, so the chain of sources is not printed.
         match arguments.command {
-            Command::Server(_) | Command::Cluster(_) => tracing::error!("{error}"),
+            Command::Server(_) => tracing::error!("{error}"),
             _ => errln!("{error}"),
         }
         ExitCode::from(match arguments.command {
@@ -168,7 +166,7 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Creates a runtime for a command that waits for signals or child processes.
+/// Creates a runtime for a command that waits for signals.
 fn runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -2,9 +2,6 @@
 
 use crate::log;
 use config::{Config, ConfigFile};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use std::io;
 use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
@@ -37,19 +34,10 @@ pub struct Options {
     /// The format of the log on standard error.
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log: log::Format,
-    /// Stop when standard input closes, which means that the parent process has exited.
-    #[arg(long, hide = true)]
-    until_input_ends: bool,
 }
 
 /// Runs the server until it is stopped or fails.
 pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
-    if options.until_input_ends {
-        std::thread::spawn(|| {
-            let _ = io::copy(&mut io::stdin(), &mut io::sink());
-            let _ = kill(Pid::this(), Signal::SIGTERM);
-        });
-    }
     let load = || Config::load_with(&options.config, &options.define);
     let config = load()?;
     if config.monitoring.log_level.is_some() {

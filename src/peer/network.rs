@@ -26,7 +26,7 @@ use std::{collections::BTreeMap, sync::Arc, sync::Once, thread};
 use tokio::io::{Interest, unix::AsyncFd};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::{runtime::Handle, sync::Notify};
-use types::ServerId;
+use types::{ServerId, quorum::ServerSet};
 
 /// The interval at which names are resolved while an address may be wrong. Other names of peers are
 /// resolved every 60 intervals, and the server's own names every 5.
@@ -71,9 +71,31 @@ pub struct Network {
     /// The line of each server, and the task that resolves it.
     watches: Mutex<BTreeMap<ServerId, (PeerAddress, Task)>>,
     buffer: Mutex<Vec<u8>>,
+    partition: Mutex<Partition>,
+}
+
+/// A network partition that a test has injected. See [`Network::disconnect`].
+#[derive(Default)]
+struct Partition {
+    peers: ServerSet,
+    /// The sockets that were dialed to these peers. They are neither read nor written.
+    sockets: BTreeMap<Socket, Arc<Udp>>,
 }
 
 struct Udp(AsyncFd<UdpSocket>, UdpSocketState);
+
+impl Udp {
+    fn new(socket: socket2::Socket) -> io::Result<Arc<Self>> {
+        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
+        let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
+        let state = UdpSocketState::new((&socket).into())?;
+        // The deprecation concerns types that do not own their descriptor. This type does, and the
+        // replacement is unsafe.
+        #[allow(deprecated)]
+        let io = AsyncFd::with_interest(socket.into(), EVENTS)?;
+        Ok(Arc::new(Self(io, state)))
+    }
+}
 
 /// A task that ends when this handle is dropped.
 struct Task(JoinHandle<()>);
@@ -85,7 +107,8 @@ impl Drop for Task {
 }
 
 impl Network {
-    /// Binds the addresses in this server's line `own`. A standalone server has none.
+    /// Binds the addresses in this server's line `own`, except the one that `bound` already has. A
+    /// standalone server has none.
     ///
     /// # Errors
     /// Fails if a port is in use, if an IP address in the line is not a local one, or if a thread
@@ -93,6 +116,7 @@ impl Network {
     pub async fn open(
         config: &Config,
         own: Option<&PeerAddress>,
+        bound: Option<UdpSocket>,
         link_layer: &LinkLayer,
     ) -> Result<Arc<Self>, OpenError> {
         let is_wildcard = own.is_some_and(|own| own.peer().is_wildcard());
@@ -105,7 +129,15 @@ impl Network {
             sockets: Mutex::default(),
             watches: Mutex::default(),
             buffer: Mutex::new(vec![0; BUFFERS * BUFFER_BYTES]),
+            partition: Mutex::default(),
         });
+        if let Some((socket, own)) = bound.zip(own) {
+            let adopt = || {
+                let id = Socket::Listening(socket.local_addr()?);
+                Udp::new(socket.into()).map(|udp| network.read_socket(id, udp))
+            };
+            adopt().map_err(|error| OpenError::Listen(config.my_id, own.peer().clone(), error))?;
+        }
         for at in own.iter().flat_map(|it| &it.addresses).map(|it| &it.peer) {
             // DNS may not know a new host yet, or may still have its previous address.
             if let Err(error) = network.listen(at).await
@@ -138,6 +170,35 @@ impl Network {
             let start = || (line.clone(), Task(spawn_local(watch)));
             watches.entry(*id).or_insert_with(start);
         }
+    }
+
+    /// Loses all datagrams on the connections that this server dials to `peers`, and restores the
+    /// connections to all other servers. If the peers do the same, the network is partitioned.
+    ///
+    /// Only tests call this. It sets the sockets aside, so that sending and receiving need no check.
+    pub fn disconnect(self: &Arc<Self>, peers: ServerSet) {
+        let (transport, mut partition) = (self.transport.lock(), self.partition.lock());
+        partition.peers = peers;
+        let is_cut = |id: &Socket| id.peer().is_some_and(|peer| peers.contains(peer));
+        for (id, udp) in std::mem::take(&mut partition.sockets) {
+            if is_cut(&id) {
+                partition.sockets.insert(id, udp);
+            } else if transport.uses(id) {
+                // Discard what has arrived during the partition. An ICMP error is reported once.
+                let is_empty = |error: io::Error| error.kind() != ErrorKind::ConnectionRefused;
+                while !udp.0.get_ref().recv(&mut [0]).is_err_and(is_empty) {}
+                self.read_socket(id, udp);
+            }
+        }
+        let mut sockets = self.sockets.lock();
+        let cut = Vec::from_iter(sockets.keys().copied().filter(is_cut));
+        let cut = cut.iter().filter_map(|id| sockets.remove_entry(id));
+        partition.sockets.extend(cut.map(|(id, (udp, _))| (id, udp)));
+    }
+
+    /// Closes all sockets now, as the end of the process would.
+    pub fn close(&self) {
+        self.sockets.lock().clear();
     }
 
     /// Sends datagrams. If that fails, they are lost, as in any network.
@@ -204,21 +265,23 @@ impl Network {
         if self.sockets.lock().contains_key(&id) {
             return Ok(id);
         }
+        if (id.peer()).is_some_and(|peer| self.partition.lock().peers.contains(peer)) {
+            return Ok(id);
+        }
         let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
         let _ = socket.set_only_v6(true); // IPv4 has its own socket.
-        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
-        let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
         match id {
             Socket::Listening(_) => socket.bind(&address.into())?,
             // Other systems reject the destination that quinn-udp passes with each datagram.
             Socket::Dialed(_) if cfg!(target_os = "linux") => socket.connect(&address.into())?,
             Socket::Dialed(_) => {}
         }
-        let state = UdpSocketState::new((&socket).into())?;
-        // The deprecation concerns types that do not own their descriptor. This type does, and the
-        // replacement is unsafe.
-        #[allow(deprecated)]
-        let udp = Arc::new(Udp(AsyncFd::with_interest(socket.into(), EVENTS)?, state));
+        self.read_socket(id, Udp::new(socket)?);
+        Ok(id)
+    }
+
+    /// Adds a socket, and starts the task that reads it.
+    fn read_socket(self: &Arc<Self>, id: Socket, udp: Arc<Udp>) {
         let (network, watched) = (Arc::clone(self), Arc::clone(&udp));
         let task = spawn_local(async move {
             while let Ok(mut ready) = watched.0.ready(EVENTS).await {
@@ -230,7 +293,6 @@ impl Network {
             }
         });
         self.sockets.lock().insert(id, (udp, Task(task)));
-        Ok(id)
     }
 
     /// Binds the local addresses of one of this server's endpoints, and returns their sockets.

@@ -180,6 +180,21 @@ pub struct Listener {
     address: SocketAddr,
 }
 
+impl Listener {
+    /// Uses a listener that is already bound as the plaintext port.
+    ///
+    /// # Errors
+    /// Fails if the socket cannot be registered with the current runtime.
+    pub fn plaintext(listener: std::net::TcpListener) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        Ok(Self {
+            port: Port::Plain,
+            address: listener.local_addr()?,
+            listener: TcpListener::from_std(listener)?,
+        })
+    }
+}
+
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
@@ -238,13 +253,13 @@ impl ClientPort {
         }))
     }
 
-    /// Binds the configured addresses.
+    /// Binds the configured addresses. If `plaintext` is given, it replaces the plaintext port.
     ///
     /// # Errors
     /// Fails if an address cannot be resolved or bound.
-    pub async fn bind(&self) -> Result<Vec<Listener>, BindError> {
-        let mut listeners = Vec::new();
-        if let Some(port) = self.config.client_port {
+    pub async fn bind(&self, plaintext: Option<Listener>) -> Result<Vec<Listener>, BindError> {
+        let mut listeners = Vec::from_iter(plaintext);
+        if let Some(port) = self.config.client_port.filter(|_| listeners.is_empty()) {
             listeners.push(bind(Port::Plain, port, self.config.client_address.as_deref()).await?);
         }
         if let Some(tls) = &self.config.security.tls {

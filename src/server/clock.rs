@@ -43,6 +43,11 @@ impl Clock {
         }
     }
 
+    /// Moves the monotonic time forward, for a test. The wall-clock time does not change.
+    pub(crate) fn advance(&mut self, time: Duration) {
+        self.uptime += time;
+    }
+
     /// Returns the time to report when the machine's wall clock shows `machine` since the Unix
     /// epoch.
     pub fn read(&mut self, now: Instant, machine: Duration) -> Time {

@@ -5,6 +5,7 @@
 //! * [`event_loop`] passes inputs to the actor and carries out the actor's commands. It reaches the
 //!   outside world through the [`event_loop::Io`] trait, so the simulator runs the same code.
 //! * [`runtime`] implements that trait for a real machine. Its entry point is [`run`].
+//!   [`embedded`] runs the same server on a thread of a test process.
 //!
 //! The main duty of both layers is to report a save to the actor only after it is durable. They
 //! also report the state of the links and of the disk. The actor makes all protocol decisions.
@@ -15,10 +16,12 @@ pub mod bootstrap;
 pub mod clock;
 pub mod config_check;
 mod disk_monitor;
+pub mod embedded;
 pub mod event_loop;
 mod fsync;
 pub mod journal;
 mod member_files;
+mod recovery;
 pub mod rng;
 pub mod runtime;
 mod signals;

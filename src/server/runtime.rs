@@ -12,6 +12,7 @@ use crate::event_loop::{EventLoop, Io};
 use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
+use crate::recovery::{Recovered, recover};
 use crate::signals::{SignalAction, Signals};
 use crate::systemd;
 use config::{Config, ConfigFile};
@@ -32,14 +33,15 @@ use service::sessions::secret::SECRET_BYTES;
 use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper, reconfig};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeeperCodec};
+use storage::{LogEvent, LogWriter, Save, StorageError};
 use tokio::sync::mpsc;
-use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
+use tokio::task::{JoinHandle, LocalSet, spawn_blocking, spawn_local, yield_now};
 use traces::{Traces, WriteTracer};
 use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
@@ -96,35 +98,12 @@ pub fn run(
     journal: Option<&Path>,
     on_hangup: impl Fn(),
 ) -> Result<(), RunError> {
-    for warning in &config.warnings {
-        tracing::warn!(%warning, "configuration warning");
-    }
-    let layout = Layout::from(&config);
-    if !config.create_directories {
-        layout.must_exist()?;
-    }
-    let digests = config.service.digests;
-    let begin = Instant::now();
-    let mut dir = DataDir::open(layout, ZooKeeperCodec { digests })?;
-    let opened = begin.elapsed();
-    for note in dir.warnings() {
-        tracing::warn!(%note, "recovery warning");
-    }
-    bootstrap::resolve_disk_state(&config, &mut dir)?;
-    let files = MemberFiles::open(&mut config, file, &dir.storage().history);
+    let recovered = recover(&mut config, file)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let traces = Traces::from_environment(config.my_id);
-    let serving = serve(
-        config,
-        files,
-        dir,
-        opened,
-        journal,
-        on_hangup,
-        traces.clone(),
-    );
+    let serving = serve(config, recovered, journal, on_hangup, traces.clone());
     let result = LocalSet::new().block_on(&runtime, serving);
     // A pending DNS lookup must not delay the shutdown.
     runtime.shutdown_background();
@@ -135,11 +114,10 @@ pub fn run(
     result
 }
 
+/// Runs a server that is the whole process: it handles signals and notifies systemd.
 async fn serve(
     config: Config,
-    files: Option<MemberFiles>,
-    mut dir: DataDir<ZooKeeper, ZooKeeperCodec>,
-    opened: Duration,
+    recovered: Recovered,
     journal: Option<&Path>,
     on_hangup: impl Fn(),
     traces: Option<Arc<Traces>>,
@@ -147,9 +125,63 @@ async fn serve(
     // Install the handlers first, so that no signal is lost.
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
+    let queue = (sender.clone(), events);
+    let mut running = start(config, recovered, None, journal, traces, queue).await?;
+    spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
+    loop {
+        tokio::select! {
+            ended = running.join() => return ended,
+            action = signals.next() => match action {
+                SignalAction::Stop => drop(sender.send(Event::Stop)),
+                SignalAction::Report => drop(sender.send(Event::Report)),
+                SignalAction::Reload => on_hangup(),
+            },
+        }
+    }
+}
+
+/// A server whose event loop runs on the current `LocalSet`.
+pub(crate) struct Running {
+    port: Arc<ClientPort>,
+    loop_task: JoinHandle<Result<(), RunError>>,
+    _threads: Threads,
+}
+
+impl Running {
+    /// Waits until the event loop ends.
+    pub(crate) async fn join(&mut self) -> Result<(), RunError> {
+        let ended = (&mut self.loop_task).await;
+        ended.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+    }
+}
+
+/// Sockets that were bound before the server started.
+pub struct Sockets {
+    /// The listener that replaces the plaintext client port. It may have another port number.
+    pub client: std::net::TcpListener,
+    /// The socket for the peer address in the server's own line. A standalone server has none.
+    pub peer: Option<std::net::UdpSocket>,
+}
+
+/// Opens the ports, unless `sockets` has them, and starts the event loop.
+pub(crate) async fn start(
+    config: Config,
+    recovered: Recovered,
+    sockets: Option<Sockets>,
+    journal: Option<&Path>,
+    traces: Option<Arc<Traces>>,
+    (queue, events): (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
+) -> Result<Running, RunError> {
+    let Recovered {
+        storage,
+        end,
+        files,
+        times: start,
+        spawn_log,
+    } = recovered;
+    let (client_socket, peer_socket) = sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let (log_sender, log_events) = mpsc::unbounded_channel();
-    let queue = sender.clone();
     spawn_local(async move {
         while let Some(request) = status_requests.recv().await
             && queue.send(Event::Status(request)).is_ok()
@@ -160,12 +192,12 @@ async fn serve(
         .map(MemberFiles::moves)
         .cloned()
         .unwrap_or_default();
-    let stored = reconfig::servers(None, &dir.storage().history, &moves).remove(&config.my_id);
+    let stored = reconfig::servers(None, &storage.history, &moves).remove(&config.my_id);
     let transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
     let link_layer = LinkLayer::new(transport);
     let listed = (config.members.as_ref()).and_then(|all| all.servers().get(&config.my_id));
     let own = listed.map(|listed| stored.as_ref().unwrap_or(listed));
-    let network = Network::open(&config, own, &link_layer).await?;
+    let network = Network::open(&config, own, peer_socket, &link_layer).await?;
     // A journal must record every request before its response is sent, so no read may bypass the
     // actor.
     let has_views = journal.is_none();
@@ -176,8 +208,9 @@ async fn serve(
     };
     let (_threads, dispatcher) = Threads::start(threads)?;
     let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
-    let listeners = port.bind().await?;
-    log_start(&config, &dir, &listeners);
+    let client_socket = client_socket.map(Listener::plaintext).transpose()?;
+    let listeners = port.bind(client_socket).await?;
+    log_start(&config, &storage, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let clock = Clock::since_boot();
     let boot_id = clock.boot_id;
@@ -200,17 +233,9 @@ async fn serve(
     let storage = zab::Storage {
         // Zero would disable epoch ids.
         incarnation: u64::from_ne_bytes(random()?).max(1),
-        ..dir.storage().clone()
+        ..storage
     };
-    let start = StartupTimes {
-        opened,
-        loading: dir.loading(),
-    };
-    let end = dir.take_final_state();
-    let log = LogWriter::spawn(dir, move |event| {
-        // The receiver is dropped only during shutdown.
-        let _ = log_sender.send((Instant::now(), event));
-    })?;
+    let log = spawn_log(log_sender)?;
     let machine = Machine {
         network,
         files,
@@ -233,27 +258,24 @@ async fn serve(
     }
     // This runs in its own task, because resolving the host name may be slow.
     spawn_local(admin::open(Arc::clone(&port), config.monitoring.clone()));
-    spawn_local(systemd::notify_periodically(Arc::clone(&port)));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.
-    let mut loop_task = spawn_local(run_loop(config, server, log_events, events));
-    loop {
-        tokio::select! {
-            ended = &mut loop_task => return ended.unwrap_or_else(|error| resume_unwind(error.into_panic())),
-            action = signals.next() => match action {
-                SignalAction::Stop => drop(sender.send(Event::Stop)),
-                SignalAction::Report => drop(sender.send(Event::Report)),
-                SignalAction::Reload => on_hangup(),
-            },
-        }
-    }
+    let loop_task = spawn_local(run_loop(config, server, log_events, events));
+    Ok(Running {
+        port,
+        loop_task,
+        _threads,
+    })
 }
 
 /// The infrequent events. They share one queue, because every iteration polls every queue.
-enum Event {
+pub(crate) enum Event {
     Status(StatusRequest),
     Report,
     Stop,
+    /// Runs a function between two iterations. If it breaks, the loop ends without notifying the
+    /// peers. Only [`crate::embedded`] sends this event.
+    Call(Box<dyn FnOnce(&mut Server) -> ControlFlow<()> + Send>),
 }
 
 /// Runs the event loop until the server stops.
@@ -319,6 +341,10 @@ async fn run_loop(
                     stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
                     server.step(Input::Stopping);
                 }
+                Event::Call(function) => if function(&mut server).is_break() {
+                    server.io.network.close();
+                    return Ok(());
+                },
             },
         }
     }
@@ -355,8 +381,7 @@ fn warn_slow_fsync(config: &Config, elapsed: Duration) {
     );
 }
 
-fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, listeners: &[Listener]) {
-    let storage = dir.storage();
+fn log_start(config: &Config, storage: &zab::Storage<ZooKeeper>, listeners: &[Listener]) {
     let ports: Vec<String> = listeners.iter().map(Listener::to_string).collect();
     tracing::info!(
         id = config.my_id.0,
@@ -440,15 +465,15 @@ pub fn transport(
 }
 
 /// The real implementation of [`Io`].
-struct Machine {
-    network: Arc<Network>,
+pub(crate) struct Machine {
+    pub(crate) network: Arc<Network>,
     files: Option<MemberFiles>,
     port: Arc<ClientPort>,
     output: OutputBuffer,
     /// Whether connections may serve reads from a published view, without the actor.
     has_views: bool,
     log: LogWriter<ZooKeeper>,
-    clock: Clock,
+    pub(crate) clock: Clock,
     flushes: FsyncMonitor,
     progress: ProtocolTracker,
     /// Traces writes, if tracing is enabled.
@@ -458,7 +483,7 @@ struct Machine {
     audited: Option<Zxid>,
 }
 
-type Server = EventLoop<Machine>;
+pub(crate) type Server = EventLoop<Machine>;
 
 impl Io for Machine {
     fn now(&self) -> Instant {
@@ -612,7 +637,7 @@ mod tests {
             service.max_session_timeout_ms,
         );
         assert_eq!((sessions, service.snap_count), ((2000, 20_000), 1000));
-        let layout = Layout::from(&config);
+        let layout = storage::Layout::from(&config);
         assert_eq!(layout.retain, 4);
         let dirs = [layout.data_dir, layout.log_dir];
         assert_eq!(dirs, ["data", "logs"].map(|name| dir.path().join(name)));

@@ -15,9 +15,9 @@ use crate::worker::Worker;
 use metrics::Distribution;
 use std::fs::File;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use zab::{Payload, Snapshot};
+use zab::{Payload, Snapshot, Storage};
 
 /// The writer adds no further saves to a group commit of this size. Without a limit, sustained load
 /// could delay the flush forever.
@@ -66,6 +66,35 @@ where
             worker: Worker::spawn("log", run)?,
             snapshots: status,
             _locks: dir.locks,
+        })
+    }
+
+    /// Starts a log writer for a test server without files. It applies each save to `memory`, which
+    /// takes the place of the disk.
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot create a thread.
+    pub fn in_memory(
+        memory: Arc<Mutex<Storage<P>>>,
+        mut report: impl FnMut(LogEvent) + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let run = move |batches: Receiver<Vec<Save<P>>>| {
+            for batch in batches {
+                let count = batch.len();
+                let mut saved = memory.lock().unwrap_or_else(PoisonError::into_inner);
+                for save in batch {
+                    match save {
+                        Save::Next(entry) => saved.history.append(entry.zxid, entry.txn),
+                        Save::Whole(storage) => *saved = *storage,
+                    }
+                }
+                report(LogEvent::Saved(count));
+            }
+        };
+        Ok(Self {
+            worker: Worker::spawn("log", run)?,
+            snapshots: Arc::default(),
+            _locks: Vec::new(),
         })
     }
 

@@ -14,7 +14,7 @@ if [ -z "$BINARY" ]; then
     BINARY="${CARGO_TARGET_DIR:-$root/target}/release/keepright"
 fi
 work="$(mktemp -d)"
-"$BINARY" cluster --dir "$work/data" --admin-port "$PORT" --client-port $((PORT + 10)) --peer-port $((PORT + 20)) >"$work/cluster.txt" 2>&1 &
+"$BINARY" cluster --dir "$work/data" --admin-port "$PORT" --client-port $((PORT + 10)) --peer-port $((PORT + 20)) --control-port $((PORT + 30)) >"$work/cluster.txt" 2>&1 &
 cluster=$!
 trap 'kill "$cluster" 2>/dev/null || true; wait "$cluster" || true; rm -rf "$work"' EXIT
 
@@ -45,7 +45,7 @@ expect 'data-is="leader">leader</td>' "the leader"
 expect 'keepright 0' "the versions"
 expect 'points="1' "the rates as lines"
 
-kill -9 "$(sed -n 's/.*server 3: process \([0-9]*\),.*/\1/p' "$work/cluster.txt")"
+curl -sf "http://127.0.0.1:$((PORT + 30))/kill" -d '{"server": 3}' >/dev/null
 wait_for '"health": "degraded"'
 load degraded
 expect 'data-is="no answer">no answer</td>' "the stopped server"

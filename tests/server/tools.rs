@@ -158,36 +158,3 @@ fn the_shell_explains_a_command_once_and_needs_no_server_for_it() {
     assert_eq!((error.as_str(), code), ("", 0));
     assert_eq!(help.matches("Usage: create").count(), 1, "{help}");
 }
-
-#[test]
-fn a_cluster_that_is_killed_takes_its_servers_with_it() {
-    let (client, peer, admin) = (free_port(), free_port(), free_port());
-    let dir = tempfile::tempdir().unwrap();
-    let mut program = Command::new(PROGRAM);
-    program
-        .args(["cluster", "--servers", "1", "--dir"])
-        .arg(dir.path());
-    for (option, port) in [
-        ("--client-port", client),
-        ("--peer-port", peer),
-        ("--admin-port", admin),
-    ] {
-        program.args([option, &port.to_string()]);
-    }
-    let mut cluster = program.stdout(Stdio::piped()).spawn().unwrap();
-    let mut output = io::BufReader::new(cluster.stdout.take().unwrap()).lines();
-    let page = format!("status page: http://127.0.0.1:{admin}/");
-    assert!(output.by_ref().take(4).any(|line| line.unwrap() == page));
-    let is_there = || TcpStream::connect((Ipv4Addr::LOCALHOST, client)).is_ok();
-    let wait_until = |expected: bool| {
-        let start = Instant::now();
-        while is_there() != expected {
-            assert!(start.elapsed() < LIMIT, "it should listen: {expected}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    };
-    wait_until(true);
-    cluster.kill().unwrap();
-    cluster.wait().unwrap();
-    wait_until(false);
-}

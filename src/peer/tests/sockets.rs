@@ -42,7 +42,7 @@ async fn open(id: u8, host: &str, ports: [u16; 2]) -> Result<Server, OpenError> 
         .unwrap()
         .servers()
         .get(&ServerId(id));
-    let network = Network::open(&config, own, &layer).await?;
+    let network = Network::open(&config, own, None, &layer).await?;
     Ok((layer, network))
 }
 

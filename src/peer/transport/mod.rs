@@ -62,6 +62,21 @@ pub enum Socket {
     Dialed(u64),
 }
 
+impl Socket {
+    /// Returns the socket of the connection attempt with this number to `peer`.
+    fn dialed(peer: ServerId, attempt: usize) -> Self {
+        Self::Dialed((attempt as u64) << 8 | u64::from(peer.0))
+    }
+
+    /// Returns the server to which a dialed socket leads.
+    pub(crate) fn peer(self) -> Option<ServerId> {
+        match self {
+            Self::Listening(_) => None,
+            Self::Dialed(number) => Some(ServerId(number as u8)),
+        }
+    }
+}
+
 /// One or more datagrams between the same two sockets, in either direction.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagrams<'a> {

@@ -153,7 +153,7 @@ impl Transport {
         }
         let address = peer.addresses[peer.attempts % peer.addresses.len()];
         (peer.backoff, peer.attempts) = (DIAL_TICKS, peer.attempts + 1);
-        let socket = Socket::Dialed((peer.attempts as u64) << 8 | u64::from(id.0));
+        let socket = Socket::dialed(id, peer.attempts);
         let mut config = self.identity.client.clone();
         config.transport_config(parameters(address));
         // The name is a placeholder. The real one is verified when the peer has stated its id.

@@ -1,0 +1,231 @@
+//! Runs a server on a thread of a test process, and injects faults into it.
+//!
+//! The server is the one that [`crate::run`] starts, without signal handlers and systemd. Faults
+//! reach it through the event loop's queue of infrequent events, so they add no work to a request.
+//! Only an [`EmbeddedServer`] has access to that queue. The crate `keepright-testing` builds
+//! ensembles from such servers.
+//!
+//! Spec: `spec/6-server.md`.
+
+pub use crate::recovery::Memory;
+pub use crate::runtime::Sockets;
+
+use crate::recovery::recover;
+use crate::runtime::{Event, RunError, Server, start};
+use config::{Config, ConfigFile};
+use service::replica::Timer;
+use service::{Input, PeerMsg};
+use std::io;
+use std::ops::ControlFlow::{Break, Continue};
+use std::path::PathBuf;
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::LocalSet;
+use types::quorum::{Membership, ServerSet};
+use types::{ServerId, Zxid};
+use znode::SessionId;
+
+/// The place in which a server keeps its data.
+pub enum Data {
+    /// The configured directories. The file is the source of the configuration.
+    Directory(ConfigFile),
+    /// Memory. The server then creates no file.
+    Memory(Memory),
+}
+
+/// The state of an embedded server.
+#[derive(Clone, Debug)]
+pub struct Status {
+    /// The leader under which the server serves clients, if it does.
+    pub leader: Option<ServerId>,
+    /// The servers to which it has links, or `None` before they are known.
+    pub links: Option<ServerSet>,
+    /// The current membership, and the proposed one during a reconfiguration.
+    pub memberships: Vec<Membership>,
+    /// The last transaction in the server's history.
+    pub logged: Zxid,
+    /// The last transaction that its clients can read.
+    pub applied: Zxid,
+}
+
+/// A server on its own thread. Dropping this value kills the server and waits for the thread.
+pub struct EmbeddedServer {
+    events: UnboundedSender<Event>,
+    thread: Option<JoinHandle<Result<(), RunError>>>,
+    /// Exists while the server is paused. A message resumes the server, and dropping it kills it.
+    pause: Option<Sender<()>>,
+}
+
+impl EmbeddedServer {
+    /// Starts a server in the background. If `journal` names a directory, the server records the
+    /// actor's inputs there. If the server cannot start, [`Self::join`] returns the reason.
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot create a thread or a runtime.
+    pub fn spawn(
+        mut config: Config,
+        data: Data,
+        sockets: Sockets,
+        journal: Option<PathBuf>,
+    ) -> io::Result<Self> {
+        // Client threads would continue to serve reads while the server is paused.
+        config.throttling.threads = 0;
+        let (events, receiver) = unbounded_channel();
+        let queue = (events.clone(), receiver);
+        let thread = thread::Builder::new().name(format!("server-{}", config.my_id));
+        let thread = thread.spawn(move || {
+            let _span = tracing::error_span!("server", id = config.my_id.0).entered();
+            let recovered = match data {
+                Data::Directory(file) => recover(&mut config, file)?,
+                Data::Memory(memory) => memory.recover(&config),
+            };
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
+            let (sockets, journal) = (Some(sockets), journal.as_deref());
+            let result = LocalSet::new().block_on(&runtime, async {
+                let mut running = start(config, recovered, sockets, journal, None, queue).await?;
+                running.join().await
+            });
+            runtime.shutdown_background();
+            result
+        })?;
+        Ok(Self {
+            events,
+            thread: Some(thread),
+            pause: None,
+        })
+    }
+
+    /// Returns the state of the server, or `None` if it is paused or has ended.
+    pub fn status(&self) -> Option<Status> {
+        self.call(|server| {
+            let (replica, state) = (server.replica(), server.state());
+            let memberships = replica.zab().voter_config(state.zab()).memberships();
+            Status {
+                leader: state.service().leader(replica.config().sid),
+                links: state.zab().links(),
+                memberships: memberships.cloned().collect(),
+                logged: state.zab().storage().history.last_zxid(),
+                applied: state.service().applied(),
+            }
+        })
+    }
+
+    /// Fires the heartbeat timer now, so that a server without a leader repeats its vote.
+    ///
+    /// A server sends its first vote before it has a link, so that vote is always lost. The model
+    /// checker lets every timer fire at any time, so an early heartbeat is safe.
+    pub fn repeat_vote(&self) {
+        self.send(|server| server.step(Input::Timeout(Timer::Zab(zab::Timer::Heartbeat))));
+    }
+
+    /// Loses all traffic on the connections that this server dials to `peers`, and to no other
+    /// server. A paused server applies the change when it resumes.
+    pub fn disconnect(&self, peers: ServerSet) {
+        self.send(move |server| server.io.network.disconnect(peers));
+        self.call(|_| ());
+    }
+
+    /// Moves the server's monotonic clock forward. On the leader, the session ticks of that time
+    /// occur immediately, and the sessions in `active` send a heartbeat before each of them.
+    ///
+    /// `advanced` is the sum of all earlier calls, so that fractions of a tick add up.
+    pub fn advance_clock(&self, advanced: Duration, time: Duration, active: Vec<SessionId>) {
+        self.send(move |server| {
+            let config = server.replica().config();
+            let (me, tick) = (config.sid, config.session_tick);
+            let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
+            let is_leader = server.state().service().leader(me) == Some(me);
+            // After this number of ticks, every inactive session has expired.
+            let longest = Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
+            let most = count(longest) + 3;
+            let ticks = (count(advanced + time) - count(advanced)).min(most);
+            server.io.clock.advance(time);
+            server.update_clock();
+            for _ in 0..ticks * u128::from(is_leader) {
+                let (sessions, ticks_ago) = (active.clone(), 0);
+                let touch = PeerMsg::Touch {
+                    sessions,
+                    ticks_ago,
+                };
+                server.step(Input::Peer(me, touch));
+                server.step(Input::Timeout(Timer::Session));
+            }
+        });
+    }
+
+    /// Freezes the server, as SIGSTOP would. Its sockets stay open.
+    pub fn pause(&mut self) {
+        if self.is_paused() {
+            return;
+        }
+        let ((pause, resumed), (confirm, confirmed)) = (channel::<()>(), channel::<()>());
+        let _ = self.events.send(Event::Call(Box::new(move |server| {
+            // The lock also stops the keepalive thread.
+            let _transport = server.link_layer.transport();
+            drop(confirm);
+            resumed.recv().map_or(Break(()), Continue)
+        })));
+        let _ = confirmed.recv();
+        self.pause = Some(pause);
+    }
+
+    /// Lets a paused server continue.
+    pub fn resume(&mut self) {
+        if let Some(pause) = self.pause.take() {
+            let _ = pause.send(());
+        }
+    }
+
+    /// Returns whether the server is paused.
+    pub fn is_paused(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Makes the server end without notifying its peers or clients. Does not wait.
+    pub fn kill(&mut self) {
+        let _ = self.events.send(Event::Call(Box::new(|_| Break(()))));
+        self.pause = None;
+    }
+
+    /// Kills the server, and waits until it has released its data.
+    ///
+    /// # Errors
+    /// Returns the reason if the server had failed before.
+    pub fn join(&mut self) -> Result<(), RunError> {
+        self.kill();
+        let panicked = |_| Err(io::Error::other("the server's thread panicked").into());
+        let thread = self.thread.take();
+        thread.map_or(Ok(()), |thread| thread.join().unwrap_or_else(panicked))
+    }
+
+    /// Runs `function` on the server's thread. Returns `None` if the server is paused or has ended.
+    fn call<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut Server) -> T + Send + 'static,
+    ) -> Option<T> {
+        if self.is_paused() {
+            return None;
+        }
+        let (sender, result) = channel();
+        self.send(move |server| drop(sender.send(function(server))));
+        result.recv().ok()
+    }
+
+    /// Queues `function` for the server's thread. It never runs if the server has ended.
+    fn send(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
+        let _ = self.events.send(Event::Call(Box::new(|server| {
+            function(server);
+            Continue(())
+        })));
+    }
+}
+
+impl Drop for EmbeddedServer {
+    fn drop(&mut self) {
+        let _ = self.join();
+    }
+}

@@ -1,0 +1,103 @@
+//! The state from which a server starts: that of its data directory, or that of a test's memory.
+//!
+//! Spec: `spec/6-server.md`.
+
+use crate::bootstrap;
+use crate::member_files::MemberFiles;
+use config::{Config, ConfigFile};
+use port::StartupTimes;
+use service::ZooKeeper;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use storage::{DataDir, Layout, LoadStats, LogEvent, LogWriter, StorageError, ZooKeeperCodec};
+use tokio::sync::mpsc::UnboundedSender;
+use zab::{DiskState, Snapshot, Storage};
+use znode::Tree;
+
+/// The queue for the log writer's events, each with the time at which it occurred.
+type LogEvents = UnboundedSender<(Instant, LogEvent)>;
+
+/// The durable state of a server, and the means to continue writing it.
+pub(crate) struct Recovered {
+    pub(crate) storage: Storage<ZooKeeper>,
+    /// The tree after the last transaction, if recovery has computed it.
+    pub(crate) end: Option<Snapshot<Tree>>,
+    pub(crate) files: Option<MemberFiles>,
+    pub(crate) times: StartupTimes,
+    /// Starts the log writer.
+    pub(crate) spawn_log: Box<dyn FnOnce(LogEvents) -> io::Result<LogWriter<ZooKeeper>>>,
+}
+
+/// Locks and recovers the data directory. Updates the addresses in `config` from the history.
+pub(crate) fn recover(config: &mut Config, file: ConfigFile) -> Result<Recovered, StorageError> {
+    log_warnings(config);
+    let layout = Layout::from(&*config);
+    if !config.create_directories {
+        layout.must_exist()?;
+    }
+    let digests = config.service.digests;
+    let begin = Instant::now();
+    let mut dir = DataDir::open(layout, ZooKeeperCodec { digests })?;
+    let opened = begin.elapsed();
+    for note in dir.warnings() {
+        tracing::warn!(%note, "recovery warning");
+    }
+    bootstrap::resolve_disk_state(config, &mut dir)?;
+    let loading = dir.loading();
+    Ok(Recovered {
+        storage: dir.storage().clone(),
+        end: dir.take_final_state(),
+        files: MemberFiles::open(config, file, &dir.storage().history),
+        times: StartupTimes { opened, loading },
+        spawn_log: Box::new(|events| LogWriter::spawn(dir, report_to(events))),
+    })
+}
+
+/// The replacement for the disk of a test server. Clones share the content, so it survives a restart
+/// of the server.
+#[derive(Clone)]
+pub struct Memory(Arc<Mutex<Storage<ZooKeeper>>>);
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Storage {
+            disk_state: DiskState::New,
+            ..Storage::default()
+        })))
+    }
+}
+
+impl Memory {
+    /// Returns the state that was saved last.
+    pub(crate) fn recover(self, config: &Config) -> Recovered {
+        log_warnings(config);
+        let mut saved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if config.is_standalone() {
+            saved.disk_state = DiskState::Intact; // No peer could hold more data.
+        }
+        let storage = saved.clone();
+        drop(saved);
+        Recovered {
+            storage,
+            end: None,
+            files: None,
+            times: StartupTimes {
+                opened: Duration::ZERO,
+                loading: LoadStats::default(),
+            },
+            spawn_log: Box::new(|events| LogWriter::in_memory(self.0, report_to(events))),
+        }
+    }
+}
+
+fn log_warnings(config: &Config) {
+    for warning in &config.warnings {
+        tracing::warn!(%warning, "configuration warning");
+    }
+}
+
+fn report_to(events: LogEvents) -> impl FnMut(LogEvent) {
+    // The receiver is dropped only during shutdown.
+    move |event| drop(events.send((Instant::now(), event)))
+}

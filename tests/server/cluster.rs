@@ -1,0 +1,332 @@
+//! Tests `keepright cluster`, its control API, and the in-process ensemble behind them.
+
+use super::operators::run;
+use super::*;
+use ::client::requests::{create_with_mode, exists};
+use serde_json::{Value, json};
+use std::net::{SocketAddr, TcpListener};
+use testing::{Ensemble, Error, Options, Role, WriteFilter};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn start(servers: u8, settings: &[&str]) -> Ensemble {
+    let options = Options {
+        servers,
+        settings: settings.iter().map(|it| (*it).to_owned()).collect(),
+        ..Options::default()
+    };
+    Ensemble::start(options).unwrap()
+}
+
+fn address(ensemble: &Ensemble, server: u8) -> SocketAddr {
+    ensemble.status().servers[usize::from(server - 1)].address
+}
+
+fn dial(address: SocketAddr) -> TcpStream {
+    let stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream
+}
+
+fn connect(ensemble: &Ensemble, server: u8) -> Client {
+    Client::connect(dial(address(ensemble, server)))
+}
+
+/// Resumes the session of `client`. Returns whether it is open, or `None` without a response.
+fn resume(ensemble: &Ensemble, client: &mut Client) -> Option<bool> {
+    client.stream = dial(address(ensemble, 1));
+    let request = client.session.connect_request(Zxid::ZERO, 40_000);
+    client.stream.write_all(&encode_connect(&request)).unwrap();
+    let response = decode_connect_response(&read_message(&mut client.stream).ok()?);
+    Some(response.unwrap().session == client.session.id)
+}
+
+fn make(client: &mut Client, path: &str, mode: CreateMode) {
+    let request = create_with_mode(path, Vec::new(), mode);
+    client.ask(&request).result.unwrap();
+}
+
+fn has(client: &mut Client, path: &str) -> bool {
+    client.ask(&exists(path)).result.is_ok()
+}
+
+fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < LIMIT, "timed out waiting for: {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn an_expired_session_loses_its_ephemerals_and_cannot_resume() {
+    let ensemble = start(3, &[]);
+    let (mut owner, mut other) = (connect(&ensemble, 1), connect(&ensemble, 2));
+    make(&mut owner, "/mine", CreateMode::Ephemeral);
+    make(&mut other, "/other", CreateMode::Ephemeral);
+    ensemble.expire_session(owner.session.id.0).unwrap();
+    assert!(!has(&mut other, "/mine") && has(&mut other, "/other"));
+    assert!(owner.call(&Request::Ping).is_err());
+    assert_eq!(resume(&ensemble, &mut owner), Some(false));
+    assert!(matches!(ensemble.expire_session(7), Err(Error::Invalid(_))));
+}
+
+#[test]
+fn a_dropped_or_blocked_connection_keeps_its_session() {
+    let ensemble = start(1, &[]);
+    let mut client = connect(&ensemble, 1);
+    let session = client.session.id.0;
+    ensemble.drop_connection(session).unwrap();
+    assert!(client.call(&Request::Ping).is_err());
+    assert_eq!(resume(&ensemble, &mut client), Some(true));
+    assert_eq!(ensemble.status().sessions, [(session, 1)].into());
+    ensemble.block_session(session).unwrap();
+    assert_eq!(resume(&ensemble, &mut client), None);
+    ensemble.unblock_session(session).unwrap();
+    assert_eq!(resume(&ensemble, &mut client), Some(true));
+}
+
+#[test]
+fn a_dropped_response_belongs_to_the_first_selected_write_that_commits() {
+    let ensemble = start(1, &[]);
+    let (mut client, mut other) = (connect(&ensemble, 1), connect(&ensemble, 1));
+    let (session, path) = (Some(client.session.id.0), Some("/a".to_owned()));
+    let filter = WriteFilter { session, path };
+    ensemble.drop_response(filter).unwrap();
+    // These are a write of another session, a write elsewhere, a read, and two failed writes.
+    make(&mut other, "/a", CreateMode::Persistent);
+    make(&mut client, "/ab", CreateMode::Persistent);
+    assert!(has(&mut client, "/a"));
+    assert!(client.ask(&create("/a", b"")).result.is_err());
+    client.ask(&Request::Multi(vec![create("/a", b"")]));
+    assert_eq!(ensemble.status().pending_drops, 1);
+
+    assert!(client.call(&create("/a/lost", b"")).is_err());
+    assert!(has(&mut other, "/a/lost"));
+    assert_eq!(resume(&ensemble, &mut client), Some(true));
+    make(&mut client, "/a/next", CreateMode::Persistent);
+}
+
+#[test]
+fn a_delay_holds_back_only_the_responses_of_its_session() {
+    let ensemble = start(1, &[]);
+    let (mut slow, mut other) = (connect(&ensemble, 1), connect(&ensemble, 1));
+    let (session, delay) = (Some(slow.session.id.0), SECOND / 10);
+    ensemble.delay_responses(None, delay).unwrap();
+    let start = Instant::now();
+    slow.ask(&Request::Ping);
+    assert!(start.elapsed() >= delay);
+    ensemble.delay_responses(None, Duration::ZERO).unwrap();
+    ensemble.delay_responses(session, 3600 * SECOND).unwrap();
+    slow.send(&create("/early", b""));
+    eventually("the write", || has(&mut other, "/early"));
+    assert_is_silent(&mut slow);
+}
+
+fn assert_is_silent(client: &mut Client) {
+    client.stream.set_read_timeout(Some(SECOND / 10)).unwrap();
+    let error = client.stream.peek(&mut [0]).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+    client.stream.set_read_timeout(Some(LIMIT)).unwrap();
+}
+
+#[test]
+fn advancing_the_clock_expires_ttl_znodes_and_sessions_without_a_connection() {
+    let settings = ["extendedTypesEnabled=true", "maxSessionTimeout=3600000"];
+    let ensemble = start(3, &[&settings[..], &["minSessionTimeout=3600000"]].concat());
+    let (mut gone, mut client) = (connect(&ensemble, 1), connect(&ensemble, 2));
+    make(&mut gone, "/gone", CreateMode::Ephemeral);
+    make(&mut client, "/stays", CreateMode::Ephemeral);
+    make(&mut client, "/ttl", CreateMode::Ttl(86_400_000));
+    ensemble.drop_connection(gone.session.id.0).unwrap();
+    let mut after = |seconds| {
+        ensemble.advance_clock(seconds * SECOND).unwrap();
+        ["/gone", "/stays", "/ttl"].map(|path| has(&mut client, path))
+    };
+    assert_eq!(after(3000), [true, true, true]);
+    assert_eq!(after(3700), [false, true, true]);
+    assert_eq!(after(86_400), [false, true, false]);
+    assert!(ensemble.advance_clock(Duration::MAX).is_err());
+}
+
+#[test]
+fn killed_servers_keep_their_ports_and_their_data_in_memory() {
+    let ensemble = start(3, &["snapCount=10"]);
+    let mut client = connect(&ensemble, 1);
+    let paths = Vec::from_iter((0..25).map(|number| format!("/{number}")));
+    for path in &paths {
+        make(&mut client, path, CreateMode::Persistent);
+    }
+    let first = ensemble.wait_for_leader().unwrap();
+    ensemble.kill(first).unwrap();
+    let refused = TcpStream::connect(address(&ensemble, first)).unwrap_err();
+    assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+    assert_ne!(ensemble.wait_for_leader().unwrap(), first);
+    ensemble.stop();
+    assert!(matches!(ensemble.wait_for_leader(), Err(Error::NoQuorum)));
+    (1..=3).for_each(|server| ensemble.restart(server).unwrap());
+    ensemble.wait_for_leader().unwrap();
+    let mut client = connect(&ensemble, first);
+    assert!(paths.iter().all(|path| has(&mut client, path)));
+}
+
+#[test]
+fn a_paused_leader_is_replaced_and_responds_after_it_resumes() {
+    let ensemble = start(3, &[]);
+    let first = ensemble.wait_for_leader().unwrap();
+    let mut client = connect(&ensemble, first);
+    ensemble.pause(first).unwrap();
+    client.send(&Request::Ping);
+    assert_is_silent(&mut client);
+    assert_ne!(ensemble.wait_for_leader().unwrap(), first);
+    ensemble.resume(first).unwrap();
+    ensemble.wait_for_leader().unwrap();
+    make(&mut connect(&ensemble, first), "/a", CreateMode::Persistent);
+    // Dropping the ensemble must also end a paused server.
+    ensemble.pause(first).unwrap();
+}
+
+#[test]
+fn a_partitioned_leader_is_replaced_and_stays_out_until_the_partition_heals() {
+    let ensemble = start(3, &[]);
+    let first = ensemble.wait_for_leader().unwrap();
+    let role = || ensemble.status().servers[usize::from(first - 1)].role;
+    ensemble.partition(&[first]).unwrap();
+    let second = ensemble.wait_for_leader().unwrap();
+    assert_ne!(second, first);
+    make(&mut connect(&ensemble, second), "/a", CreateMode::Persistent);
+    eventually("the old leader's step down", || role() == Role::Looking);
+    ensemble.restart(first).unwrap();
+    std::thread::sleep(SECOND / 2);
+    assert_eq!(role(), Role::Looking);
+    ensemble.heal();
+    ensemble.wait_for_leader().unwrap();
+    assert!(has(&mut connect(&ensemble, first), "/a"));
+}
+
+/// A running `keepright cluster`, or the shell that has started it.
+struct Cluster {
+    process: Child,
+    ready: Value,
+}
+
+impl Cluster {
+    fn start(mut program: Command, options: &[&str]) -> Self {
+        program.args(["cluster", "--client-port=0"]).args(options);
+        let program = program.stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut process = program.spawn().unwrap();
+        let mut output = io::BufReader::new(process.stdout.take().unwrap()).lines();
+        let ready = serde_json::from_str(&output.next().unwrap().unwrap()).unwrap();
+        Self { process, ready }
+    }
+
+    fn address(&self) -> SocketAddr {
+        let hosts = self.ready["connect_string"].as_str().unwrap();
+        hosts.split(',').next().unwrap().parse().unwrap()
+    }
+
+    /// Sends a request to the control API, and returns the status code and the body.
+    fn post(&self, command: &str, headers: &str, body: &Value) -> (u16, Value) {
+        let url = self.ready["control"].as_str().unwrap();
+        let mut stream = dial(url.strip_prefix("http://").unwrap().parse().unwrap());
+        let length = body.to_string().len();
+        let head = format!("POST /{command} HTTP/1.0\r\n{headers}Content-Length: {length}");
+        write!(stream, "{head}\r\n\r\n{body}").unwrap();
+        let response = io::read_to_string(stream).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        let code = head.split(' ').nth(1).unwrap().parse().unwrap();
+        (code, serde_json::from_str(body).unwrap())
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let _ = kill(Pid::from_raw(self.process.id() as i32), Signal::SIGTERM);
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn a_cluster_takes_free_ports_and_keys_from_options_and_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let accepts_ttl = |options: &[&str]| {
+        let options = [&["--dir", dir.path().to_str().unwrap()], options].concat();
+        let cluster = Cluster::start(Command::new(PROGRAM), &options);
+        let request = create_with_mode("/ttl", Vec::new(), CreateMode::SequentialTtl(60_000));
+        let mut client = Client::connect(dial(cluster.address()));
+        client.ask(&request).result.is_ok()
+    };
+    assert!(accepts_ttl(&["-DextendedTypesEnabled=true"]));
+    assert!(!accepts_ttl(&[]));
+    for server in 1..=3 {
+        let file = dir.path().join(format!("server-{server}/zoo.cfg"));
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(file, text + "extendedTypesEnabled=true\n").unwrap();
+    }
+    assert!(accepts_ttl(&[]));
+}
+
+#[test]
+fn a_cluster_stops_and_removes_its_data_when_its_parent_is_killed() {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "\"$@\" & wait", "sh", PROGRAM]);
+    let mut cluster = Cluster::start(shell, &["--servers=1"]);
+    let directory = PathBuf::from(cluster.ready["directory"].as_str().unwrap());
+    assert!(directory.join("server-1/version-2").exists());
+    cluster.process.kill().unwrap();
+    eventually("the removal of the data", || !directory.exists());
+}
+
+#[test]
+fn the_control_api_injects_faults_and_rejects_bad_requests() {
+    let cluster = Cluster::start(Command::new(PROGRAM), &["--in-memory", "--servers=1"]);
+    let mut client = Client::connect(dial(cluster.address()));
+    let session = cluster.post("status", "", &json!({})).1["sessions"][0]["id"].take();
+    let body = json!({"session": session});
+    let browser = "Origin: http://example.org\r\n";
+    assert_eq!(cluster.post("drop-connection", browser, &body).0, 403);
+    client.ask(&Request::Ping);
+    assert_eq!(cluster.post("drop-connection", "", &body), (200, json!({})));
+    assert!(client.call(&Request::Ping).is_err());
+    for (command, body, problem) in [
+        ("explode", json!({}), "expire-session"),
+        ("kill", json!({"server": 2}), "there is no server 2"),
+        ("drop-response", json!({"paht": "/"}), "unknown field `paht`"),
+        ("advance-clock", json!({"ms": u64::MAX}), "1,000 years"),
+    ] {
+        let (code, response) = cluster.post(command, "", &body);
+        assert_eq!(code, 400);
+        assert!(response["error"].to_string().contains(problem), "{response}");
+    }
+}
+
+#[test]
+fn a_cluster_that_cannot_start_names_the_cause() {
+    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let port = format!("--admin-port={}", taken.local_addr().unwrap().port());
+    for (option, problem) in [
+        (&*port, "is another cluster running?"),
+        ("-DtickTime=soon", "tickTime"),
+        ("-DclientPort=1", "cannot set clientPort"),
+        ("-DensembleKeyFile=/dev/null", "has failed: ensembleKeyFile"),
+    ] {
+        let (output, error, code) = run(&["cluster", "--in-memory", "--client-port=0", option], "");
+        assert_eq!((output.as_str(), code), ("", 1));
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn peer_and_election_ports_differ_as_curator_requires() {
+    let ensemble = start(2, &[]);
+    let reply = connect(&ensemble, 1).ask(&get("/zookeeper/config"));
+    let Ok(Response::Data(data, _)) = reply.result else {
+        panic!("{reply:?}");
+    };
+    let text = String::from_utf8_lossy(&data);
+    let line = text.lines().next().unwrap();
+    let parts = Vec::from_iter(line.split(':'));
+    assert_ne!(parts[1], parts[2]);
+    // Curator connects to the addresses in this list, so they must lead through the proxy.
+    assert!(line.ends_with(&format!(";{}", address(&ensemble, 1))), "{line}");
+}
