@@ -126,7 +126,10 @@ fn start(options: &Options, directory: Option<PathBuf>) -> Result<Ensemble, Erro
     let tick_time = options.tick_time.map(|ms| format!("tickTime={ms}"));
     let mut settings = testing::Options {
         servers: options.servers,
-        settings: tick_time.into_iter().chain(options.define.clone()).collect(),
+        settings: tick_time
+            .into_iter()
+            .chain(options.define.clone())
+            .collect(),
         directory,
         journal: options.journal,
         client_port: options.client_port,

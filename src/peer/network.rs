@@ -193,7 +193,9 @@ impl Network {
         let mut sockets = self.sockets.lock();
         let cut = Vec::from_iter(sockets.keys().copied().filter(is_cut));
         let cut = cut.iter().filter_map(|id| sockets.remove_entry(id));
-        partition.sockets.extend(cut.map(|(id, (udp, _))| (id, udp)));
+        partition
+            .sockets
+            .extend(cut.map(|(id, (udp, _))| (id, udp)));
     }
 
     /// Closes all sockets now, as the end of the process would.

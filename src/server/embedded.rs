@@ -25,6 +25,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
+use zab::DiskState;
 use znode::SessionId;
 
 /// The place in which a server keeps its data.
@@ -44,6 +45,9 @@ pub struct Status {
     pub links: Option<ServerSet>,
     /// The current membership, and the proposed one during a reconfiguration.
     pub memberships: Vec<Membership>,
+    /// Whether the server has joined the ensemble with all of its data. Until then, the ensemble
+    /// may be unable to elect a leader with its vote.
+    pub is_intact: bool,
     /// The last transaction in the server's history.
     pub logged: Zxid,
     /// The last transaction that its clients can read.
@@ -108,6 +112,7 @@ impl EmbeddedServer {
                 leader: state.service().leader(replica.config().sid),
                 links: state.zab().links(),
                 memberships: memberships.cloned().collect(),
+                is_intact: state.zab().storage().disk_state == DiskState::Intact,
                 logged: state.zab().storage().history.last_zxid(),
                 applied: state.service().applied(),
             }
@@ -140,7 +145,8 @@ impl EmbeddedServer {
             let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
             let is_leader = server.state().service().leader(me) == Some(me);
             // After this number of ticks, every inactive session has expired.
-            let longest = Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
+            let longest =
+                Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
             let most = count(longest) + 3;
             let ticks = (count(advanced + time) - count(advanced)).min(most);
             server.io.clock.advance(time);

@@ -179,7 +179,8 @@ pub(crate) async fn start(
         times: start,
         spawn_log,
     } = recovered;
-    let (client_socket, peer_socket) = sockets.map_or((None, None), |it| (Some(it.client), it.peer));
+    let (client_socket, peer_socket) =
+        sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let (log_sender, log_events) = mpsc::unbounded_channel();
     spawn_local(async move {

@@ -39,19 +39,45 @@ pub struct Control {
 enum Command {
     Status {},
     WaitForLeader {},
-    ExpireSession { session: Id },
-    DropConnection { session: Id },
-    BlockSession { session: Id },
-    UnblockSession { session: Id },
-    DropResponse { session: Option<Id>, path: Option<String> },
-    DelayResponses { session: Option<Id>, ms: u64 },
-    Kill { server: u8 },
-    Restart { server: u8 },
-    Pause { server: u8 },
-    Resume { server: u8 },
-    Partition { servers: Vec<u8> },
+    ExpireSession {
+        session: Id,
+    },
+    DropConnection {
+        session: Id,
+    },
+    BlockSession {
+        session: Id,
+    },
+    UnblockSession {
+        session: Id,
+    },
+    DropResponse {
+        session: Option<Id>,
+        path: Option<String>,
+    },
+    DelayResponses {
+        session: Option<Id>,
+        ms: u64,
+    },
+    Kill {
+        server: u8,
+    },
+    Restart {
+        server: u8,
+    },
+    Pause {
+        server: u8,
+    },
+    Resume {
+        server: u8,
+    },
+    Partition {
+        servers: Vec<u8>,
+    },
     Heal {},
-    AdvanceClock { ms: u64 },
+    AdvanceClock {
+        ms: u64,
+    },
 }
 
 /// A session id. It may be a hexadecimal string, because many JSON libraries round large numbers.
@@ -64,7 +90,8 @@ impl TryFrom<Value> for Id {
 
     fn try_from(value: Value) -> Result<Self, String> {
         let hex = || i64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok();
-        let problem = || format!("{value} is not a session id; use a number or a string like \"0x1f\"");
+        let problem =
+            || format!("{value} is not a session id; use a number or a string like \"0x1f\"");
         value.as_i64().or_else(hex).map(Self).ok_or_else(problem)
     }
 }
@@ -103,7 +130,8 @@ pub fn describe(ensemble: &Ensemble) -> Value {
         let page = it.admin_address.map(|address| format!("http://{address}/"));
         json!({"id": it.id, "role": it.role.name(), "address": it.address, "status_page": page})
     };
-    let session = |(id, server): (&i64, _)| json!({"id": SessionId(*id).to_string(), "server": server});
+    let session =
+        |(id, server): (&i64, _)| json!({"id": SessionId(*id).to_string(), "server": server});
     json!({
         "connect_string": ensemble.connect_string(),
         "servers": Vec::from_iter(status.servers.iter().map(server)),
@@ -141,8 +169,15 @@ async fn handle(
         return Err((StatusCode::METHOD_NOT_ALLOWED, problem.to_owned()));
     }
     let name = request.uri().path().trim_matches('/').to_owned();
-    let invalid = |problem: String| (StatusCode::BAD_REQUEST, format!("invalid request: {problem}"));
-    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await;
+    let invalid = |problem: String| {
+        (
+            StatusCode::BAD_REQUEST,
+            format!("invalid request: {problem}"),
+        )
+    };
+    let body = Limited::new(request.into_body(), MAX_BODY_BYTES)
+        .collect()
+        .await;
     let body = body.map_err(|error| invalid(error.to_string()))?.to_bytes();
     let command = serde_json::from_slice::<Value>(if body.is_empty() { b"{}" } else { &body })
         .and_then(|arguments| serde_json::from_value(json!({name: arguments})))

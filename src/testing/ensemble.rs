@@ -160,7 +160,9 @@ impl Ensemble {
     /// # Errors
     /// Fails if no quorum can communicate, if a server has failed, or after 30 seconds.
     pub fn wait_for_leader(&self) -> Result<u8, Error> {
-        wait("elect a leader", || Ok(self.quorum()?.map(|it| it.leader.0)))
+        wait("elect a leader", || {
+            Ok(self.quorum()?.map(|it| it.leader.0))
+        })
     }
 
     /// Ends a session, and waits until its ephemeral znodes are deleted. The client loses its
@@ -175,7 +177,10 @@ impl Ensemble {
         let was_blocked = self.proxy.traffic.lock().blocked.contains(&id);
         self.block_session(id.0)?;
         let closed = wait("close the session", || {
-            let servers = self.quorum()?.into_iter().flat_map(|it| it.servers.into_keys());
+            let servers = self
+                .quorum()?
+                .into_iter()
+                .flat_map(|it| it.servers.into_keys());
             let mut servers = Vec::from_iter(servers);
             // Only its own server knows a local session.
             servers.sort_by_key(|server| server.0 != session.server);
@@ -230,7 +235,9 @@ impl Ensemble {
     pub fn drop_response(&self, filter: WriteFilter) -> Result<(), Error> {
         filter.session.map(|id| self.session(id)).transpose()?;
         if let Some(path) = filter.path.as_ref().filter(|path| !path.starts_with('/')) {
-            return Err(Error::Invalid(format!("the path {path:?} must start with /")));
+            return Err(Error::Invalid(format!(
+                "the path {path:?} must start with /"
+            )));
         }
         self.proxy.traffic.lock().drops.push(filter);
         Ok(())
@@ -333,7 +340,8 @@ impl Ensemble {
         let mut advanced = self.advanced.lock();
         let total = bounded(advanced.saturating_add(time))?;
         if self.with_running(self.wait_for_leader()?, |it| it.has_local_sessions)? {
-            let problem = "cannot advance the clock of local sessions; disable localSessionsEnabled";
+            let problem =
+                "cannot advance the clock of local sessions; disable localSessionsEnabled";
             return Err(Error::Invalid(problem.to_owned()));
         }
         let active = Vec::from_iter(self.proxy.traffic.lock().connected().into_keys());
@@ -383,10 +391,14 @@ impl Ensemble {
                     continue;
                 }
                 result = Ok(None);
-                let is_member = |id| memberships().any(|it| it.voters.union(&it.observers).contains(id));
+                let is_member =
+                    |id| memberships().any(|it| it.voters.union(&it.observers).contains(id));
                 let mut servers = part.clone();
                 servers.retain(|id, _| is_member(*id) || *id == leader);
-                if servers.values().all(|it| it.leader == Some(leader)) {
+                if servers
+                    .values()
+                    .all(|it| it.leader == Some(leader) && it.is_intact)
+                {
                     return Ok(Some(Quorum { leader, servers }));
                 }
             }

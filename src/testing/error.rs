@@ -27,7 +27,9 @@ pub enum Error {
     #[error("server {0} has failed: {1}")]
     Server(u8, Box<server::RunError>),
     /// The command needs a leader, and no quorum of servers can communicate.
-    #[error("no quorum of servers can communicate; restart or resume servers, or heal the partition")]
+    #[error(
+        "no quorum of servers can communicate; restart or resume servers, or heal the partition"
+    )]
     NoQuorum,
     /// The ensemble did not do this within this time.
     #[error("the ensemble did not {0} within {1:?}")]

@@ -13,7 +13,8 @@ use types::quorum::ServerSet;
 /// The `dataDir` of a server in memory. No directory can exist at this path.
 const NO_DIRECTORY: &str = "/dev/null/in-memory";
 /// The first line of a generated `zoo.cfg`.
-const HEADER: &str = "# Each start of the cluster replaces the keys that it sets, and keeps the others.";
+const HEADER: &str =
+    "# Each start of the cluster replaces the keys that it sets, and keeps the others.";
 
 /// A server of the ensemble, which may be running or down.
 pub(crate) struct Member {
@@ -75,15 +76,23 @@ impl Member {
                 .and_then(|()| write_configuration(&file, &keys))
                 .map_err(|error| Error::Directory(directory.clone(), error))?;
             let config = Config::load_with(&file, &options.settings)?;
-            (config, Data::Directory(ConfigFile::new(&file, &options.settings)))
+            (
+                config,
+                Data::Directory(ConfigFile::new(&file, &options.settings)),
+            )
         } else {
             keys.push(format!("myid={}", self.id));
             keys.extend_from_slice(&options.settings);
-            (Config::from_options(&keys)?, Data::Memory(self.memory.clone()))
+            (
+                Config::from_options(&keys)?,
+                Data::Memory(self.memory.clone()),
+            )
         };
         let (public, client) = (self.ports.client.listen()?, TcpListener::bind((HOST, 0))?);
         let (direct, peer) = (client.local_addr()?, Some(self.ports.peer.open()?));
-        let journal = directory.filter(|_| options.journal).map(|it| it.join("journal"));
+        let journal = directory
+            .filter(|_| options.journal)
+            .map(|it| it.join("journal"));
         self.running = Some(Running {
             has_local_sessions: config.service.local_sessions,
             server: EmbeddedServer::spawn(config, data, Sockets { client, peer }, journal)?,

@@ -90,7 +90,8 @@ impl Traffic {
     /// Returns the sessions that have a connection, each with its server.
     pub(crate) fn connected(&self) -> BTreeMap<SessionId, u8> {
         let all = self.connections.values().map(|it| (it.session, it.server));
-        all.filter(|(id, _)| self.sessions.contains_key(id)).collect()
+        all.filter(|(id, _)| self.sessions.contains_key(id))
+            .collect()
     }
 
     /// Closes the connections of a session.

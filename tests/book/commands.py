@@ -32,7 +32,7 @@ TUTORIAL = ROOT / "docs/src/operators/tour.md"
 # The commands that this test does not run, with the reason.
 SKIPPED = {
     r"^(cargo|benches/|deploy/|models/|tests/)": "needs a build",
-    r"^(apt|install)\b|systemctl": "changes the system",
+    r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
     r"^docker\b": "needs Docker; see tests/deploy/image.sh",
     r"^(kubectl|set_keys)\b": "needs a cluster; see tests/deploy/kubernetes.sh",

@@ -194,7 +194,11 @@ fn a_partitioned_leader_is_replaced_and_stays_out_until_the_partition_heals() {
     ensemble.partition(&[first]).unwrap();
     let second = ensemble.wait_for_leader().unwrap();
     assert_ne!(second, first);
-    make(&mut connect(&ensemble, second), "/a", CreateMode::Persistent);
+    make(
+        &mut connect(&ensemble, second),
+        "/a",
+        CreateMode::Persistent,
+    );
     eventually("the old leader's step down", || role() == Role::Looking);
     ensemble.restart(first).unwrap();
     std::thread::sleep(SECOND / 2);
@@ -291,12 +295,19 @@ fn the_control_api_injects_faults_and_rejects_bad_requests() {
     for (command, body, problem) in [
         ("explode", json!({}), "expire-session"),
         ("kill", json!({"server": 2}), "there is no server 2"),
-        ("drop-response", json!({"paht": "/"}), "unknown field `paht`"),
+        (
+            "drop-response",
+            json!({"paht": "/"}),
+            "unknown field `paht`",
+        ),
         ("advance-clock", json!({"ms": u64::MAX}), "1,000 years"),
     ] {
         let (code, response) = cluster.post(command, "", &body);
         assert_eq!(code, 400);
-        assert!(response["error"].to_string().contains(problem), "{response}");
+        assert!(
+            response["error"].to_string().contains(problem),
+            "{response}"
+        );
     }
 }
 
@@ -328,5 +339,8 @@ fn peer_and_election_ports_differ_as_curator_requires() {
     let parts = Vec::from_iter(line.split(':'));
     assert_ne!(parts[1], parts[2]);
     // Curator connects to the addresses in this list, so they must lead through the proxy.
-    assert!(line.ends_with(&format!(";{}", address(&ensemble, 1))), "{line}");
+    assert!(
+        line.ends_with(&format!(";{}", address(&ensemble, 1))),
+        "{line}"
+    );
 }
