@@ -117,7 +117,7 @@ impl Traffic {
         Some(self.next_connection)
     }
 
-    /// Notes a request. Returns `None` if the connection has been closed.
+    /// Records a request. Returns `None` if the connection has been closed.
     fn on_request(&mut self, number: u64, message: &[u8]) -> Option<()> {
         let connection = self.connections.get_mut(&number)?;
         if !self.drops.is_empty()
@@ -295,8 +295,8 @@ async fn serve(
         // If the server has closed the connection, its last responses are still delivered.
         while to_server.write_all(&frame).await.is_ok() {
             frame = read_frame(&mut requests).await?;
-            let noted = traffic.lock().on_request(number, &frame[PREFIX_BYTES..]);
-            noted.ok_or(ErrorKind::ConnectionAborted)?;
+            let open = traffic.lock().on_request(number, &frame[PREFIX_BYTES..]);
+            open.ok_or(ErrorKind::ConnectionAborted)?;
         }
         std::future::pending().await
     };

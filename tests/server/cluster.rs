@@ -132,8 +132,8 @@ fn assert_is_silent(client: &mut Client) {
 
 #[test]
 fn advancing_the_clock_expires_ttl_znodes_and_sessions_without_a_connection() {
-    let settings = ["extendedTypesEnabled=true", "maxSessionTimeout=3600000"];
-    let ensemble = start(3, &[&settings[..], &["minSessionTimeout=3600000"]].concat());
+    let settings = ["extendedTypesEnabled=true", "maxSessionTimeout=300000"];
+    let ensemble = start(3, &[&settings[..], &["minSessionTimeout=300000"]].concat());
     let (mut gone, mut client) = (connect(&ensemble, 1), connect(&ensemble, 2));
     make(&mut gone, "/gone", CreateMode::Ephemeral);
     make(&mut client, "/stays", CreateMode::Ephemeral);
@@ -143,8 +143,8 @@ fn advancing_the_clock_expires_ttl_znodes_and_sessions_without_a_connection() {
         ensemble.advance_clock(seconds * SECOND).unwrap();
         ["/gone", "/stays", "/ttl"].map(|path| has(&mut client, path))
     };
-    assert_eq!(after(3000), [true, true, true]);
-    assert_eq!(after(3700), [false, true, true]);
+    assert_eq!(after(200), [true, true, true]);
+    assert_eq!(after(303), [false, true, true]);
     assert_eq!(after(86_400), [false, true, false]);
     assert!(ensemble.advance_clock(Duration::MAX).is_err());
 }
