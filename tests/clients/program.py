@@ -113,9 +113,9 @@ def eventually(condition, description, limit=LIMIT):
     return value
 
 
-def with_servers(binary, session, lines=lambda sid: []):
-    """Run `session` against three servers, and print the result."""
-    servers = Servers(binary, 3, lines)
+def with_servers(binary, session, lines=lambda sid: [], kind=Servers):
+    """Run `session` against three servers of the class `kind`, and print the result."""
+    servers = kind(binary, 3, lines)
     try:
         servers.start_all()
         print(f"server {servers.wait_serving()} leads", flush=True)

@@ -18,19 +18,33 @@ JAVA = ["java", "-XX:+UseSerialGC", "-Xmx512m"]
 OBSERVATION_S = 3
 
 
-def start_broker(survivors, number, port):
+class Plain:
+    """An installation without security. `secure.py` has the other kind."""
+
+    def broker_settings(self, survivors):
+        return {"zookeeper.connect": survivors.hosts}
+
+    def java_options(self, number):
+        return []
+
+    def check(self, survivors):
+        pass
+
+
+def start_broker(survivors, installation, number, port):
     home = os.path.join(survivors.servers.dir, f"kafka-{number}")
     settings = {
         "broker.id": number,
         "listeners": f"PLAINTEXT://127.0.0.1:{port}",
         "log.dirs": home,
-        "zookeeper.connect": survivors.hosts,
+        **installation.broker_settings(survivors),
         "auto.create.topics.enable": "false",
         "log.cleaner.enable": "false",
     }
     with open(f"{home}.properties", "w") as file:
         file.writelines(f"{key}={value}\n" for key, value in settings.items())
-    command = [*JAVA, "-Dlog4j2.level=INFO", "kafka.Kafka", f"{home}.properties"]
+    options = ["-Dlog4j2.level=INFO", *installation.java_options(number)]
+    command = [*JAVA, *options, "kafka.Kafka", f"{home}.properties"]
     return survivors.spawn(command, f"{home}.log")
 
 
@@ -51,10 +65,13 @@ def check_contents(survivors, traffic):
     print(f"  all {topics} topics exist, and all {records} records were read once", flush=True)
 
 
-def brokers(servers):
+def brokers(servers, installation=Plain()):
     with Survivors(servers) as survivors:
         ports = dict(zip([1, 2], free_ports(2)))
-        processes = {number: start_broker(survivors, number, port) for number, port in ports.items()}
+        processes = {
+            number: start_broker(survivors, installation, number, port)
+            for number, port in ports.items()
+        }
 
         def are_registered():
             assert all(process.poll() is None for process in processes.values()), "a broker exited"
@@ -72,6 +89,7 @@ def brokers(servers):
             time.sleep(OBSERVATION_S)
             check_contents(survivors, traffic)
         print("  the registrations, the connections and the controller are unchanged", flush=True)
+        installation.check(survivors)
 
         processes[first].terminate()
         processes.pop(first).wait(START_LIMIT)
@@ -81,4 +99,5 @@ def brokers(servers):
         check_contents(survivors, traffic)
 
 
-with_servers(sys.argv[1], brokers)
+if __name__ == "__main__":
+    with_servers(sys.argv[1], brokers)
