@@ -9,6 +9,8 @@
 mod addresses;
 #[path = "server/client.rs"]
 mod client;
+#[path = "server/cluster.rs"]
+mod cluster;
 #[path = "server/containers.rs"]
 mod containers;
 #[path = "server/deploy.rs"]
@@ -21,6 +23,8 @@ mod ensemble;
 mod failover;
 #[path = "server/http.rs"]
 mod http;
+#[path = "server/kerberos.rs"]
+mod kerberos;
 #[path = "server/move_leader.rs"]
 mod move_leader;
 #[path = "server/operators.rs"]

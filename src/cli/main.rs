@@ -9,6 +9,7 @@ mod data_dir;
 mod docs;
 mod download;
 mod force_new_cluster;
+mod kerberos_options;
 mod keygen;
 mod log;
 mod move_leader;
@@ -54,9 +55,8 @@ enum Command {
     /// Run one server. Without options, it is standalone and accepts clients at 127.0.0.1:2181.
     #[command(after_help = serve::HELP)]
     Server(serve::Options),
-    /// Run a test ensemble on this machine, with one process per server.
-    ///
-    /// Ctrl-C stops all servers. A server that exits or is killed is not restarted.
+    /// Run an ensemble for tests in one process, with a control API that injects faults.
+    #[command(after_help = cluster::HELP)]
     Cluster(cluster::Options),
     /// Show the role, address, version, epoch, lag and latency of each server.
     #[command(after_help = status::HELP)]
@@ -132,13 +132,12 @@ fn main() -> ExitCode {
     });
     let log = match &arguments.command {
         Command::Server(options) => log::for_server(options.log),
-        Command::Cluster(_) => log::for_server(log::Format::Text),
         _ => log::for_tool(),
     };
     run(&arguments.command, &log.filter).unwrap_or_else(|error| {
         // Each message already contains its cause, so the chain of sources is not printed.
         match arguments.command {
-            Command::Server(_) | Command::Cluster(_) => tracing::error!("{error}"),
+            Command::Server(_) => tracing::error!("{error}"),
             _ => errln!("{error}"),
         }
         ExitCode::from(match arguments.command {
@@ -179,7 +178,7 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Creates a runtime for a command that waits for signals or child processes.
+/// Creates a runtime for a command that waits for signals.
 fn runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -2,9 +2,6 @@
 
 use crate::log;
 use config::{Config, ConfigFile, Environment};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use std::io;
 use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
@@ -41,19 +38,10 @@ pub struct Options {
     /// The format of the log on standard error.
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log: log::Format,
-    /// Stop when standard input closes, which means that the parent process has exited.
-    #[arg(long, hide = true)]
-    until_input_ends: bool,
 }
 
 /// Runs the server until it is stopped or fails.
 pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
-    if options.until_input_ends {
-        std::thread::spawn(|| {
-            let _ = io::copy(&mut io::stdin(), &mut io::sink());
-            let _ = kill(Pid::this(), Signal::SIGTERM);
-        });
-    }
     let environment = Environment::of_process();
     let load = || match &options.config {
         Some(path) => Config::load_with(path, &options.define),

@@ -205,13 +205,13 @@ mod tests {
             (SERVERS, "server.1=a:1:2;3\n server.2=b:1:2;4"),
             ("ZOO_SYNC_LIMIT", "7"),
             (EXTRA, "maxCnxns=9 audit.enable=true"),
-            ("JVMFLAGS", "-Xmx1g -Dzookeeper.superUser=ann"),
+            ("JVMFLAGS", "-Xmx1g -Dzookeeper.snapCount=77"),
             ("ZOO_SERVER_ID", "5"),
         ]);
         let config = config.unwrap();
         assert_eq!((config.my_id, config.client_port), (ServerId(2), Some(4)));
         assert_eq!((config.sync_limit, config.max_cnxns), (7, 9));
-        assert_eq!(config.security.super_user.as_deref(), Some("ann"));
+        assert_eq!(config.snap_count, 77);
         assert_eq!(
             config.warnings[0],
             "ZOO_SERVER_ID has no effect in keepright"

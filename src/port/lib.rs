@@ -124,6 +124,8 @@ pub struct ClientPort {
     config: Config,
     /// The TLS acceptor of the secure port, if one is configured.
     tls: Option<Arc<ReloadingAcceptor>>,
+    /// The keys and the replay cache for Kerberos logins, if they are configured.
+    kerberos: Option<kerberos::Acceptor>,
     /// Sends status requests to the event loop.
     status_requests: mpsc::UnboundedSender<StatusRequest>,
     /// The tracer, if tracing is enabled.
@@ -180,6 +182,21 @@ pub struct Listener {
     address: SocketAddr,
 }
 
+impl Listener {
+    /// Uses a listener that is already bound as the plaintext port.
+    ///
+    /// # Errors
+    /// Fails if the socket cannot be registered with the current runtime.
+    pub fn plaintext(listener: std::net::TcpListener) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        Ok(Self {
+            port: Port::Plain,
+            address: listener.local_addr()?,
+            listener: TcpListener::from_std(listener)?,
+        })
+    }
+}
+
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
@@ -211,6 +228,7 @@ impl ClientPort {
             traces,
             dispatcher,
             view_slot: ViewSlot::new(),
+            kerberos: auth::kerberos_acceptor(&config.security),
             next: AtomicU64::new(ConnectionId::FIRST.0),
             created_at: Instant::now(),
             connections: Mutex::default(),
@@ -238,13 +256,13 @@ impl ClientPort {
         }))
     }
 
-    /// Binds the configured addresses.
+    /// Binds the configured addresses. If `plaintext` is given, it replaces the plaintext port.
     ///
     /// # Errors
     /// Fails if an address cannot be resolved or bound.
-    pub async fn bind(&self) -> Result<Vec<Listener>, BindError> {
-        let mut listeners = Vec::new();
-        if let Some(port) = self.config.client_port {
+    pub async fn bind(&self, plaintext: Option<Listener>) -> Result<Vec<Listener>, BindError> {
+        let mut listeners = Vec::from_iter(plaintext);
+        if let Some(port) = self.config.client_port.filter(|_| listeners.is_empty()) {
             listeners.push(bind(Port::Plain, port, self.config.client_address.as_deref()).await?);
         }
         if let Some(tls) = &self.config.security.tls {
