@@ -1,6 +1,7 @@
 # An image that contains only the static keepright binary, which runs as an unprivileged user.
 #   docker build -f deploy/Dockerfile -t keepright:0.1.0 .
-#   docker run --rm keepright:0.1.0 --help
+#   docker run --rm -p 2181:2181 keepright:0.1.0
+# deploy/release.sh replaces the stage `build` with a directory that has the binary.
 # Rust on Alpine builds for musl.
 FROM rust:1-alpine AS build
 RUN apk add --no-cache build-base
@@ -8,8 +9,7 @@ WORKDIR /source
 COPY . .
 # The build date: --build-arg SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
 ARG SOURCE_DATE_EPOCH
-RUN deploy/static.sh /out \
-    && mkdir /data && chown 10001:10001 /data
+RUN deploy/static.sh /out && mkdir /empty
 
 # The checker, for distributed jobs (deploy/kubernetes/simulate.yaml).
 #   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
@@ -26,11 +26,17 @@ CMD ["check", "--help"]
 
 FROM scratch
 COPY --from=build /out/keepright /keepright
-# A new volume that is mounted here inherits the owner of this directory.
-COPY --from=build --chown=10001:10001 /data /data
+# A new volume inherits the owner of its directory. /datalog is used only if a volume is mounted.
+COPY --from=build --chown=10001:10001 /empty /data
+COPY --from=build --chown=10001:10001 /empty /datalog
+COPY --from=build --chown=10001:10001 /empty /tmp
 USER 10001:10001
 VOLUME /data
+# The variables of the official ZooKeeper image. With ZOO_SERVERS, even if it is empty, the server
+# listens on all addresses.
+ENV ZOO_CONF_DIR=/conf ZOO_DATA_DIR=/data ZOO_SERVERS=""
 # The client port, the UDP peer port, the AdminServer (/live and /ready), and Prometheus metrics.
 EXPOSE 2181/tcp 2888/udp 8080/tcp 7000/tcp
+HEALTHCHECK --interval=5s --timeout=10s --start-period=60s CMD ["/keepright", "ready"]
 ENTRYPOINT ["/keepright"]
-CMD ["server", "--config", "/config/zoo.cfg"]
+CMD ["server"]

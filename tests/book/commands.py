@@ -34,8 +34,8 @@ SKIPPED = {
     r"^(cargo|benches/|deploy/|models/|tests/)": "needs a build",
     r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
-    r"^docker\b": "needs Docker; see tests/deploy/image.sh",
-    r"^(kubectl|set_keys)\b": "needs a cluster; see tests/deploy/kubernetes.sh",
+    r"^docker\b": "needs Docker; see tests/deploy/release.sh",
+    r"^(helm|kubectl|set_keys)\b": "needs a cluster; see tests/deploy/kubernetes.sh",
 }
 # A command that needs one of these programs is skipped if the program is missing.
 OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
