@@ -12,7 +12,6 @@
 //! Spec: `spec/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
 
 use crate::messages::{AES_TYPES, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
-use crate::messages::{BACKUP_BINDINGS, GSS_BINDINGS};
 use crate::messages::{aes_key, parse_time, random_number, unix_seconds};
 use crate::replay::ReplayCache;
 use crate::wrap::{Direction, NO_SECURITY_LAYER};
@@ -144,19 +143,6 @@ impl Acceptor {
         };
         exchange.0 = state;
         Ok(step)
-    }
-
-    /// Verifies the token of a request for a backup, and returns the user name.
-    ///
-    /// # Errors
-    /// Fails if the token is invalid, has been used before, or was made for a SASL exchange.
-    pub fn verify_backup_token(&self, token: &[u8], now: SystemTime) -> Result<String, LoginError> {
-        let client = self.verify(token, unix_seconds(now))?;
-        let checksum = client.authenticator.cksum.map(|it| it.checksum);
-        if checksum.unwrap_or_default().get(GSS_BINDINGS) != Some(&BACKUP_BINDINGS) {
-            return Err(LoginError::OtherPurpose(client.principal));
-        }
-        Ok(self.settings.names.user(&client.principal))
     }
 
     fn on_ticket(&self, token: &[u8], now: i64) -> Result<(State, Step), LoginError> {

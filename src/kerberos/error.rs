@@ -81,9 +81,6 @@ pub enum LoginError {
     /// The server has accepted this authenticator before.
     #[error("replay: this token of {0} was used before")]
     Replay(Principal),
-    /// A request for a backup contains the first token of a SASL exchange.
-    #[error("this token of {0} was not made for a backup")]
-    OtherPurpose(Principal),
     /// The server cannot remember another authenticator.
     #[error("the replay cache is full, because clients log in too often")]
     ReplayCacheFull,

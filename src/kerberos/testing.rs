@@ -103,11 +103,6 @@ impl Ticket {
         Login::start(&self.credential(), is_mutual, now)
     }
 
-    /// Returns a token that requests a backup with this ticket.
-    pub fn backup_token(&self, now: SystemTime) -> Vec<u8> {
-        crate::initiator::backup_token(&self.credential(), now)
-    }
-
     /// Returns a credential cache that contains only this ticket.
     pub fn cache(&self) -> Vec<u8> {
         let name = |Principal { components, realm }: &Principal| {

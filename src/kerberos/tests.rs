@@ -247,20 +247,6 @@ fn client_rejects_a_reply_that_was_made_for_another_login() {
 }
 
 #[test]
-fn backup_needs_a_fresh_token_that_was_made_for_it() {
-    let server = Server::new();
-    let verify = |token: &[u8]| server.acceptor.verify_backup_token(token, at(0));
-    let token = ann().backup_token(at(0));
-    assert_eq!(verify(&token), Ok("ann@EXAMPLE.ORG".to_owned()));
-    assert_eq!(verify(&token), Err(LoginError::Replay(principal("ann"))));
-    let (_, of_sasl) = ann().login(false, at(0));
-    assert_eq!(
-        verify(&of_sasl),
-        Err(LoginError::OtherPurpose(principal("ann")))
-    );
-}
-
-#[test]
 fn other_mechanisms_are_rejected() {
     let result = Server::new().present(b"", at(0));
     assert_eq!(result, Err(LoginError::OtherMechanism));
