@@ -201,7 +201,8 @@ fn ambiguous_principals_are_rejected() {
 fn login_needs_an_intact_choice_from_the_same_exchange() {
     let server = Server::new();
     // `choose` receives the valid choice, the offer and the client.
-    let finish = |choose: &dyn Fn(Vec<u8>, Vec<u8>, &Login) -> Vec<u8>| {
+    type Choose<'a> = &'a dyn Fn(Vec<u8>, Vec<u8>, &Login) -> Vec<u8>;
+    let finish = |choose: Choose<'_>| {
         let (mut login, token) = ann().login(false, at(0));
         let mut exchange = Exchange::default();
         let Ok(Step::Challenge(offer)) = server.acceptor.step(&mut exchange, &token, at(0)) else {
