@@ -88,6 +88,10 @@ pub struct Options {
 /// Runs the ensemble until SIGINT or SIGTERM arrives, or until the parent process exits.
 pub async fn run(options: &Options) -> Result<()> {
     let (parent, stop_signal) = (getppid(), crate::stop_signal()?);
+    // The allocator requests huge pages. Clearing them takes a large part of the start, and a test
+    // needs little memory.
+    #[cfg(target_os = "linux")]
+    let _ = nix::sys::prctl::set_thp_disable(true);
     let control = Control::bind(options.control_port).await?;
     let create = || tempfile::Builder::new().prefix("keepright-").tempdir();
     let temporary = (options.dir.is_none() && !options.in_memory).then(create);

@@ -194,7 +194,9 @@ pub(crate) async fn start(
         .cloned()
         .unwrap_or_default();
     let stored = reconfig::servers(None, &storage.history, &moves).remove(&config.my_id);
-    let transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
+    let mut transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
+    // Only tests bind the sockets in advance, and they need a fast start more than throughput.
+    transport.large_loopback_packets = peer_socket.is_none();
     let link_layer = LinkLayer::new(transport);
     let listed = (config.members.as_ref()).and_then(|all| all.servers().get(&config.my_id));
     let own = listed.map(|listed| stored.as_ref().unwrap_or(listed));

@@ -40,7 +40,10 @@ impl Transport {
             let retry = self.endpoint.retry(incoming, &mut out);
             return self.responses.extend(retry.map(|it| (socket, it, out)));
         }
-        config.transport_config(parameters(incoming.remote_address()));
+        config.transport_config(parameters(
+            incoming.remote_address(),
+            self.large_loopback_packets,
+        ));
         match (self.endpoint).accept(incoming, now, &mut out, Some(config.into())) {
             Ok((handle, quic)) => {
                 let connection = Connection::new(quic, socket, None);

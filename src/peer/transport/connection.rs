@@ -28,12 +28,13 @@ pub(super) enum Close {
     Rejected(Heartbeat, Problem),
 }
 
-/// Returns the QUIC parameters for a connection with `remote`.
-pub(super) fn parameters(remote: SocketAddr) -> Arc<TransportConfig> {
+/// Returns the QUIC parameters for a connection with `remote`. See
+/// [`Transport::large_loopback_packets`](super::Transport::large_loopback_packets).
+pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<TransportConfig> {
     let mut discovery = MtuDiscoveryConfig::default();
     // Ordinary loss is sometimes mistaken for a black hole, so try larger packets again soon.
     discovery.black_hole_cooldown(Duration::from_secs(5));
-    if remote.ip().is_loopback() {
+    if large_packets && remote.ip().is_loopback() {
         discovery.upper_bound(MAX_LOOPBACK_PAYLOAD_BYTES);
     }
     // Most packets get a response within this delay, which then carries the acknowledgement.

@@ -106,6 +106,9 @@ pub struct Counters {
 pub struct Transport {
     /// The numbers of datagrams and messages discarded so far.
     pub counters: Counters,
+    /// Whether new connections on loopback search for an MTU above Ethernet's. The probes of that
+    /// search cost more processor time than the handshake, so a short-lived server omits them.
+    pub large_loopback_packets: bool,
     settings: Settings,
     /// The current credentials. Replace them with [`Self::set_identity`].
     pub identity: Identity,
@@ -166,6 +169,7 @@ impl Transport {
         (own.from, own.incarnation) = (settings.id, settings.incarnation);
         Self {
             counters: Counters::default(),
+            large_loopback_packets: true,
             endpoint: Endpoint::new(config.into(), server, true, Some(settings.seed)),
             own,
             settings,

@@ -155,7 +155,7 @@ impl Transport {
         (peer.backoff, peer.attempts) = (DIAL_TICKS, peer.attempts + 1);
         let socket = Socket::dialed(id, peer.attempts);
         let mut config = self.identity.client.clone();
-        config.transport_config(parameters(address));
+        config.transport_config(parameters(address, self.large_loopback_packets));
         // The name is a placeholder. The real one is verified when the peer has stated its id.
         match self.endpoint.connect(now, config, address, "peer") {
             Ok((handle, quic)) => {
