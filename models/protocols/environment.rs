@@ -16,14 +16,18 @@ use std::borrow::Cow;
 /// A message with its sender and its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Envelope<M> {
+    /// The sender: a server or the [`client`].
     pub src: Id,
+    /// The receiver: a server or the [`client`].
     pub dst: Id,
+    /// The content.
     pub message: M,
 }
 
 /// One server: its durable state, its volatile state and its timers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node<P: Protocol> {
+    /// The last save, or `None` if the server has saved nothing.
     pub disk: Option<P::Storage>,
     /// The volatile state, or `None` if the server is down.
     pub state: Option<P::State>,
@@ -34,8 +38,11 @@ pub struct Node<P: Protocol> {
 /// The remaining number of timeouts and faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budget {
+    /// The number of timers that may still fire.
     pub timeouts: u8,
+    /// The number of crashes that may still occur.
     pub crashes: u8,
+    /// The number of partitions that may still occur.
     pub partitions: u8,
     /// Whether the run is in its fault-free suffix, in which no server crashes or restarts.
     pub fault_free: bool,
@@ -51,6 +58,7 @@ pub struct World<P: Protocol> {
     pub network: Vec<Interned<Envelope<P::Msg>>>,
     /// The server that is partitioned from the others, if any.
     pub isolated: Option<Id>,
+    /// The timeouts and faults that may still occur.
     pub left: Budget,
     /// The ghost state that the invariants need.
     pub ghost: Interned<P::Ghost>,
@@ -75,7 +83,9 @@ pub enum Action<P: Protocol> {
 
 /// The model of a protocol within bounds.
 pub struct Ensemble<P: Protocol> {
+    /// The actor that all servers run.
     pub protocol: P,
+    /// The number of servers and requests, and the budgets at the start.
     pub bounds: Bounds,
     /// The name of the mutant, or `None` for the unmodified protocol.
     pub mutant: Option<&'static str>,
@@ -84,13 +94,13 @@ pub struct Ensemble<P: Protocol> {
     /// Whether to search for witnesses.
     pub witnesses: bool,
     /// A cache that records for each state and goal whether the goal is reachable.
-    pub reachability: Memo<bool>,
+    pub(crate) reachability: Memo<bool>,
     /// The interned parts of the states, and the cached changes of those parts.
-    pub parts: Parts<P>,
+    pub(crate) parts: Parts<P>,
 }
 
 /// The interned parts of the states of one model, and the cached changes of those parts.
-pub struct Parts<P: Protocol> {
+pub(crate) struct Parts<P: Protocol> {
     nodes: Interner<Node<P>>,
     envelopes: Interner<Envelope<P::Msg>>,
     ghosts: Interner<P::Ghost>,
@@ -138,17 +148,22 @@ pub fn client() -> Id {
 }
 
 /// Inserts an item into a sorted list, unless the list already contains it.
-pub fn insert_sorted<T: Ord>(list: &mut Vec<T>, item: T) {
+pub(crate) fn insert_sorted<T: Ord>(list: &mut Vec<T>, item: T) {
     if let Err(index) = list.binary_search(&item) {
         list.insert(index, item);
     }
 }
 
 impl<P: Protocol> World<P> {
+    /// Iterates over the ids of all servers.
     pub fn ids(&self) -> impl Iterator<Item = Id> + use<P> {
         (0..self.nodes.len()).map(Id::from)
     }
 
+    /// Returns a server with its disk.
+    ///
+    /// # Panics
+    /// Panics if `id` is not a server.
     pub fn node(&self, id: Id) -> &Node<P> {
         &self.nodes[usize::from(id)]
     }
@@ -158,6 +173,7 @@ impl<P: Protocol> World<P> {
         self.node(id).state.as_ref()
     }
 
+    /// Returns whether a server is running.
     pub fn is_up(&self, id: Id) -> bool {
         self.state(id).is_some()
     }

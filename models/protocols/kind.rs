@@ -5,7 +5,7 @@ use super::claims::{Claimed, Property};
 use super::cost::{self, Cost};
 use super::environment::Ensemble;
 use super::protocol::{Protocol, ProtocolInfo};
-use super::spawn::Deployment;
+use super::spawn::{Deployable, Deployment};
 use display::unknown::unknown;
 use explore::erased::AnyModel;
 use explore::exploration::{Exploration, MutantCase};
@@ -26,6 +26,12 @@ pub enum Error {
     /// The named protocol did not respond within the given number of seconds.
     #[error("no response from {0} within {1} s")]
     Timeout(&'static str, u64),
+    /// The options of a program, or the bounds in a trace file, do not fit the protocol.
+    #[error("{0}")]
+    Usage(String),
+    /// A trace file or the explorer's port is unusable.
+    #[error(transparent)]
+    Explore(#[from] explore::Error),
 }
 
 /// A protocol with its types erased.
@@ -36,14 +42,15 @@ pub struct Kind {
     pub invariants: Vec<Property>,
     /// Returns the cost of the first command and, for a protocol with a log, of the second.
     pub cost: fn() -> (Cost, Option<Cost>),
-    pub(crate) deploy: fn() -> postcard::Result<Deployment>,
+    pub(crate) deploy: Option<fn() -> postcard::Result<Deployment>>,
     claims: Vec<Case>,
     mutants: Vec<Case>,
     model: Constructor,
 }
 
 /// Calls [`Ensemble::new`] and erases the model's type, so that the search is compiled only once.
-type Constructor = fn(Bounds, Option<&'static str>, Vec<&'static str>, bool) -> AnyModel;
+type Constructor =
+    &'static (dyn Fn(Bounds, Option<&'static str>, Vec<&'static str>, bool) -> AnyModel + Sync);
 
 /// A configuration in which one property must be violated.
 #[derive(Clone, Copy)]
@@ -56,10 +63,27 @@ struct Case {
 }
 
 impl Kind {
-    pub(crate) fn of<P: Protocol>() -> Self {
-        let model: Constructor = |bounds, mutant, ids, witnesses| {
-            AnyModel::of(Ensemble::<P>::new(bounds, mutant, ids, witnesses))
-        };
+    /// Erases the type of a protocol. Call [`Self::main`] to check it.
+    pub fn of<P: Protocol>() -> Self {
+        Self::configured::<P>(|_, _| {})
+    }
+
+    /// Like [`Self::of`], for a protocol that `check spawn` can run.
+    pub(crate) fn deployable<P: Deployable>() -> Self {
+        Self {
+            deploy: Some(Deployment::of::<P>),
+            ..Self::of::<P>()
+        }
+    }
+
+    /// Like [`Self::of`], for a protocol with settings besides its bounds. `configure` receives the
+    /// result of [`Roles::new`](crate::protocol::Roles::new) before each search.
+    pub fn configured<P: Protocol>(configure: impl Fn(&mut P, &Bounds) + Sync + 'static) -> Self {
+        let model: Constructor = Box::leak(Box::new(move |bounds, mutant, ids, witnesses| {
+            let mut model = Ensemble::<P>::new(bounds, mutant, ids, witnesses);
+            configure(&mut model.protocol, &bounds);
+            AnyModel::of(model)
+        }));
         let case = |property, bounds, mutant| Case {
             protocol: P::INFO.name,
             model,
@@ -88,7 +112,7 @@ impl Kind {
             info: P::INFO,
             invariants,
             cost: cost::measure::<P>,
-            deploy: Deployment::of::<P>,
+            deploy: None,
             claims,
             mutants,
             model,

@@ -5,6 +5,12 @@
 //! and the formatting of traces (`explain.rs`). Related protocols also share their roles and some
 //! states: see `transaction.rs`, `choice.rs` and `replicas.rs`.
 //!
+//! # Your own protocol
+//!
+//! Another crate can add a protocol. Import the [`prelude`], write a stateright `Actor`, and
+//! implement [`Protocol`](protocol::Protocol) for it. `Kind::of::<YourProtocol>().main()` is then a
+//! program with the search, the traces and the explorer. `examples/own_protocol` is an example.
+//!
 //! Spec: `spec/consensus.md`.
 
 mod acceptor;
@@ -12,17 +18,18 @@ pub mod bounds;
 mod choice;
 pub mod claims;
 pub mod cost;
-mod environment;
+pub mod environment;
 mod explain;
 pub mod kind;
 mod model;
 mod multi_paxos;
 mod paxos;
-mod prelude;
+pub mod prelude;
 mod primary_backup;
+mod program;
 pub mod protocol;
 mod raft;
-mod reachability;
+pub mod reachability;
 mod replicas;
 mod scheme_one;
 mod scheme_two;
@@ -39,14 +46,14 @@ use std::sync::LazyLock;
 /// All protocols, in the order in which the spec presents them.
 pub static ALL: LazyLock<[Kind; 8]> = LazyLock::new(|| {
     [
-        Kind::of::<primary_backup::PrimaryBackup>(),
-        Kind::of::<two_phase::TwoPhase>(),
-        Kind::of::<three_phase::ThreePhase>(),
-        Kind::of::<scheme_one::SchemeOne>(),
-        Kind::of::<scheme_two::SchemeTwo>(),
-        Kind::of::<paxos::Paxos>(),
-        Kind::of::<multi_paxos::MultiPaxos>(),
-        Kind::of::<raft::Raft>(),
+        Kind::deployable::<primary_backup::PrimaryBackup>(),
+        Kind::deployable::<two_phase::TwoPhase>(),
+        Kind::deployable::<three_phase::ThreePhase>(),
+        Kind::deployable::<scheme_one::SchemeOne>(),
+        Kind::deployable::<scheme_two::SchemeTwo>(),
+        Kind::deployable::<paxos::Paxos>(),
+        Kind::deployable::<multi_paxos::MultiPaxos>(),
+        Kind::deployable::<raft::Raft>(),
     ]
 });
 

@@ -4,8 +4,6 @@
 use super::bounds::Bounds;
 use super::environment::{Ensemble, Envelope, World};
 use display::svg::LaneRole;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use stateright::actor::{Actor, Id};
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -18,20 +16,30 @@ pub trait Roles {
     /// Creates the configuration, with the rule `broken` disabled if given.
     fn new(bounds: &Bounds, broken: Option<Self::Rule>) -> Self;
     /// Returns the name of a server, such as "proposer 1".
-    fn name_of(&self, id: Id) -> String;
+    fn name_of(&self, id: Id) -> String {
+        format!("server {}", number(id))
+    }
 }
 
-/// Describes the states and messages of an actor in traces.
+/// Describes the states and messages of an actor in traces. By default, it uses their `Debug` text.
 pub trait Describe: Actor {
     /// Describes the volatile state of a server in a few words, and returns the style of its lane
     /// in a sequence diagram.
-    fn state(state: &Self::State) -> (LaneRole, String);
+    fn state(state: &Self::State) -> (LaneRole, String) {
+        (LaneRole::Idle, format!("{state:?}"))
+    }
     /// Describes the durable state of a server.
-    fn disk(disk: &Self::Storage) -> String;
+    fn disk(disk: &Self::Storage) -> String {
+        format!("{disk:?}")
+    }
     /// Describes a message.
-    fn message(message: &Self::Msg) -> String;
+    fn message(message: &Self::Msg) -> String {
+        format!("{message:?}")
+    }
     /// Describes a timeout as a phrase that follows the server's name.
-    fn timeout(timer: &Self::Timer) -> &'static str;
+    fn timeout(_timer: &Self::Timer) -> &'static str {
+        "times out"
+    }
 
     /// Returns the label of a server's lane, which may be shorter than the description of its
     /// state.
@@ -41,12 +49,16 @@ pub trait Describe: Actor {
 }
 
 /// An actor that the checker can explore and describe. One value configures all servers.
+///
+/// The ids of the servers start at 0. A handler must be deterministic, because the model runs it
+/// once for each state and input. A save is durable at once. To respond to a request, send a message
+/// to [`client`](crate::environment::client).
 pub trait Protocol:
     Actor<
-        Msg: Ord + Send + Sync + Serialize + DeserializeOwned,
-        Timer: Ord + Send + Sync + Serialize + DeserializeOwned,
+        Msg: Ord + Send + Sync,
+        Timer: Ord + Send + Sync,
         State: Eq + Send + Sync,
-        Storage: Eq + Send + Sync + Serialize,
+        Storage: Eq + Send + Sync,
         Random = (),
     > + Roles
     + Describe
@@ -68,10 +80,11 @@ pub trait Protocol:
     const SYMMETRIC: bool = false;
     /// The name, description and default bounds.
     const INFO: ProtocolInfo;
-    /// The invariants, which must hold in every state.
+    /// The invariants, which must hold in every state. Together with the claims, there may be up to
+    /// [`MAX_INVARIANTS`](explore::properties::MAX_INVARIANTS).
     const INVARIANTS: &'static [Invariant<Self>];
     /// The known weaknesses, which the search must find.
-    const CLAIMS: &'static [Claim<Self>];
+    const CLAIMS: &'static [Claim<Self>] = &[];
 
     /// Returns the client's requests for `writes` commands. A command may be sent to several
     /// servers.
@@ -94,7 +107,7 @@ pub struct ProtocolInfo {
     pub name: &'static str,
     /// A one-line summary.
     pub about: &'static str,
-    /// The default bounds.
+    /// The default bounds, one for each search. There must be at least one.
     pub bounds: &'static [Bounds],
     /// A description of the state that must be durable, and of when it is saved.
     pub durable: &'static str,

@@ -2,7 +2,7 @@
 
 use super::bounds::Bounds;
 use super::environment::{Ensemble, World};
-use super::protocol::{Protocol, Roles, is_majority, number};
+use super::protocol::{Protocol, Roles, is_majority};
 use super::reachability::all_done;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
@@ -37,10 +37,6 @@ impl<Rule: Copy + 'static> Roles for Replicas<Rule> {
     fn new(bounds: &Bounds, broken: Option<Rule>) -> Self {
         let servers = bounds.ids();
         Self { servers, broken }
-    }
-
-    fn name_of(&self, id: Id) -> String {
-        format!("server {}", number(id))
     }
 }
 

@@ -9,6 +9,7 @@ use super::protocol::Protocol;
 use console::outln;
 use display::unknown::unknown;
 use postcard::{from_bytes, to_stdvec};
+use serde::{Serialize, de::DeserializeOwned};
 use stateright::actor::{Actor, Command, Id, Out, spawn};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -35,7 +36,7 @@ pub fn run(name: &str) -> Result<(), Error> {
             _ => unknown("protocol", name, known),
         })
     })?;
-    let deployment = (kind.deploy)()?;
+    let deployment = kind.deploy.expect("all built-in protocols are deployable")()?;
     // The actors save their state in the working directory, so give them a temporary one.
     let folder = env::temp_dir().join(format!("keepright-spawn-{}", std::process::id()));
     let failed = |error| Error::Io(folder.display().to_string(), error);
@@ -70,8 +71,19 @@ enum Input<'a> {
     Timeout(&'a [u8]),
 }
 
+/// A protocol whose messages, timers and saves can be encoded.
+pub(crate) trait Deployable:
+    Protocol<Msg: Serialize + DeserializeOwned, Timer: Serialize + DeserializeOwned, Storage: Serialize>
+{
+}
+
+impl<P> Deployable for P where
+    P: Protocol<Msg: Serialize + DeserializeOwned, Timer: Serialize + DeserializeOwned, Storage: Serialize>
+{
+}
+
 impl Deployment {
-    pub fn of<P: Protocol>() -> postcard::Result<Self> {
+    pub fn of<P: Deployable>() -> postcard::Result<Self> {
         let bounds = P::INFO.bounds[0];
         let protocol = P::new(&bounds, None);
         let mut deployment = Self {
@@ -138,7 +150,7 @@ impl Deployment {
 }
 
 /// Returns the handler of a server that starts with an empty disk.
-fn handler<P: Protocol>(protocol: P, id: Id) -> Handler {
+fn handler<P: Deployable>(protocol: P, id: Id) -> Handler {
     let mut out = Out::new();
     let mut state = Cow::Owned(protocol.on_start(id, &None, &mut out));
     Box::new(move |input, addresses, encoded| {

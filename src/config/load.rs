@@ -37,6 +37,17 @@ impl Config {
         Self::examine(file, options).map_err(|faults| *faults.first)
     }
 
+    /// Builds a configuration from `key=value` options alone, without a configuration file.
+    ///
+    /// # Errors
+    /// Fails if a value is invalid, or if a required key is missing.
+    pub fn from_options(options: &[String]) -> Result<Self, ConfigError> {
+        let mut parser = Parser::default();
+        parser.read_options(options);
+        let first = std::mem::take(&mut parser.errors).into_iter().next();
+        first.map_or_else(|| parser.build(), Err)
+    }
+
     /// Like [`Self::load_with`], but continues after an error in order to find further errors.
     ///
     /// # Errors
@@ -78,12 +89,16 @@ impl Parser {
         if let Some(dynamic) = dynamic {
             self.read_dynamic(Path::new(&dynamic.value));
         }
+        self.read_options(options);
+        self.origin = Origin::file(file);
+    }
+
+    fn read_options(&mut self, options: &[String]) {
         self.origin = Origin::file("the command line");
         for option in options {
             let (key, value) = option.split_once('=').unwrap_or((option, "true"));
             self.read_key(key, value);
         }
-        self.origin = Origin::file(file);
     }
 
     /// Reads the dynamic configuration file, which may contain only membership keys.

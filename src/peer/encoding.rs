@@ -1,20 +1,22 @@
 //! Encodes peer messages as frames: a big-endian `u32` length, followed by postcard bytes.
 //!
 //! Most messages are one frame. A long synchronization message is a *transfer*, which has a frame
-//! for each znode, session and transaction. Another thread encodes it no faster than the stream
-//! accepts it, and the receiver adds each frame to its new tree. Neither server ever holds the
-//! whole encoded form.
+//! for each part of its snapshot and for each transaction. Another thread encodes it no faster than
+//! the stream accepts it, and the receiver adds each frame to its new snapshot. Neither server ever
+//! holds the whole encoded form.
+//!
+//! [`Wire`] describes the messages of one service. ZooKeeper's are the default.
 //!
 //! Spec: `spec/6-server.md`.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use service::{PeerMsg, ZooKeeper};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use service::PeerMsg;
+use std::any::Any;
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 use types::{ServerId, Zxid};
 use zab::{Difference, Message, Payload, Snapshot};
-use znode::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder, Txn};
 
 /// A synchronization message with more data than this is sent as a transfer.
 const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -23,19 +25,60 @@ const CHUNK_BYTES: usize = 128 << 10;
 /// The size of a frame's length.
 const LENGTH_BYTES: usize = 4;
 
-/// A transaction with its zxid.
-type Logged = zab::Entry<Arc<Txn>>;
+/// The messages that the servers of one service exchange: those of Zab, and the service's own.
+///
+/// A snapshot travels as a sequence of *heads*, followed by a sequence of *bodies*. For ZooKeeper,
+/// these are the sessions and the znodes.
+pub trait Wire: Clone + Serialize + DeserializeOwned + Send + 'static {
+    /// The data that Zab replicates.
+    type Payload: Payload<Txn: Serialize + DeserializeOwned + Send>;
+    /// A part of the first section of a snapshot.
+    type Head: Serialize + DeserializeOwned;
+    /// A part of the second section of a snapshot, as the receiver decodes it.
+    type Body: DeserializeOwned;
+    /// A snapshot whose parts are still arriving.
+    type Builder: Send;
 
-/// The unit of data on a stream. The sender uses references for `M` and `N`.
+    /// Returns the Zab message, if this is one.
+    fn zab(&self) -> Option<&Message<Self::Payload>>;
+    /// Returns the Zab message for modification, if this is one.
+    fn zab_mut(&mut self) -> Option<&mut Message<Self::Payload>>;
+    /// Returns whether this message forwards writes to the leader. Such messages stay in order.
+    fn is_forward(&self) -> bool;
+
+    /// Splits a snapshot into the argument of [`Self::begin`], the heads and the bodies.
+    fn split(
+        snapshot: &StateOf<Self>,
+    ) -> (
+        Zxid,
+        impl Iterator<Item = Self::Head>,
+        impl Iterator<Item = impl Serialize>,
+    );
+    /// Starts to rebuild a snapshot.
+    fn begin(last_zxid: Zxid) -> Self::Builder;
+    /// Adds a head to a snapshot.
+    fn add_head(builder: &mut Self::Builder, head: Self::Head);
+    /// Adds a body to a snapshot. Returns `None` if it does not fit the earlier parts.
+    fn add_body(builder: &mut Self::Builder, body: Self::Body) -> Option<()>;
+    /// Completes a snapshot. Returns `None` if its parts are inconsistent.
+    fn finish(builder: Self::Builder) -> Option<StateOf<Self>>;
+}
+
+/// The state in a snapshot of the service whose messages are `M`.
+pub type StateOf<M> = <<M as Wire>::Payload as Payload>::Snapshot;
+/// A transaction with its zxid.
+type Logged<M> = zab::Entry<<<M as Wire>::Payload as Payload>::Txn>;
+
+/// The unit of data on a stream. The sender uses references where it can.
 #[derive(Serialize, Deserialize)]
-enum Frame<M, N = ()> {
+enum Frame<M, H = (), B = (), E = ()> {
     /// A complete message.
     Message(M),
-    /// Starts a transfer: the message's [`outline`], and the last zxid of its tree.
+    /// Starts a transfer: the message's [`outline`], and the last zxid of its snapshot.
     Begin(M, Zxid),
-    Session(SessionId, i32),
-    Node(String, N),
-    Entry(Logged),
+    Head(H),
+    Body(B),
+    Entry(E),
     End,
 }
 
@@ -43,13 +86,13 @@ enum Frame<M, N = ()> {
 ///
 /// # Errors
 /// Fails if a field cannot be serialized, or if the message has 4 GiB or more.
-pub fn encode(message: &PeerMsg) -> postcard::Result<Vec<u8>> {
+pub fn encode(message: &impl Wire) -> postcard::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     append(&mut bytes, message).map(|()| bytes)
 }
 
 /// Appends a message to `bytes` as one frame. An error leaves `bytes` unchanged.
-pub(crate) fn append(bytes: &mut Vec<u8>, message: &PeerMsg) -> postcard::Result<()> {
+pub(crate) fn append(bytes: &mut Vec<u8>, message: &impl Wire) -> postcard::Result<()> {
     append_frame(bytes, &Frame::<_>::Message(message))
 }
 
@@ -65,19 +108,19 @@ fn append_frame(bytes: &mut Vec<u8>, frame: &impl Serialize) -> postcard::Result
 }
 
 /// Returns whether a message must be sent as a transfer.
-pub(crate) fn is_long(message: &PeerMsg) -> bool {
-    let (tree, entries) = content(message);
-    let sizes = entries.iter().map(|entry| ZooKeeper::weight(&entry.txn));
+pub(crate) fn is_long<M: Wire>(message: &M) -> bool {
+    let (state, entries) = content(message);
+    let sizes = entries.iter().map(|entry| M::Payload::weight(&entry.txn));
     // Each transaction has at least one byte, so this many of them decide the result.
     let bytes: usize = sizes.take(MAX_INLINE_BYTES + 1).sum();
-    bytes + tree.map_or(0, ZooKeeper::snapshot_weight) > MAX_INLINE_BYTES
+    bytes + state.map_or(0, M::Payload::snapshot_weight) > MAX_INLINE_BYTES
 }
 
-/// Returns the tree and the transactions of a synchronization message.
-fn content(message: &PeerMsg) -> (Option<&Tree>, &[Logged]) {
-    let step = match message {
-        PeerMsg::Zab(Message::Sync(sync)) => Some(&sync.step),
-        PeerMsg::Zab(Message::AckEpoch(ack)) => ack.newer.as_deref(),
+/// Returns the snapshot and the transactions of a synchronization message.
+fn content<M: Wire>(message: &M) -> (Option<&StateOf<M>>, &[Logged<M>]) {
+    let step = match message.zab() {
+        Some(Message::Sync(sync)) => Some(&sync.step),
+        Some(Message::AckEpoch(ack)) => ack.newer.as_deref(),
         _ => None,
     };
     match step {
@@ -87,17 +130,17 @@ fn content(message: &PeerMsg) -> (Option<&Tree>, &[Logged]) {
     }
 }
 
-/// Replaces the tree and the transactions of a synchronization message. Returns `None` for any
-/// other message, and if the message needs a tree and gets none.
-fn with_content(mut message: PeerMsg, tree: Option<Tree>, logged: Vec<Logged>) -> Option<PeerMsg> {
-    let step = match &mut message {
-        PeerMsg::Zab(Message::Sync(sync)) => &mut sync.step,
-        PeerMsg::Zab(Message::AckEpoch(ack)) => ack.newer.as_deref_mut()?,
+/// Replaces the snapshot and the transactions of a synchronization message. Returns `None` for any
+/// other message, and if the message needs a snapshot and gets none.
+fn with_content<M: Wire>(mut message: M, state: Option<StateOf<M>>, logged: Vec<Logged<M>>) -> Option<M> {
+    let step = match message.zab_mut()? {
+        Message::Sync(sync) => &mut sync.step,
+        Message::AckEpoch(ack) => ack.newer.as_deref_mut()?,
         _ => return None,
     };
     match step {
         Difference::Snap { snapshot, entries } => {
-            let (zxid, state) = (snapshot.zxid, tree?);
+            let (zxid, state) = (snapshot.zxid, state?);
             (*snapshot, *entries) = (Arc::new(Snapshot { zxid, state }), logged);
         }
         Difference::Diff { entries, .. } => *entries = logged,
@@ -106,21 +149,21 @@ fn with_content(mut message: PeerMsg, tree: Option<Tree>, logged: Vec<Logged>) -
     Some(message)
 }
 
-/// Returns a synchronization message without its tree and its transactions. Two transfers with the
-/// same outline are attempts at the same step.
-pub(crate) fn outline(message: &PeerMsg) -> Option<PeerMsg> {
-    with_content(message.clone(), Some(Tree::default()), Vec::new())
+/// Returns a synchronization message without its snapshot and its transactions. Two transfers with
+/// the same outline are attempts at the same step.
+pub(crate) fn outline<M: Wire>(message: &M) -> Option<M> {
+    with_content(message.clone(), Some(Default::default()), Vec::new())
 }
 
 /// A job that encodes one transfer on another thread. It has the recipient, a clone of the message
 /// that shares its data with the original, and the channel to the stream.
-pub struct Encoding(
+pub struct Encoding<M = PeerMsg>(
     pub(crate) ServerId,
-    pub(crate) PeerMsg,
+    pub(crate) M,
     pub(crate) Sender<Bytes>,
 );
 
-impl Encoding {
+impl<M: Wire> Encoding<M> {
     /// Returns the recipient.
     pub fn to(&self) -> ServerId {
         self.0
@@ -130,16 +173,16 @@ impl Encoding {
     /// abandoned. Calls `wake` whenever the event loop should run an iteration.
     pub fn run(self, wake: impl Fn()) {
         let Self(peer, message, chunks) = self;
-        let (tree, entries) = content(&message);
-        let last_zxid = tree.map_or(Zxid::ZERO, Tree::last_zxid);
+        let (state, entries) = content(&message);
+        let parts = state.map(M::split);
+        let last_zxid = parts.as_ref().map_or(Zxid::ZERO, |parts| parts.0);
+        let (heads, bodies) = parts.map(|(_, heads, bodies)| (heads, bodies)).unzip();
         let begin = outline(&message).map(|outline| Frame::Begin(outline, last_zxid));
-        let sessions = tree.into_iter().flat_map(Tree::sessions);
-        let nodes = tree.into_iter().flat_map(Tree::walk);
         let frames = begin
             .into_iter()
-            .chain(sessions.map(|(id, timeout_ms)| Frame::Session(*id, *timeout_ms)))
-            .chain(nodes.map(|(path, it)| Frame::Node(path, (it.data, it.acl, it.numbers))))
-            .chain(entries.iter().cloned().map(Frame::Entry))
+            .chain(heads.into_iter().flatten().map(Frame::Head))
+            .chain(bodies.into_iter().flatten().map(Frame::Body))
+            .chain(entries.iter().map(Frame::Entry))
             .chain([Frame::End]);
         let mut chunk = Vec::new();
         for frame in frames {
@@ -158,24 +201,24 @@ impl Encoding {
 }
 
 /// A message whose frames have all arrived.
-pub enum Received {
+pub enum Received<M: Wire> {
     /// A message of one frame.
-    Message(PeerMsg),
-    /// A transfer whose tree is not yet complete.
-    Transfer(Box<Transfer>),
+    Message(M),
+    /// A transfer whose snapshot is not yet complete.
+    Transfer(Box<Transfer<M>>),
     /// A frame that cannot be decoded, or that is out of place.
     Invalid,
 }
 
-/// The received parts of a transfer: its outline, its tree and its transactions.
-pub struct Transfer(PeerMsg, TreeBuilder, Vec<Logged>);
+/// The received parts of a transfer: its outline, its snapshot and its transactions.
+pub struct Transfer<M: Wire>(M, M::Builder, Vec<Logged<M>>);
 
-impl Received {
+impl<M: Wire> Received<M> {
     /// Returns the message, or `None` if it is invalid. Completing a large tree may take seconds.
-    pub fn finish(self) -> Option<PeerMsg> {
+    pub fn finish(self) -> Option<M> {
         match self {
             Self::Message(message) => Some(message),
-            Self::Transfer(it) => with_content(it.0, it.1.finish().ok(), it.2),
+            Self::Transfer(it) => with_content(it.0, M::finish(it.1), it.2),
             Self::Invalid => None,
         }
     }
@@ -186,14 +229,16 @@ impl Received {
 pub struct Decoder {
     /// The bytes that are not decoded yet.
     pub buffer: Vec<u8>,
-    transfer: Option<Box<Transfer>>,
-    /// The outline of the last complete transfer.
-    previous: Option<PeerMsg>,
+    /// The first frame of the current transfer, and its [`Transfer`]. That type is erased, so that
+    /// the transport does not depend on the type of the messages.
+    transfer: Option<(Vec<u8>, Box<dyn Any + Send>)>,
+    /// The first frame of the last complete transfer.
+    previous: Vec<u8>,
 }
 
 impl Decoder {
     /// Decodes the complete frames in the buffer, and passes each finished message to `deliver`.
-    pub fn decode(&mut self, mut deliver: impl FnMut(Received)) {
+    pub fn decode<M: Wire>(&mut self, mut deliver: impl FnMut(Received<M>)) {
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut rest = &buffer[..];
         while let Some((length, after)) = rest.split_first_chunk()
@@ -215,30 +260,31 @@ impl Decoder {
     /// not count, because the actor may repeat an ineffective message forever.
     pub(crate) fn is_advancing(&self) -> bool {
         match &self.transfer {
-            Some(transfer) => self.previous.as_ref() != Some(&transfer.0),
+            Some((first_frame, _)) => self.previous != *first_frame,
             None => !self.buffer.is_empty(),
         }
     }
 
-    fn on_frame(&mut self, frame: &[u8], mut deliver: impl FnMut(Received)) -> Option<()> {
-        match postcard::from_bytes::<Frame<_, (Data, AclList, Metadata)>>(frame).ok()? {
+    fn on_frame<M: Wire>(&mut self, frame: &[u8], mut deliver: impl FnMut(Received<M>)) -> Option<()> {
+        match postcard::from_bytes::<Frame<M, M::Head, M::Body, Logged<M>>>(frame).ok()? {
             Frame::Message(message) => deliver(Received::Message(message)),
             Frame::Begin(outline, last_zxid) => {
-                let tree = TreeBuilder::new(last_zxid);
-                self.transfer = Some(Box::new(Transfer(outline, tree, Vec::new())));
+                let transfer = Transfer(outline, M::begin(last_zxid), Vec::new());
+                self.transfer = Some((frame.to_vec(), Box::new(transfer)));
             }
-            Frame::Session(id, timeout_ms) => self.transfer.as_mut()?.1.session(id, timeout_ms),
-            Frame::Node(path, (data, acl, numbers)) => {
-                let (data, acl, tree) = ((&data).into(), &acl, &mut self.transfer.as_mut()?.1);
-                tree.node(&path, Node { data, acl, numbers }).ok()?;
-            }
-            Frame::Entry(entry) => self.transfer.as_mut()?.2.push(entry),
+            Frame::Head(head) => M::add_head(&mut self.transfer::<M>()?.1, head),
+            Frame::Body(body) => M::add_body(&mut self.transfer::<M>()?.1, body)?,
+            Frame::Entry(entry) => self.transfer::<M>()?.2.push(entry),
             Frame::End => {
-                let transfer = self.transfer.take()?;
-                self.previous = Some(transfer.0.clone());
-                deliver(Received::Transfer(transfer));
+                let (first_frame, transfer) = self.transfer.take()?;
+                self.previous = first_frame;
+                deliver(Received::Transfer(transfer.downcast().ok()?));
             }
         }
         Some(())
+    }
+
+    fn transfer<M: Wire>(&mut self) -> Option<&mut Transfer<M>> {
+        self.transfer.as_mut()?.1.downcast_mut()
     }
 }

@@ -6,36 +6,46 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::encoding::{self, Encoding, Received};
+use crate::encoding::{self, Encoding, Received, Wire};
 use crate::transport::{Datagrams, Transport, links::MIN_TIMEOUT_TICKS};
 use parking_lot::{Mutex, MutexGuard};
-use service::{Input, PeerMsg, ZooKeeper};
+use service::PeerMsg;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use types::{ServerId, quorum::ServerSet};
-use zab::{Contact, State, Storage, Zab};
+use zab::{Contact, Payload, State, Storage, Zab};
 
 /// An incoming message counts as making progress for this time after a part of it has arrived.
 const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
 
-/// The peer link layer of one server.
-pub struct LinkLayer {
+/// A fact that the link layer reports to the actor.
+pub enum Event<M> {
+    /// Another server has contacted this one, and has reported whether it has data.
+    Contact(Contact),
+    /// The servers to which this server now has a working link in both directions.
+    Links(ServerSet),
+    /// A message has arrived from this server.
+    Message(ServerId, M),
+}
+
+/// The peer link layer of one server, which exchanges messages of the type `M`.
+pub struct LinkLayer<M: Wire = PeerMsg> {
     /// The number of chunks by which an [`Encoding`] job may run ahead of its stream.
     pub max_encoded_chunks: usize,
     /// The transport, which [`crate::network`] keeps running while the event loop is busy.
     pub(crate) transport: Arc<Mutex<Transport>>,
     /// Received messages that are not yet processed, each with its sender.
-    arrived: VecDeque<(ServerId, Received)>,
+    arrived: VecDeque<(ServerId, Received<M>)>,
     /// The time at which a part of a long message last arrived from each peer.
     progress: BTreeMap<ServerId, Instant>,
     /// The number of messages that could not be decoded. The caller may reset it.
     pub undecodable: u64,
     /// The encoding jobs that no thread has taken yet.
-    to_encode: Vec<Encoding>,
+    to_encode: Vec<Encoding<M>>,
 }
 
-impl LinkLayer {
+impl<M: Wire> LinkLayer<M> {
     /// Creates a link layer on top of `transport`.
     pub fn new(transport: Transport) -> Self {
         Self {
@@ -54,14 +64,14 @@ impl LinkLayer {
     }
 
     /// Sets what this server's heartbeats state about its data.
-    pub fn describe(&mut self, storage: &Storage<ZooKeeper>) {
+    pub fn describe(&mut self, storage: &Storage<M::Payload>) {
         let own = &mut self.transport().own;
         (own.ensemble, own.has_data) = (storage.ensemble(), storage.has_data());
     }
 
     /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
     /// connection, if the queue is full, or if it is a transaction that is already in transit.
-    pub fn send(&mut self, to: ServerId, message: &PeerMsg) {
+    pub fn send(&mut self, to: ServerId, message: &M) {
         let mut transport = self.transport.lock();
         let has_transfer = || transport.serving(to).any(|it| it.outgoing.has_transfer());
         let is_long = encoding::is_long(message);
@@ -82,7 +92,7 @@ impl LinkLayer {
     }
 
     /// Takes the encoding jobs. Run each one on a thread that may block.
-    pub fn take_encodings(&mut self) -> Vec<Encoding> {
+    pub fn take_encodings(&mut self) -> Vec<Encoding<M>> {
         std::mem::take(&mut self.to_encode)
     }
 
@@ -100,7 +110,7 @@ impl LinkLayer {
     }
 
     /// Returns the next message that [`Self::receive`] has read, and its sender.
-    pub fn take_message(&mut self) -> Option<(ServerId, PeerMsg)> {
+    pub fn take_message(&mut self) -> Option<(ServerId, M)> {
         loop {
             let (peer, received) = self.arrived.pop_front()?;
             match received.finish() {
@@ -110,16 +120,16 @@ impl LinkLayer {
         }
     }
 
-    /// Returns the next input for the actor, or `None` if no input remains until the next
+    /// Returns the next event for the actor, or `None` if no event remains until the next
     /// [`Self::receive`].
     ///
     /// The first report of links waits until all voters are reachable or had time to connect. A
     /// link that was down only briefly is reported as down once.
-    pub fn next_input(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Input> {
+    pub fn next_event(&mut self, zab: &Zab<M::Payload>, state: &State<M::Payload>) -> Option<Event<M>> {
         let mut transport = self.transport();
         while let Some((peer, has_data)) = transport.contacts.pop_first() {
             if state.is_relevant(Contact { peer, has_data }) {
-                return Some(Input::Contact(Contact { peer, has_data }));
+                return Some(Event::Contact(Contact { peer, has_data }));
             }
         }
         let reached = transport.links().union(&ServerSet::of(transport.own.from));
@@ -128,11 +138,11 @@ impl LinkLayer {
             let lost = std::mem::take(&mut transport.lost);
             let up = transport.links().difference(&lost);
             if state.links() != Some(up) {
-                return Some(Input::Links(up));
+                return Some(Event::Links(up));
             }
         }
         drop(transport);
-        self.take_message().map(|(id, it)| Input::Peer(id, it))
+        self.take_message().map(|(id, it)| Event::Message(id, it))
     }
 
     /// Returns the peers with which a long message is making progress, in either direction.
@@ -158,7 +168,7 @@ impl LinkLayer {
 
     /// Returns the next time at which there is an input to deliver or a datagram to send, even
     /// without new events.
-    pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
+    pub fn deadline(&self, now: Instant, state: &State<M::Payload>) -> Option<Instant> {
         let transport = self.transport();
         let has_news = are_known(&transport, state) && !transport.lost.is_empty();
         has_news.then_some(now).or_else(|| transport.deadline())
@@ -167,6 +177,6 @@ impl LinkLayer {
 
 /// Returns whether the actor already knows its links, or the startup period for detecting them is
 /// over.
-fn are_known(transport: &Transport, state: &State<ZooKeeper>) -> bool {
+fn are_known(transport: &Transport, state: &State<impl Payload>) -> bool {
     state.links().is_some() || transport.own.tick > MIN_TIMEOUT_TICKS
 }

@@ -13,7 +13,7 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::transport::{Datagrams, HEARTBEAT_INTERVAL, Socket, Transport};
-use crate::{identity::Identity, link_layer::LinkLayer};
+use crate::{encoding::Wire, identity::Identity, link_layer::LinkLayer};
 use config::Config;
 use members::{Endpoint, PeerAddress};
 use parking_lot::Mutex;
@@ -93,7 +93,7 @@ impl Network {
     pub async fn open(
         config: &Config,
         own: Option<&PeerAddress>,
-        link_layer: &LinkLayer,
+        link_layer: &LinkLayer<impl Wire>,
     ) -> Result<Arc<Self>, OpenError> {
         let is_wildcard = own.is_some_and(|own| own.peer().is_wildcard());
         let network = Arc::new(Self {

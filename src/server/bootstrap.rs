@@ -8,11 +8,10 @@
 //! Spec: `spec/10-lineage.md`, `spec/15-bootstrap.md`.
 
 use config::Config;
-use service::ZooKeeper;
 use std::time::Duration;
-use storage::{DataDir, StorageError, ZooKeeperCodec};
+use storage::{Codec, DataDir, StorageError};
 use types::Epoch;
-use zab::{Bootstrap, DiskState};
+use zab::{Bootstrap, DiskState, Payload};
 
 /// The marker file, next to `version-2`, with which an operator declares that a server is new.
 const INITIALIZE: &str = "initialize";
@@ -40,9 +39,9 @@ pub fn search_limits(config: &Config) -> Option<Bootstrap> {
 /// # Errors
 ///
 /// Returns an error if the disk state cannot be written.
-pub fn resolve_disk_state(
+pub fn resolve_disk_state<P: Payload>(
     config: &Config,
-    dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
+    dir: &mut DataDir<P, impl Codec<P>>,
 ) -> Result<(), StorageError> {
     let file = config.data_dir.join(INITIALIZE);
     let declared_new = file.exists();

@@ -26,4 +26,6 @@ mod state_log;
 mod systemd;
 mod timers;
 
+pub use disk_monitor::DiskMonitor;
 pub use runtime::{RunError, run};
+pub use timers::Timers;

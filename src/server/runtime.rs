@@ -370,7 +370,11 @@ fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, listener
 }
 
 /// Returns random bytes from the operating system.
-fn random<const N: usize>() -> std::io::Result<[u8; N]> {
+///
+/// # Errors
+///
+/// Returns an error if the operating system's random number generator fails.
+pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)?;
     Ok(bytes)
@@ -384,20 +388,6 @@ pub fn actor_configs(
     entropy: [u8; SECRET_BYTES],
     incarnation: u64,
 ) -> (zab::Config, service::Config) {
-    let zab = zab::Config {
-        heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
-        // A standalone server accepts limits of 0, but a timer needs a positive duration.
-        peer_timeout: config.tick_time * config.sync_limit.max(1),
-        establish_timeout: config.tick_time * config.init_limit.max(1),
-        disk_timeout: config.disk_stall_threshold,
-        // With short ticks, syncLimit would turn every brief stall of all disks into an election.
-        commit_timeout: (config.tick_time * config.sync_limit)
-            .max(10 * config.disk_stall_threshold),
-        flow_control: Some(zab::FlowControl::default()),
-        strict_reconfig: true,
-        bootstrap: bootstrap::search_limits(config),
-        ..zab::Config::new(config.membership())
-    };
     let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
     let service = service::Config {
         min_session_timeout_ms: millis(config.min_session_timeout),
@@ -414,7 +404,25 @@ pub fn actor_configs(
         snap_size: config.snap_size_limit,
         ..service::Config::new(config.my_id, incarnation, config.tick_time)
     };
-    (zab, config.service.apply_to(service))
+    (zab_config(config), config.service.apply_to(service))
+}
+
+/// Derives the configuration of the protocol from the server's configuration.
+pub fn zab_config(config: &Config) -> zab::Config {
+    zab::Config {
+        heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
+        // A standalone server accepts limits of 0, but a timer needs a positive duration.
+        peer_timeout: config.tick_time * config.sync_limit.max(1),
+        establish_timeout: config.tick_time * config.init_limit.max(1),
+        disk_timeout: config.disk_stall_threshold,
+        // With short ticks, syncLimit would turn every brief stall of all disks into an election.
+        commit_timeout: (config.tick_time * config.sync_limit)
+            .max(10 * config.disk_stall_threshold),
+        flow_control: Some(zab::FlowControl::default()),
+        strict_reconfig: true,
+        bootstrap: bootstrap::search_limits(config),
+        ..zab::Config::new(config.membership())
+    }
 }
 
 /// Creates the transport to the other servers.

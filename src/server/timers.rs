@@ -30,6 +30,7 @@ impl<T: Ord + Clone> Timers<T> {
         self.deadlines.insert(timer, deadline);
     }
 
+    /// Stops a timer, if it is running.
     pub fn cancel(&mut self, timer: &T) {
         self.deadlines.remove(timer);
     }

@@ -10,10 +10,9 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::encoding;
+use crate::encoding::{self, Wire};
 use bytes::Bytes;
 use quinn_proto::{Connection, Dir, StreamId};
-use service::PeerMsg;
 use std::collections::{BTreeMap, VecDeque};
 use tokio::sync::mpsc::Receiver;
 use types::Zxid;
@@ -35,8 +34,8 @@ pub(crate) struct Outgoing {
     transfer: Queue,
     /// The output of the job that encodes the current transfer.
     source: Option<Receiver<Bytes>>,
-    /// The outline of the latest transfer, and whether the one before had the same outline.
-    latest: (Option<PeerMsg>, bool),
+    /// The encoded outline of the latest transfer, and whether the one before had the same outline.
+    latest: (Option<Vec<u8>>, bool),
 }
 
 /// The unacknowledged data of one stream.
@@ -61,12 +60,12 @@ struct Queue {
 impl Outgoing {
     /// Queues a message, unless it is a transaction that is already in transit. Returns `false` if
     /// the message is dropped.
-    pub(crate) fn send(&mut self, message: &PeerMsg) -> bool {
-        let (zxid, has_payload) = match message {
-            PeerMsg::Zab(Message::Propose(it)) => (Some(it.entry.zxid), true),
-            PeerMsg::Zab(Message::Inform(it)) => (Some(it.entry.zxid), true),
-            PeerMsg::Zab(Message::Sync(_)) | PeerMsg::Forward(_) => (None, true),
-            _ => (None, false),
+    pub(crate) fn send(&mut self, message: &impl Wire) -> bool {
+        let (zxid, has_payload) = match message.zab() {
+            Some(Message::Propose(it)) => (Some(it.entry.zxid), true),
+            Some(Message::Inform(it)) => (Some(it.entry.zxid), true),
+            Some(Message::Sync(_)) => (None, true),
+            _ => (None, message.is_forward()),
         };
         let Self { log, control, .. } = self;
         let is_in_order = has_payload || log.bytes <= CONGESTED_BYTES;
@@ -85,8 +84,8 @@ impl Outgoing {
     }
 
     /// Starts the transfer of `message`, whose chunks will come from `source`.
-    pub(crate) fn start_transfer(&mut self, message: &PeerMsg, source: Receiver<Bytes>) {
-        let outline = encoding::outline(message);
+    pub(crate) fn start_transfer(&mut self, message: &impl Wire, source: Receiver<Bytes>) {
+        let outline = encoding::outline(message).and_then(|it| encoding::encode(&it).ok());
         let is_repeated = outline == self.latest.0;
         (self.source, self.latest) = (Some(source), (outline, is_repeated));
     }

@@ -111,7 +111,7 @@ pub const STREAMS: Target = Target {
             let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
             for part in [&stream[..split], &stream[split..]] {
                 decoder.buffer.extend(part);
-                decoder.decode(|received| messages.push(received.finish()));
+                decoder.decode::<PeerMsg>(|received| messages.push(received.finish()));
             }
             messages
         };

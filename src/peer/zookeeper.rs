@@ -1,0 +1,81 @@
+//! Connects the ZooKeeper service to the link layer: its messages, and the parts of its data tree.
+//!
+//! Spec: `spec/6-server.md`.
+
+use crate::encoding::Wire;
+use crate::link_layer::{Event, LinkLayer};
+use serde::Serialize;
+use service::{Input, PeerMsg, ZooKeeper};
+use types::Zxid;
+use zab::{Message, State, Zab};
+use znode::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder};
+
+impl Wire for PeerMsg {
+    type Payload = ZooKeeper;
+    /// A session, and its timeout in milliseconds.
+    type Head = (SessionId, i32);
+    /// A znode, and its path.
+    type Body = (String, (Data, AclList, Metadata));
+    type Builder = TreeBuilder;
+
+    #[inline]
+    fn zab(&self) -> Option<&Message<ZooKeeper>> {
+        match self {
+            Self::Zab(message) => Some(message),
+            _ => None,
+        }
+    }
+
+    fn zab_mut(&mut self) -> Option<&mut Message<ZooKeeper>> {
+        match self {
+            Self::Zab(message) => Some(message),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    fn is_forward(&self) -> bool {
+        matches!(self, Self::Forward(_))
+    }
+
+    fn split(
+        tree: &Tree,
+    ) -> (
+        Zxid,
+        impl Iterator<Item = Self::Head>,
+        impl Iterator<Item = impl Serialize>,
+    ) {
+        let sessions = tree.sessions().iter().map(|(id, timeout)| (*id, *timeout));
+        let nodes = (tree.walk()).map(|(path, it)| (path, (it.data, it.acl, it.numbers)));
+        (tree.last_zxid(), sessions, nodes)
+    }
+
+    fn begin(last_zxid: Zxid) -> TreeBuilder {
+        TreeBuilder::new(last_zxid)
+    }
+
+    fn add_head(tree: &mut TreeBuilder, (id, timeout_ms): Self::Head) {
+        tree.session(id, timeout_ms);
+    }
+
+    fn add_body(tree: &mut TreeBuilder, (path, (data, acl, numbers)): Self::Body) -> Option<()> {
+        let (data, acl) = ((&data).into(), &acl);
+        tree.node(&path, Node { data, acl, numbers }).ok()?;
+        Some(())
+    }
+
+    fn finish(tree: TreeBuilder) -> Option<Tree> {
+        tree.finish().ok()
+    }
+}
+
+impl LinkLayer {
+    /// Returns the [next event](Self::next_event) as an input of the replica actor.
+    pub fn next_input(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Input> {
+        Some(match self.next_event(zab, state)? {
+            Event::Contact(contact) => Input::Contact(contact),
+            Event::Links(links) => Input::Links(links),
+            Event::Message(peer, message) => Input::Peer(peer, message),
+        })
+    }
+}
