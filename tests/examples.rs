@@ -79,7 +79,9 @@ impl Ensemble {
         let host = if cfg!(target_os = "linux") { 77 } else { 1 };
         let bind = |_| UdpSocket::bind(format!("127.0.0.{host}:0")).unwrap();
         let sockets = Vec::from_iter((0..size).map(bind));
-        let addresses = sockets.iter().map(|it| it.local_addr().unwrap().to_string());
+        let addresses = sockets
+            .iter()
+            .map(|it| it.local_addr().unwrap().to_string());
         Self(tempdir().unwrap(), addresses.collect())
     }
 
@@ -186,7 +188,10 @@ impl StateMachine for Journal {
 fn lagging_node_catches_up_by_a_snapshot_in_many_parts() {
     let ensemble = Ensemble::new(3);
     let [one, two, three] = [1, 2, 3].map(|id| ensemble.start(id));
-    assert_eq!(three.submit(&"first".into()).unwrap(), 1);
+    // A server with an empty disk counts toward a quorum only after it has joined.
+    for node in [&one, &two, &three].repeat(3) {
+        node.submit(&"first".into()).unwrap();
+    }
     drop(three);
     // The leader keeps 500 transactions before its snapshot.
     thread::scope(|scope| {
@@ -197,11 +202,11 @@ fn lagging_node_catches_up_by_a_snapshot_in_many_parts() {
     });
     assert!(files(&ensemble.directory(3), "snapshot.1").is_empty());
     let three = ensemble.start(3);
-    assert_eq!(three.submit(&"last".into()).unwrap(), 642);
+    assert_eq!(three.submit(&"last".into()).unwrap(), 650);
     assert!(three.read(|journal| journal.was_restored).unwrap());
 
-    assert_eq!(one.submit(&"after".into()).unwrap(), 643);
-    let commands = |node: &Node<Journal>| node.read(|it| it.commands[..642].to_vec()).unwrap();
+    assert_eq!(one.submit(&"after".into()).unwrap(), 651);
+    let commands = |node: &Node<Journal>| node.read(|it| it.commands[..650].to_vec()).unwrap();
     assert!(commands(&one) == commands(&three));
 }
 
@@ -215,7 +220,10 @@ fn errors_state_whether_a_command_may_have_been_applied() {
     assert!(matches!(too_long, Err(Error::Command(_))));
     let two = ensemble.start(2);
     assert_eq!(two.submit(&"first".into()).unwrap(), 1);
-    assert!(matches!(two.submit(&"panic".into()), Err(Error::Stopped(_))));
+    assert!(matches!(
+        two.submit(&"panic".into()),
+        Err(Error::Stopped(_))
+    ));
     assert!(matches!(two.leader(), Err(Error::Stopped(_))));
 }
 
@@ -301,7 +309,7 @@ fn counterexample<const BUG: u8>() -> String {
 fn wrong_state_machines_have_readable_counterexamples() {
     let overdraft = [
         "server 2 receives -3 from the client",
-        "server 1 receives Propose(epoch 1, 1.1=-3 after 0.0) from server 2",
+        "server 1 receives Propose(epoch 1, 1.1=-3 after 0) from server 2",
         "your_invariant is violated after 3 steps",
         "it is false on server 2, for Account { balance: -3, deposits: 0 }",
     ];
@@ -349,9 +357,18 @@ fn explorer_shows_the_counterexample_at_the_printed_address() {
     let (_, output) = run("own_protocol", &["--mutant", "forgets_vote"]);
     let (_, instructions) = output.split_once("own_protocol explore").unwrap();
     let (flags, link) = instructions.split_once("then open").unwrap();
-    let path = link.split_once("/steps/").unwrap().1.lines().next().unwrap();
+    let path = link
+        .split_once("/steps/")
+        .unwrap()
+        .1
+        .lines()
+        .next()
+        .unwrap();
 
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap();
     let mut command = example("own_protocol");
     command.args(["explore", "--port", &address.port().to_string()]);
     let mut explorer = Process::start(command.args(flags.replace('\\', "").split_whitespace()));

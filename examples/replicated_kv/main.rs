@@ -62,7 +62,9 @@ fn serve(arguments: &[String]) -> Result<(), BoxError> {
     let node = Node::<Store>::start(&options)?;
     for line in io::stdin().lines() {
         match line?.split_whitespace().collect::<Vec<_>>()[..] {
-            ["put", key, value] => outln!("{:?}", node.submit(&Command::Put(key.into(), value.into()))),
+            ["put", key, value] => {
+                outln!("{:?}", node.submit(&Command::Put(key.into(), value.into())))
+            }
             ["get", key] => outln!("{:?}", node.submit(&Command::Get(key.into()))),
             ["leader"] => outln!("{:?}", node.leader()),
             _ => outln!("commands: put KEY VALUE, get KEY, leader"),

@@ -247,7 +247,9 @@ impl Replicated {
         for effect in effects {
             match effect {
                 Effect::Save(_) => inputs.push(Input::Report(zab::Msg::Saved(1))),
-                Effect::SetTimer(Timer::Finalize, _) => inputs.push(Input::Timeout(Timer::Finalize)),
+                Effect::SetTimer(Timer::Finalize, _) => {
+                    inputs.push(Input::Timeout(Timer::Finalize))
+                }
                 effect => remaining.push(effect),
             }
         }

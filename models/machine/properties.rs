@@ -85,7 +85,9 @@ impl Protocol for Replicated {
         let state = receiver.replica.zab();
         let message = match &envelope.message.content {
             Content::Submit(_) => return false,
-            Content::Peer(Message::Forward(it)) => return it.epoch < state.durable().accepted_epoch,
+            Content::Peer(Message::Forward(it)) => {
+                return it.epoch < state.durable().accepted_epoch;
+            }
             Content::Peer(Message::Zab(message)) => message,
         };
         // The sender's state is unknown here. With an empty disk, the fewest messages are obsolete.
@@ -160,7 +162,10 @@ impl Describe for Replicated {
             Role::Leading(_) => Leads,
         };
         let (state, zxid) = (&server.machine.subject, server.replica.applied());
-        let restored = server.machine.was_restored.then_some(", has restored a snapshot");
+        let restored = server
+            .machine
+            .was_restored
+            .then_some(", has restored a snapshot");
         let restored = restored.unwrap_or_default();
         (lane, format!("{role}; applied {zxid}{restored}: {state:?}"))
     }

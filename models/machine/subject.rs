@@ -40,7 +40,9 @@ impl<M: StateMachine + Clone + Debug + Eq + Hash + Sync> Erased for (M, fn(&M) -
     }
 
     fn equals(&self, other: &dyn Any) -> bool {
-        other.downcast_ref::<Self>().is_some_and(|it| it.0 == self.0)
+        other
+            .downcast_ref::<Self>()
+            .is_some_and(|it| it.0 == self.0)
     }
 
     fn hash_into(&self, mut hasher: &mut dyn Hasher) {

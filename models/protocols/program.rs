@@ -130,12 +130,18 @@ impl Kind {
     }
 
     fn execute(&self, arguments: Vec<OsString>) -> Result<bool, Error> {
-        let matches = Cli::command().about(self.info.about).get_matches_from(arguments);
+        let matches = Cli::command()
+            .about(self.info.about)
+            .get_matches_from(arguments);
         let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         match &cli.command {
             None => self.check(&cli),
             Some(Command::Replay { file }) => self.replay(file),
-            Some(Command::Explore { model, selection, port }) => {
+            Some(Command::Explore {
+                model,
+                selection,
+                port,
+            }) => {
                 self.ensure_is(model.as_deref().unwrap_or(self.info.name))?;
                 self.select(selection)?.serve(*port)?;
                 Ok(true)
@@ -220,7 +226,9 @@ impl Kind {
     fn replay(&self, file: &Path) -> Result<bool, Error> {
         let saved = trace_file::load(file)?;
         self.ensure_is(&saved.model)?;
-        let flags = ["replay"].into_iter().chain(saved.bounds.split_whitespace());
+        let flags = ["replay"]
+            .into_iter()
+            .chain(saved.bounds.split_whitespace());
         let invalid = || Error::Usage(format!("{} has invalid bounds", file.display()));
         let cli = Cli::try_parse_from(flags).map_err(|_| invalid())?;
         let bounds = self.bounds(&cli.selection)?.ok_or_else(invalid)?;

@@ -78,7 +78,11 @@ pub(crate) trait Deployable:
 }
 
 impl<P> Deployable for P where
-    P: Protocol<Msg: Serialize + DeserializeOwned, Timer: Serialize + DeserializeOwned, Storage: Serialize>
+    P: Protocol<
+            Msg: Serialize + DeserializeOwned,
+            Timer: Serialize + DeserializeOwned,
+            Storage: Serialize,
+        >
 {
 }
 

@@ -127,7 +127,7 @@ impl EventLoop {
         let state = replica.start(storage, &mut *machine, &mut effects)?;
 
         let servers = config.members.as_ref().ok_or("no servers")?.servers();
-        let network = Network::open(config, servers.get(&replica.me), &link_layer).await?;
+        let network = Network::open(config, servers.get(&replica.me), None, &link_layer).await?;
         let hosts = servers.iter().map(|(id, it)| (*id, it.peer().host.clone()));
         link_layer.transport().set_members(hosts.collect());
         network.watch(servers);
@@ -206,7 +206,10 @@ impl EventLoop {
         }
         let count = std::mem::take(&mut self.link_layer.undecodable);
         if count > 0 {
-            tracing::warn!(count, "cannot decode peer messages; check the list of servers");
+            tracing::warn!(
+                count,
+                "cannot decode peer messages; check the list of servers"
+            );
         }
         Ok(())
     }

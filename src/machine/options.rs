@@ -67,7 +67,9 @@ impl Options {
         let mut lines = Vec::from(fixed.map(str::to_owned));
         lines.extend([format!("myid={id}"), format!("dataDir={data_dir}")]);
         for (id, address) in (1..).zip(&self.servers) {
-            let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
+            let port = address
+                .rsplit_once(':')
+                .map(|(_, port)| port.parse::<u16>());
             let Some(Ok(port)) = port else {
                 let problem = format!("the address of server {id} is `{address}`; use HOST:PORT");
                 return Err(Error::Options(problem));

@@ -55,7 +55,9 @@ pub trait Machine: Any + Send {
 
 impl<M: StateMachine> Machine for M {
     fn apply_request(&mut self, _: Zxid, request: &Request) -> Result<Output, BoxError> {
-        Ok(Box::new(self.apply(postcard::from_bytes(&request.command)?)))
+        Ok(Box::new(
+            self.apply(postcard::from_bytes(&request.command)?),
+        ))
     }
 
     fn take_snapshot(&self) -> Result<Vec<u8>, BoxError> {
@@ -252,7 +254,12 @@ impl Replica {
         let repeats = is_heartbeat && !zab.congested.contains(leader);
         let is_due = |sent_in: Option<Epoch>| repeats || sent_in != Some(epoch);
         // If the newest request has been sent, so have all others.
-        if !state.pending.values().next_back().is_some_and(|it| is_due(it.1)) {
+        if !state
+            .pending
+            .values()
+            .next_back()
+            .is_some_and(|it| is_due(it.1))
+        {
             return;
         }
         // A transaction of an earlier epoch may be one of the pending requests.
@@ -325,7 +332,9 @@ impl Replica {
             let (zxid, encoded) = (state.applied, machine.take_snapshot());
             let snapshot = Snapshot {
                 zxid,
-                state: encoded.map_err(Failure::of("take a snapshot", zxid))?.into(),
+                state: encoded
+                    .map_err(Failure::of("take a snapshot", zxid))?
+                    .into(),
             };
             self.to_zab(state, self.me, Msg::Snapshot(snapshot), out);
         }
@@ -343,9 +352,10 @@ fn finish_step(outcome: StepOutcome, commands: zab::Out<Commands>, out: &mut Vec
 /// Converts Zab's commands to effects.
 fn translate(commands: zab::Out<Commands>, out: &mut Vec<Effect>) {
     out.extend(commands.into_iter().filter_map(|command| match command {
-        Command::Send(to, Msg::Peer(message)) => {
-            Some(Effect::Send(ServerId::from_actor(to)?, Message::Zab(message)))
-        }
+        Command::Send(to, Msg::Peer(message)) => Some(Effect::Send(
+            ServerId::from_actor(to)?,
+            Message::Zab(message),
+        )),
         Command::Save(storage) => Some(Effect::Save(storage)),
         Command::SetTimer(timer, delay) => Some(Effect::SetTimer(timer, delay)),
         Command::CancelTimer(timer) => Some(Effect::CancelTimer(timer)),

@@ -132,7 +132,11 @@ fn content<M: Wire>(message: &M) -> (Option<&StateOf<M>>, &[Logged<M>]) {
 
 /// Replaces the snapshot and the transactions of a synchronization message. Returns `None` for any
 /// other message, and if the message needs a snapshot and gets none.
-fn with_content<M: Wire>(mut message: M, state: Option<StateOf<M>>, logged: Vec<Logged<M>>) -> Option<M> {
+fn with_content<M: Wire>(
+    mut message: M,
+    state: Option<StateOf<M>>,
+    logged: Vec<Logged<M>>,
+) -> Option<M> {
     let step = match message.zab_mut()? {
         Message::Sync(sync) => &mut sync.step,
         Message::AckEpoch(ack) => ack.newer.as_deref_mut()?,
@@ -157,11 +161,7 @@ pub(crate) fn outline<M: Wire>(message: &M) -> Option<M> {
 
 /// A job that encodes one transfer on another thread. It has the recipient, a clone of the message
 /// that shares its data with the original, and the channel to the stream.
-pub struct Encoding<M = PeerMsg>(
-    pub(crate) ServerId,
-    pub(crate) M,
-    pub(crate) Sender<Bytes>,
-);
+pub struct Encoding<M = PeerMsg>(pub(crate) ServerId, pub(crate) M, pub(crate) Sender<Bytes>);
 
 impl<M: Wire> Encoding<M> {
     /// Returns the recipient.
@@ -265,7 +265,11 @@ impl Decoder {
         }
     }
 
-    fn on_frame<M: Wire>(&mut self, frame: &[u8], mut deliver: impl FnMut(Received<M>)) -> Option<()> {
+    fn on_frame<M: Wire>(
+        &mut self,
+        frame: &[u8],
+        mut deliver: impl FnMut(Received<M>),
+    ) -> Option<()> {
         match postcard::from_bytes::<Frame<M, M::Head, M::Body, Logged<M>>>(frame).ok()? {
             Frame::Message(message) => deliver(Received::Message(message)),
             Frame::Begin(outline, last_zxid) => {

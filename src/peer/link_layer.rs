@@ -125,7 +125,11 @@ impl<M: Wire> LinkLayer<M> {
     ///
     /// The first report of links waits until all voters are reachable or had time to connect. A
     /// link that was down only briefly is reported as down once.
-    pub fn next_event(&mut self, zab: &Zab<M::Payload>, state: &State<M::Payload>) -> Option<Event<M>> {
+    pub fn next_event(
+        &mut self,
+        zab: &Zab<M::Payload>,
+        state: &State<M::Payload>,
+    ) -> Option<Event<M>> {
         let mut transport = self.transport();
         while let Some((peer, has_data)) = transport.contacts.pop_first() {
             if state.is_relevant(Contact { peer, has_data }) {
