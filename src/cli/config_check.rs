@@ -8,7 +8,8 @@ use std::process::ExitCode;
 
 pub const HELP: &str = "\
 The command reads the configuration file, myid, and the keys and certificates that the file refers
-to. It opens no ports. To check the data directory, use `keepright fsck`.
+to. It also tests whether it can write to the data directories, so run it as the server's user. It
+opens no ports. To check the contents of the data directory, use `keepright fsck`.
 
 Exit codes:
   0  a server would start, possibly with warnings

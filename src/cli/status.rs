@@ -2,7 +2,7 @@
 
 use crate::tls_options::TlsOptions;
 use client::ConnectString;
-use client::status::{Health, QueryOptions, Role, ServerStatus, discover};
+use client::status::{Health, QueryOptions, ServerStatus, discover};
 use comfy_table::{Table, presets};
 use console::outln;
 use std::process::ExitCode;
@@ -14,13 +14,14 @@ ports differ and the server.N lines do not specify them, or if their TLS ports d
 also works with Apache ZooKeeper.
 
 LAG is the number of transactions by which a server is behind the leader. LATENCY is the average and
-the maximum request latency since the server started. Each server's links follow the table.
+the maximum request latency since the server started. Each server's links follow the table. A
+non-member follows the leader without a vote, because no reconfiguration has added it.
 
 Exit codes:
   0  there is a leader, and all servers are healthy
   1  the ensemble serves clients, but a server or a link between voters has a problem
-  2  there is no leader, so writes are not possible
-  4  no server responded, so the status is unknown
+  2  the servers that responded have no leader, so they accept no writes
+  4  no server reported its role, so the status is unknown
 
 Examples:
   keepright status                                 query the server on this machine
@@ -42,7 +43,7 @@ pub struct Options {
     tls: TlsOptions,
 }
 
-/// The exit code if no server responded, or if the query failed.
+/// The exit code if no server reported its role, or if the query failed.
 pub const EXIT_UNKNOWN: u8 = 4;
 
 /// Prints the status, and returns an exit code that reflects the health of the ensemble.
@@ -65,13 +66,11 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    let is_unknown =
-        |server: &ServerStatus| matches!(server.role, Role::NoResponse | Role::Unknown);
     Ok(ExitCode::from(match ensemble.health {
-        _ if ensemble.servers.iter().all(is_unknown) => EXIT_UNKNOWN,
         Health::Healthy => 0,
         Health::Degraded => 1,
         Health::Down => 2,
+        Health::Unknown => EXIT_UNKNOWN,
     }))
 }
 

@@ -50,7 +50,7 @@ mod view_slot;
 mod wrong_protocol;
 
 pub use exchange::OutputBuffer;
-pub use overview::{Overview, RequestCounts};
+pub use overview::{Overview, RequestCounts, SessionConnection};
 use stats::Stats;
 pub use status::{StartupTimes, Status};
 pub use threads::Threads;
@@ -468,7 +468,7 @@ impl ClientPort {
     }
 
     /// Requests the server's status from the event loop. Returns `None` during shutdown.
-    async fn status(&self) -> Option<Status> {
+    pub async fn status(&self) -> Option<Status> {
         let (sender, status) = oneshot::channel();
         // Sending fails only during shutdown.
         let _ = self.status_requests.send(sender);

@@ -5,13 +5,18 @@
 use super::status::links;
 use super::{ClientPort, Status, VERSION};
 use client::status::{Member, Role, ServerStatus};
+use config::Config;
 use members::Endpoint;
 use metrics::Distribution;
 use serde_json::{Value, json};
 use service::quorum::ServerRole;
 use service::stats::Mode;
+use stateright::actor::Id;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use types::ServerId;
 use zab::DiskState;
+use znode::SessionId;
 
 /// The number of requests that the server has completed since it started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,6 +37,17 @@ pub struct Overview {
     pub metrics: Value,
     /// This server's own knowledge of the other members.
     status: Status,
+}
+
+/// A client connection that has a session.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionConnection {
+    /// The id of the session.
+    pub session: SessionId,
+    /// The negotiated session timeout.
+    pub timeout_ms: i32,
+    /// The address of the client.
+    pub address: SocketAddr,
 }
 
 impl Overview {
@@ -67,6 +83,9 @@ impl Overview {
                 format!("{note}, and server {me} has no contact with it")
             });
         }
+        if self.status.is_non_member(id) {
+            server.mark_as_non_member();
+        }
         if let Some(Some(acknowledged)) = learner {
             server.lag = Some(client::status::lag(quorum.last, *acknowledged));
         }
@@ -84,6 +103,26 @@ impl ClientPort {
             reads: stats.reads.all.count,
             writes: stats.updates.all.count,
         }
+    }
+
+    /// Returns the connections that have a session, by the ids that the watch table uses.
+    pub fn session_connections(&self) -> BTreeMap<Id, SessionConnection> {
+        let connections = self.connections.lock();
+        let with_session = connections.iter().filter_map(|(id, handle)| {
+            let stats = handle.stats.lock();
+            let connection = SessionConnection {
+                session: stats.session,
+                timeout_ms: stats.timeout_ms,
+                address: handle.address,
+            };
+            (stats.session != SessionId(0)).then_some((Id::from(*id), connection))
+        });
+        with_session.collect()
+    }
+
+    /// Returns the configuration with which the server started.
+    pub fn config(&self) -> &Config {
+        &self.config
     }
 
     /// Returns this server's view of the ensemble, or `None` during shutdown.
@@ -134,6 +173,9 @@ impl ClientPort {
             ..ServerStatus::default()
         };
         own.set_applied(status.stats.applied);
+        if status.is_non_member(quorum.sid) {
+            own.mark_as_non_member();
+        }
         own
     }
 

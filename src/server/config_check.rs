@@ -1,6 +1,6 @@
 //! Checks a configuration without starting a server, for `keepright config check`.
 //!
-//! The checks open no ports, read no data files and write nothing.
+//! The checks open no ports, read no data files and leave no files behind.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -12,11 +12,11 @@ use tls::ReloadingAcceptor;
 /// Returns a message for each directory, key or certificate that would prevent a start.
 pub fn errors(config: &Config) -> Vec<String> {
     let mut errors = Vec::new();
-    if !config.create_directories
-        && let Err(error) = storage::Layout::from(config).must_exist()
-    {
-        errors.push(error.to_string());
-    }
+    let layout = storage::Layout::from(config);
+    let missing = layout.must_exist().err();
+    let missing = missing.filter(|_| !config.create_directories);
+    let unusable = missing.or_else(|| layout.check_access().err());
+    errors.extend(unusable.map(|error| error.to_string()));
     errors.extend(Identity::load(config).err().map(|error| error.to_string()));
     let admin = config.monitoring.admin.iter().flat_map(|admin| &admin.tls);
     for tls in config.security.tls.iter().chain(admin) {
@@ -29,11 +29,32 @@ pub fn errors(config: &Config) -> Vec<String> {
     errors
 }
 
+/// Returns warnings about a member list that is valid but probably unintended.
+pub fn warnings(config: &Config) -> Vec<String> {
+    let mut warnings = repeated_ports(config);
+    warnings.extend(even_voters(config));
+    warnings
+}
+
+/// Returns a warning if the number of voters is even. Weighted groups have no such simple rule.
+fn even_voters(config: &Config) -> Option<String> {
+    let membership = config.members.as_ref()?.membership();
+    let voters = membership.voters.len();
+    if voters == 0 || !voters.is_multiple_of(2) || membership.groups().next().is_some() {
+        return None;
+    }
+    let (fewer, needed) = (voters - 1, voters / 2 + 1);
+    Some(format!(
+        "the ensemble has an even number of voters: a quorum needs {needed} of the {voters}, so it \
+         tolerates no more failures than an ensemble of {fewer}; add a voter, or make one an observer"
+    ))
+}
+
 /// Returns a warning for each server whose peer port and election port are equal.
 ///
 /// keepright accepts such a line, but ZooKeeper needs two ports, and Curator clients cannot track a
 /// member that has only one.
-pub fn warnings(config: &Config) -> Vec<String> {
+fn repeated_ports(config: &Config) -> Vec<String> {
     let servers = config.members.iter().flat_map(|members| members.servers());
     let one_port = servers.filter(|(_, address)| {
         let mut addresses = address.addresses.iter();

@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use types::Zxid;
 
+/// The file that a server locks in `dataDir` and in `dataLogDir`.
+const LOCK_FILE: &str = "keepright.lock";
+
 /// The location of a server's files, and the settings for writing and purging them.
 #[derive(Clone, Debug)]
 pub struct Layout {
@@ -35,6 +38,40 @@ impl Layout {
             Some(dir) => Err(StorageError::Missing { dir }),
             None => Ok(()),
         }
+    }
+
+    /// Checks that this process could create or open the directories, without locking them. The
+    /// check creates and removes an empty file, because permission bits do not show read-only file
+    /// systems or security policies.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Io`] for the first directory or file that cannot be used.
+    pub fn check_access(&self) -> Result<(), StorageError> {
+        let roots = [&self.data_dir, &self.log_dir];
+        for dir in roots.into_iter().chain(&self.dirs()) {
+            // A server creates a missing directory inside its nearest existing ancestor.
+            let existing = dir.ancestors().find(|dir| dir.symlink_metadata().is_ok());
+            let action = if dir.is_dir() { "write to" } else { "create" };
+            let name = format!("keepright.check.{}", std::process::id());
+            let probe = existing.unwrap_or(Path::new(".")).join(name);
+            let outcome = File::create_new(&probe).and_then(|_| std::fs::remove_file(&probe));
+            outcome.map_err(StorageError::io(action, dir))?;
+        }
+        // Files that another user has created, typically root, also prevent a start.
+        let logs = self.list_logs().unwrap_or_default();
+        let snapshots = self.list_snapshots().unwrap_or_default();
+        let read = logs.into_iter().chain(snapshots).map(|(_, path)| path);
+        let read = read.chain([self.accepted_epoch(), self.current_epoch(), self.lineage()]);
+        let written = roots.map(|dir| (dir.join(LOCK_FILE), true));
+        for (path, is_written) in read.map(|path| (path, false)).chain(written) {
+            match File::options().read(true).write(is_written).open(&path) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    return Err(StorageError::io("open", &path)(error));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn snapshots(&self) -> PathBuf {
@@ -159,7 +196,7 @@ pub(crate) fn zxid_of(name: &str, prefix: &str) -> Option<Zxid> {
 }
 
 fn lock(dir: &Path) -> Result<File, StorageError> {
-    let path = dir.join("keepright.lock");
+    let path = dir.join(LOCK_FILE);
     let mut options = File::options();
     let file = options.create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(StorageError::io("open", &path))?;

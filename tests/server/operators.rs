@@ -87,6 +87,47 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
 }
 
 #[test]
+fn status_claims_nothing_about_the_leader_at_a_wrong_port() {
+    let admin = free_port();
+    let mut server = Server::start(&format!("admin.serverPort={admin}\n"));
+    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).is_ok());
+    for port in [free_port(), admin] {
+        let host = format!("127.0.0.1:{port}");
+        let (text, _, code) = run(&["status", "--timeout", "1", &host], "");
+        assert!(
+            code == 4 && text.contains("the status is unknown"),
+            "{text}"
+        );
+        assert!(!text.contains("leader"), "{text}");
+    }
+}
+
+#[test]
+fn status_does_not_count_a_server_that_no_reconfiguration_has_added() {
+    let mut ensemble = Ensemble::start_with_client_ports_and("reconfigEnabled=true\n");
+    ensemble.all_serve();
+    let conf = ensemble.servers[0].word("conf");
+    let members = conf.lines().filter(|line| line.starts_with("server."));
+    let members = Vec::from_iter(members).join("\n");
+    let [client, admin, peer, election] = [(); 4].map(|()| free_port());
+    let lines = format!(
+        "reconfigEnabled=true\nadmin.serverPort={admin}\n{members}\n\
+         server.4=127.0.0.1:{peer}:{election};127.0.0.1:{client}\n"
+    );
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("myid"), "4").unwrap();
+    let mut joiner = Server::start_at(client, Command::new(PROGRAM), dir, &lines);
+    let status = || run(&["status", &format!("127.0.0.1:{client}")], "");
+    joiner.wait_until(|_| status().2 == 0);
+    let (text, ..) = status();
+    let row = text.lines().find(|line| line.starts_with("4 ")).unwrap();
+    assert!(row.contains(" non-member "), "{text}");
+    let summary = "all 3 members are healthy; server 4 is not a member and does not vote";
+    assert!(text.ends_with(summary), "{text}");
+    joiner.wait_until(|_| http::ask(admin, "GET /status.json").1.contains(summary));
+}
+
+#[test]
 fn status_finds_the_ensemble_through_a_removed_server() {
     let mut ensemble = Ensemble::start_with_client_ports_and("reconfigEnabled=true\nskipACL=yes\n");
     ensemble.all_serve();

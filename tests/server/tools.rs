@@ -119,6 +119,22 @@ fn a_configuration_is_examined_without_a_start() {
         "{output}"
     );
 
+    assert!(output.contains("a quorum needs 2 of the 2"), "{output}");
+    for third in ["", ":observer"] {
+        let lines = format!("{lines}server.3=127.0.0.1:2890:3890{third};2183\n");
+        let (output, _) = check(&lines, &["-D", "myid=2"]);
+        let warns = output.contains("even number of voters");
+        assert_eq!(warns, !third.is_empty(), "{output}");
+    }
+
+    // Not even root can create these directories.
+    let below_file = format!("dataLogDir={}/logs", file.display());
+    for setting in [below_file.as_str(), "dataDir=/proc/keepright"] {
+        let (output, code) = check("clientPort=2181\n", &["-D", setting]);
+        assert!(code == 2 && output.contains("cannot create"), "{output}");
+    }
+    assert_eq!(dir.path().read_dir().unwrap().count(), 1, "no file remains");
+
     // All errors are reported, not only the first.
     let (output, code) = check("clientPort=http\ntickTime=0\n", &[]);
     assert_eq!(

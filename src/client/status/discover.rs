@@ -2,13 +2,15 @@
 
 use super::parse::{Member, parse_members, parse_server_id};
 use super::query::{QueryOptions, four_letter_command, measure_lag, query, query_all};
-use super::report::{EnsembleStatus, ServerStatus};
+use super::report::{EnsembleStatus, ServerStatus, leader};
 use crate::Session;
 use crate::requests::get_data;
 use futures_util::future::join_all;
 use jute::Response;
 use members::Endpoint;
+use std::collections::BTreeSet;
 use std::io;
+use tokio::runtime::Runtime;
 
 /// A server that the user named, and what it reports about its ensemble.
 struct Seed {
@@ -28,6 +30,25 @@ struct Seed {
 /// Returns an error if the I/O runtime cannot be created. An unreachable server is not an error.
 pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<EnsembleStatus> {
     let runtime = crate::runtime()?;
+    let seeds = query_seeds(&runtime, addresses, options);
+    let lists = seeds.iter().map(|seed| seed.members(options));
+    let members = lists.max_by_key(Vec::len).unwrap_or_default();
+    let mut servers = runtime.block_on(query_members(&seeds, members.clone(), options));
+    // A server that is joining, or that has missed a reconfiguration, reports the list in its own
+    // files. Only the leader's list is known to be current.
+    let leader = leader(&servers).and_then(|leader| leader.address.clone());
+    if let Some(leader) = query_seeds(&runtime, leader.as_slice(), options).pop() {
+        let current = leader.members(options);
+        let ids = |list: &[Member]| BTreeSet::from_iter(list.iter().map(|member| member.id));
+        if !current.is_empty() && ids(&current) != ids(&members) {
+            servers = runtime.block_on(query_members(&seeds, current, options));
+        }
+    }
+    Ok(EnsembleStatus::new(servers))
+}
+
+/// Asks each server for its id and its member list.
+fn query_seeds(runtime: &Runtime, addresses: &[Endpoint], options: &QueryOptions) -> Vec<Seed> {
     let queries = addresses.iter().map(|at| Seed::query(at, options));
     let mut seeds = runtime.block_on(join_all(queries));
     for seed in &mut seeds {
@@ -37,8 +58,7 @@ pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<En
             seed.read_config_znode(options);
         }
     }
-    let servers = runtime.block_on(query_members(&seeds, options));
-    Ok(EnsembleStatus::new(servers))
+    seeds
 }
 
 impl Seed {
@@ -80,10 +100,13 @@ impl Seed {
     }
 }
 
-/// Queries the members in the longest list that a seed reported, and the seeds outside that list.
-async fn query_members(seeds: &[Seed], options: &QueryOptions) -> Vec<ServerStatus> {
-    let lists = seeds.iter().map(|seed| seed.members(options));
-    let mut members = lists.max_by_key(Vec::len).unwrap_or_default();
+/// Queries the members, and the seeds that are not among them.
+async fn query_members(
+    seeds: &[Seed],
+    mut members: Vec<Member>,
+    options: &QueryOptions,
+) -> Vec<ServerStatus> {
+    let has_list = !members.is_empty();
     let mut non_members = Vec::new();
     for seed in seeds {
         let member = members.iter_mut().find(|member| {
@@ -100,7 +123,11 @@ async fn query_members(seeds: &[Seed], options: &QueryOptions) -> Vec<ServerStat
     }
     let mut servers = query_all(members, options).await;
     for Seed { address, id, .. } in non_members {
-        let server = query(address, options).await;
+        let mut server = query(address, options).await;
+        // A server without a known id may be a member under another address.
+        if has_list && id.is_some() {
+            server.mark_as_non_member();
+        }
         servers.push(ServerStatus { id: *id, ..server });
     }
     measure_lag(&mut servers, options).await;

@@ -47,6 +47,9 @@ pub enum Role {
     Follower,
     /// The server follows a leader and does not vote.
     Observer,
+    /// The server follows a leader but is not in the member list, so it does not vote. This is the
+    /// role of a server before a reconfiguration adds it, and after one removes it.
+    NonMember,
     /// The server runs without an ensemble.
     Standalone,
     /// The server has no quorum and serves only reads.
@@ -70,8 +73,10 @@ pub enum Health {
     Healthy,
     /// The ensemble serves clients, but at least one server or link has a problem.
     Degraded,
-    /// No server accepts writes.
+    /// None of the servers that reported a role accepts writes.
     Down,
+    /// No server reported a role, for example because the address is wrong.
+    Unknown,
 }
 
 /// The status of all servers of an ensemble.
@@ -92,6 +97,7 @@ impl Role {
             Self::Leader => "leader",
             Self::Follower => "follower",
             Self::Observer => "observer",
+            Self::NonMember => "non-member",
             Self::Standalone => "standalone",
             Self::ReadOnly => "read-only",
             Self::NotServing => "not serving",
@@ -107,9 +113,15 @@ impl Role {
             Self::Leader,
             Self::Follower,
             Self::Observer,
+            Self::NonMember,
             Self::Standalone,
         ]
         .contains(&self)
+    }
+
+    /// Returns whether the role shows if the server has a leader.
+    fn is_known(self) -> bool {
+        !matches!(self, Self::NoResponse | Self::Running | Self::Unknown)
     }
 }
 
@@ -134,6 +146,17 @@ impl ServerStatus {
     pub fn set_applied(&mut self, zxid: Zxid) {
         self.zxid = Some(zxid);
         self.epoch = Some(zxid.0 >> 32);
+    }
+
+    /// Records that the member list of the ensemble does not contain this server.
+    pub fn mark_as_non_member(&mut self) {
+        match self.role {
+            Role::Follower | Role::Observer => self.role = Role::NonMember,
+            Role::NotServing | Role::ReadOnly if self.note.is_none() => {
+                self.note = Some("it is not a member of the ensemble".to_owned());
+            }
+            _ => {}
+        }
     }
 
     fn is_healthy(&self) -> bool {
@@ -180,34 +203,61 @@ fn broken_link(servers: &[ServerStatus]) -> Option<(u8, u8)> {
     })
 }
 
+/// Describes what the responses show about the leader, and nothing that they do not show.
+fn describe_leader(servers: &[ServerStatus]) -> String {
+    if let Some(leader) = leader(servers) {
+        return format!("{} is the leader", leader.name());
+    }
+    let roles = || servers.iter().map(|server| server.role);
+    let text = match servers {
+        [only] if only.role == Role::Standalone => "the server runs in standalone mode",
+        _ if roles().any(|role| role.serves() && role != Role::Standalone) => {
+            "a leader exists but could not be reached"
+        }
+        _ if roles().any(|role| role == Role::Standalone) => "the servers are not one ensemble",
+        _ if roles().all(|role| role == Role::NoResponse) => {
+            "the status is unknown, because no server responded"
+        }
+        _ if !roles().any(Role::is_known) => {
+            "the status is unknown, because no server reported its role"
+        }
+        _ if roles().all(Role::is_known) => "there is no leader, so writes are not possible",
+        // The other servers may have a leader on their side of a partition.
+        _ => "the servers that responded have no leader and accept no writes",
+    };
+    text.to_owned()
+}
+
 impl EnsembleStatus {
     /// Evaluates the health of an ensemble from the status of its servers.
     pub fn new(servers: Vec<ServerStatus>) -> Self {
-        let serves = servers.iter().any(|server| server.role.serves());
-        let unhealthy = servers.iter().filter(|server| !server.is_healthy());
-        let unhealthy: Vec<&ServerStatus> = unhealthy.collect();
-        let leaders = servers.iter().filter(|server| server.role == Role::Leader);
-        let leaders = leaders.count();
+        let with_role = |role| servers.iter().filter(move |server| server.role == role);
+        let is_stray = |server: &ServerStatus| server.role == Role::Standalone && servers.len() > 1;
+        let is_unhealthy = |server: &&ServerStatus| !server.is_healthy() || is_stray(server);
+        let unhealthy: Vec<&ServerStatus> = servers.iter().filter(is_unhealthy).collect();
+        let leaders = with_role(Role::Leader).count();
         let broken = broken_link(&servers);
-        let health = if !serves {
+        let health = if !servers.iter().any(|server| server.role.is_known()) {
+            Health::Unknown
+        } else if !servers.iter().any(|server| server.role.serves()) {
             Health::Down
         } else if unhealthy.is_empty() && leaders <= 1 && broken.is_none() {
             Health::Healthy
         } else {
             Health::Degraded
         };
-        let is_unreachable = |server: &ServerStatus| server.role == Role::NoResponse;
-        let mut summary = match (leader(&servers), &servers[..]) {
-            (Some(leader), _) => format!("{} is the leader", leader.name()),
-            (None, [only]) if only.role == Role::Standalone => {
-                "the server runs in standalone mode".to_owned()
-            }
-            (None, _) if serves => "a leader exists but could not be reached".to_owned(),
-            (None, _) if servers.iter().all(is_unreachable) => "no server responded".to_owned(),
-            (None, _) => "there is no leader, so writes are not possible".to_owned(),
-        };
-        if health == Health::Healthy && servers.len() > 1 {
-            summary += &format!(", and all {} servers are healthy", servers.len());
+        let mut summary = describe_leader(&servers);
+        let members = servers.len() - with_role(Role::NonMember).count();
+        if health == Health::Healthy && members > 1 {
+            let noun = if members < servers.len() {
+                "members"
+            } else {
+                "servers"
+            };
+            summary += &format!(", and all {members} {noun} are healthy");
+        }
+        for server in with_role(Role::NonMember) {
+            summary += &format!("; {} is not a member and does not vote", server.name());
         }
         if leaders > 1 {
             summary += &format!("; {leaders} servers claim to be the leader");
@@ -271,6 +321,34 @@ mod tests {
         let down = of([Role::NotServing, Role::NoResponse, Role::ReadOnly]);
         assert_eq!(down.health, Health::Down);
         assert!(down.summary.ends_with("; server 3: read-only"), "{down:?}");
+    }
+
+    #[test]
+    fn the_summary_claims_only_what_the_responses_show() {
+        use Role::{Follower, Leader, NoResponse, NonMember, NotServing, Standalone, Unknown};
+        let cases: [(&[Role], _, _); 7] = [
+            (
+                &[NoResponse],
+                Health::Unknown,
+                "because no server responded",
+            ),
+            (&[Unknown, NoResponse], Health::Unknown, "reported its role"),
+            (&[NotServing; 3], Health::Down, "there is no leader"),
+            (&[NotServing, NoResponse], Health::Down, "that responded"),
+            (&[Standalone; 2], Health::Degraded, "not one ensemble"),
+            (&[Leader, Standalone], Health::Degraded, "2: standalone"),
+            (
+                &[Leader, Follower, NonMember],
+                Health::Healthy,
+                "all 2 members are healthy; server 3 is not a member",
+            ),
+        ];
+        for (roles, health, text) in cases {
+            let servers = (1..).zip(roles).map(|(id, role)| server(id, *role, 7));
+            let ensemble = EnsembleStatus::new(servers.collect());
+            assert_eq!(ensemble.health, health, "{roles:?}");
+            assert!(ensemble.summary.contains(text), "{}", ensemble.summary);
+        }
     }
 
     #[test]
