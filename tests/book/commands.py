@@ -41,7 +41,7 @@ SKIPPED = {
 OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
 
 # The commands that run until they are stopped.
-SERVER = r"keepright (server|cluster)|check (explore|replay .*--explore)"
+SERVER = r"keepright (server|cluster|shell \S+ watch)|check (explore|replay .*--explore)"
 # The commands that may take minutes.
 SLOW = r"^(check|keepright bench)\b"
 # The exceptions, which must finish because they write or read files, or cooperate with a process.

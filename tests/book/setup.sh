@@ -19,8 +19,8 @@ briefly() {
 
 # until_ready COMMAND...: runs a server until it is ready, and then stops it.
 until_ready() {
-    # What a single server, a local cluster and the explorer print when they are ready.
-    local ready='serving=true|^servers:.* leader|explorer is at'
+    # What a single server, a local cluster, the explorer and a watch print when they are ready.
+    local ready='serving=true|^servers:.* leader|(explorer|playground) is at|^watching '
     : > server.log
     "$@" >> server.log 2>&1 &
     local server=$!

@@ -3,6 +3,7 @@
 use super::UsageError;
 use clap::{Args, Parser, Subcommand};
 use jute::CreateMode;
+use std::path::PathBuf;
 use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
 
 /// The commands of the keepright shell.
@@ -29,6 +30,9 @@ pub enum Command {
         /// Set a watch on the data.
         #[arg(short)]
         watch: bool,
+        /// Write exactly the bytes of the data to this new file. - is standard output.
+        #[arg(short, long, value_name = "FILE", conflicts_with = "stat")]
+        output: Option<PathBuf>,
         path: String,
     },
     /// Print the stat of a znode.
@@ -51,6 +55,28 @@ pub enum Command {
     },
     /// Delete a znode and all its descendants.
     Deleteall { path: String },
+    /// Print each change of a znode until Ctrl-C is pressed.
+    ///
+    /// The znode need not exist yet. The watch continues after a lost connection or an expired
+    /// session. Changes in between are not reported, and a message on standard error marks the gap.
+    /// At the end, all watches of this session on the path are removed.
+    Watch(Watch),
+    /// Write the data and the ACLs of a subtree, as one JSON object per znode.
+    ///
+    /// The export leaves out ephemeral znodes and /zookeeper. It is not atomic: for a consistent copy
+    /// of a tree that is changing, use `keepright backup`.
+    Export {
+        path: String,
+        /// A new file, which only its owner may read. - is standard output.
+        #[arg(default_value = "-")]
+        file: PathBuf,
+    },
+    /// Create a subtree from the output of export.
+    ///
+    /// The whole input is checked before the first write, but the writes are not atomic. All znodes
+    /// are created as persistent znodes, with new versions, times and sequence counters. Missing
+    /// ancestors of the path are created as by `create -p`.
+    Import(Import),
     /// Print the ACL of a znode.
     GetAcl {
         /// Also print the stat.
@@ -125,7 +151,41 @@ pub struct Ls {
 }
 
 #[derive(Args)]
+pub struct Watch {
+    /// Also watch all descendants.
+    #[arg(short = 'R')]
+    pub recursive: bool,
+    /// Also print the data. It is read after the event, so it may show a later change.
+    #[arg(short)]
+    pub data: bool,
+    /// Stop after this number of events.
+    #[arg(short = 'n', long)]
+    pub count: Option<u64>,
+    pub path: String,
+}
+
+#[derive(Args)]
+pub struct Import {
+    /// Replace the data of znodes that already exist. They keep their ACLs.
+    #[arg(long)]
+    pub overwrite: bool,
+    /// Ignore the exported ACLs, and give every client all permissions.
+    #[arg(long)]
+    pub no_acl: bool,
+    pub path: String,
+    /// The file to read. - is standard input.
+    #[arg(default_value = "-")]
+    pub file: PathBuf,
+}
+
+#[derive(Args)]
 pub struct Create {
+    /// Create missing ancestors as persistent znodes for which every client has all permissions.
+    #[arg(short)]
+    pub parents: bool,
+    /// Read the data from this file. - is standard input. An argument after the path is the ACL.
+    #[arg(short, long, conflicts_with = "acl")]
+    pub file: Option<PathBuf>,
     /// Append a sequence number to the name.
     #[arg(short)]
     sequential: bool,
@@ -169,9 +229,12 @@ pub struct Set {
     /// Fail unless the znode has this version. -1 matches any version.
     #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
     pub version: i32,
+    /// Read the data from this file. - is standard input.
+    #[arg(short, long, conflicts_with = "data")]
+    pub file: Option<PathBuf>,
     pub path: String,
-    #[arg(allow_hyphen_values = true)]
-    pub data: String,
+    #[arg(allow_hyphen_values = true, required_unless_present = "file")]
+    pub data: Option<String>,
 }
 
 #[derive(Args)]
@@ -217,7 +280,7 @@ pub struct Reconfig {
     pub members: Option<String>,
     /// A file with the complete new list of members, as server.N=... lines.
     #[arg(long, conflicts_with_all = ["add", "remove"])]
-    pub file: Option<std::path::PathBuf>,
+    pub file: Option<PathBuf>,
     /// The members to add: N=host:port:port;clientPort,...
     #[arg(long)]
     pub add: Option<String>,
@@ -383,7 +446,7 @@ mod tests {
         let Command::Set(Set { version, data, .. }) = line.command else {
             panic!("expected a set command");
         };
-        assert_eq!((version, data.as_str()), (3, "-5"));
+        assert_eq!((version, data.as_deref()), (3, Some("-5")));
         assert!(Line::try_parse_from(["create", "-e", "-c", "/a"]).is_err());
     }
 }

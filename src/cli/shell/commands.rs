@@ -2,20 +2,24 @@
 
 use super::arguments::{self, Command};
 use super::output::{self, Output, failure};
+use super::transfer::write_output;
 use super::{NO_NODE, Shell, UsageError};
 use anyhow::{Result, anyhow, bail};
 use client::requests;
 use jute::{CreateMode, Reconfiguration, Request, Response};
 use serde_json::{Map, Value, json};
+use std::path::Path;
 use storage::dump::{acl_names, insert_data};
 use znode::{Data, Stat};
 
 /// The number of requests that recursive commands pipeline before they wait for the replies.
-const BATCH_SIZE: usize = 256;
+pub(super) const BATCH_SIZE: usize = 256;
+/// The default limit on the size of a request (`jute.maxbuffer`), less some bytes for the path.
+const USUAL_MAX_DATA_BYTES: usize = 1_047_552;
 
 impl Shell {
-    /// Runs one command and returns its output.
-    pub(super) fn run(&self, command: Command) -> Result<Output> {
+    /// Runs one command and returns its output. `json` selects the format of earlier output.
+    pub(super) fn run(&self, command: Command, json: bool) -> Result<Output> {
         match command {
             Command::Ls(ls) if ls.recursive => self.list_all(&ls.path),
             Command::Ls(ls) => self.send(&ls.path, ls.stat, |path| Request::GetChildren {
@@ -23,22 +27,27 @@ impl Shell {
                 watch: ls.watch,
                 with_stat: true,
             }),
-            Command::Get { stat, watch, path } => {
-                self.send(&path, stat, |path| Request::GetData { path, watch })
-            }
+            Command::Get {
+                stat,
+                watch,
+                path,
+                output,
+            } => match output {
+                None => self.send(&path, stat, |path| Request::GetData { path, watch }),
+                Some(file) => self.save(&path, watch, &file),
+            },
             Command::Stat { watch, path } => {
                 self.send(&path, true, |path| Request::Exists { path, watch })
             }
             Command::Create(create) => self.create(create),
-            Command::Set(set) => self.send(&set.path, set.stat, |path| Request::SetData {
-                path,
-                data: set.data.into_bytes().into(),
-                version: set.version,
-            }),
+            Command::Set(set) => self.set(set),
             Command::Delete { version, path } => {
                 self.send(&path, false, |path| Request::Delete { path, version })
             }
             Command::Deleteall { path } => self.delete_all(&path),
+            Command::Watch(watch) => self.watch(&watch, json),
+            Command::Export { path, file } => self.export(&path, &file),
+            Command::Import(import) => self.import(&import),
             Command::GetAcl { stat, path } => {
                 self.send(&path, stat, |path| Request::GetAcl { path })
             }
@@ -167,7 +176,7 @@ impl Shell {
     }
 
     /// Removes the chroot from a path that a server returned.
-    fn client_path<'a>(&self, path: &'a str) -> &'a str {
+    pub(super) fn client_path<'a>(&self, path: &'a str) -> &'a str {
         match path.strip_prefix(&self.chroot) {
             Some("") => "/",
             Some(path) => path,
@@ -211,15 +220,50 @@ impl Shell {
     fn create(&self, create: arguments::Create) -> Result<Output> {
         use CreateMode::{Container, SequentialTtl, Ttl};
         let mode = create.mode();
-        let acl = create.acl.as_deref().map(output::parse_acl).transpose()?;
-        let data = create.data.map(String::into_bytes);
-        self.send(&create.path, false, |path| Request::Create {
+        let (data, acl) = match &create.file {
+            // With a file, the argument after the path is the ACL.
+            Some(file) => (Some(self.read_input(file)?), create.data),
+            None => (create.data.map(String::into_bytes), create.acl),
+        };
+        let acl = acl.as_deref().map(output::parse_acl).transpose()?;
+        if create.parents {
+            self.create_parents(&self.path(&create.path)?)?;
+        }
+        let size = data.as_ref().map_or(0, Vec::len);
+        let result = self.send(&create.path, false, |path| Request::Create {
             path,
             data: data.map_or(Data::NULL, Data::from),
             acl: acl.unwrap_or_else(|| znode::acl::open_unsafe().to_vec()),
             mode,
             with_stat: matches!(mode, Container | Ttl(_) | SequentialTtl(_)),
-        })
+        });
+        result.map_err(|error| with_size_hint(error, size))
+    }
+
+    fn set(&self, set: arguments::Set) -> Result<Output> {
+        let data = match &set.file {
+            Some(file) => self.read_input(file)?,
+            None => set.data.unwrap_or_default().into_bytes(),
+        };
+        let size = data.len();
+        let result = self.send(&set.path, set.stat, |path| Request::SetData {
+            path,
+            data: data.into(),
+            version: set.version,
+        });
+        result.map_err(|error| with_size_hint(error, size))
+    }
+
+    /// Writes the data of a znode to a file.
+    fn save(&self, path: &str, watch: bool, file: &Path) -> Result<Output> {
+        let request = Request::GetData {
+            path: self.path(path)?,
+            watch,
+        };
+        let Response::Data(data, stat) = self.call(path, request)? else {
+            bail!("the server's response contains no data");
+        };
+        write_output(file, &data, Output::new("", znode_fields(path, &stat)))
     }
 
     fn delete_all(&self, path: &str) -> Result<Output> {
@@ -307,6 +351,15 @@ impl Shell {
         let config = String::from_utf8_lossy(&config);
         Ok(Output::new(text(&config), json!({"config": config})).with_stat(show_stat, &stat))
     }
+}
+
+/// Extends the error of a large write. A server closes the connection of a request that exceeds its
+/// limit, so the error itself does not show that cause.
+fn with_size_hint(error: anyhow::Error, size: usize) -> anyhow::Error {
+    if size <= USUAL_MAX_DATA_BYTES {
+        return error;
+    }
+    anyhow!("{error}; the data has {size} bytes, and jute.maxbuffer allows 1 MB by default")
 }
 
 /// Returns the JSON fields that describe a znode.

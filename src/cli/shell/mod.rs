@@ -5,6 +5,8 @@ mod commands;
 mod completion;
 mod output;
 mod quota;
+mod transfer;
+mod watch;
 
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
@@ -13,18 +15,20 @@ use clap::{CommandFactory, Parser};
 use client::{ConnectString, Listener, RequestError, Session, SessionEvent};
 use completion::Completion;
 use console::errln;
-use output::Output;
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Editor, ExternalPrinter};
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::cell::Cell;
+use std::io::{self, BufRead, IsTerminal};
 use std::time::Duration;
+use watch::Subscriber;
 use znode::ErrorCode;
 
 pub const USAGE: &str = "keepright shell [OPTIONS] [HOSTS] [COMMAND]...";
 
 pub const HELP: &str = "\
-HOSTS is a ZooKeeper connect string: HOST[:PORT],...[/CHROOT]. The default is localhost:2181.
+HOSTS is a ZooKeeper connect string: HOST[:PORT],...[/CHROOT]. The default is localhost:2181. As
+with zkCli.sh, you can also write -server HOSTS.
 `keepright shell help` lists the commands, and `keepright shell help create` explains one.
 
 Without a command, the shell is interactive. Tab completes commands and paths. The history is saved
@@ -42,6 +46,9 @@ Examples:
   keepright shell
   keepright shell one:2181,two:2181 ls -R /app
   keepright shell one create -e -s /app/member- \"$HOSTNAME\"
+  date | keepright shell -server one:2181 create -p -f - /app/build/date
+  keepright shell one watch -R -d /app
+  keepright shell one export /app | keepright shell one import /app-copy
   keepright shell --json one get /app/config | jq .version
   printf 'addauth digest ann:secret\\nget /private\\n' | keepright shell one";
 
@@ -72,6 +79,13 @@ struct Shell {
     /// The chroot, or an empty string.
     chroot: String,
     json: bool,
+    /// Whether standard input supplies the commands, so that it cannot supply data.
+    reads_commands: bool,
+    subscriber: Subscriber,
+    /// Whether a `watch` has installed the handler for Ctrl-C.
+    handles_interrupts: Cell<bool>,
+    /// Whether Ctrl-C has ended a `watch`. A script then stops.
+    is_interrupted: Cell<bool>,
 }
 
 /// An invalid command or argument, as opposed to a valid command that failed.
@@ -81,11 +95,7 @@ pub struct UsageError(String);
 
 /// Runs the command from the arguments, the commands from a pipe, or an interactive session.
 pub fn run(options: &Options) -> Result<()> {
-    let (hosts, command) = match options.rest.split_first() {
-        Some((first, more)) if !is_command(first) => (first.parse(), more),
-        _ => (Ok(ConnectString::default()), &options.rest[..]),
-    };
-    let hosts = hosts.map_err(|error| UsageError(error.to_string()))?;
+    let (hosts, command) = split_hosts(&options.rest)?;
     // `--json` may also follow the servers.
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
     let (json, command) = (options.json || json_flags > 0, &command[json_flags..]);
@@ -97,12 +107,17 @@ pub fn run(options: &Options) -> Result<()> {
     let is_interactive = command.is_empty() && io::stdin().is_terminal();
     let editor = is_interactive.then(Prompt::new).transpose();
     let mut editor = editor.map_err(|error| anyhow!("cannot use this terminal: {error}"))?;
-    let listener = listener(editor.as_mut());
+    let subscriber = Subscriber::default();
+    let listener = listener(editor.as_mut(), subscriber.clone());
     let timeout = Duration::from_secs(options.timeout.into());
     let shell = Shell {
         session: Session::open(&hosts.servers, connector, timeout, listener)?,
         chroot: hosts.chroot.clone(),
         json,
+        reads_commands: command.is_empty(),
+        subscriber,
+        handles_interrupts: Cell::default(),
+        is_interrupted: Cell::default(),
     };
     let outcome = match (editor, command) {
         (Some(editor), _) => {
@@ -114,6 +129,26 @@ pub fn run(options: &Options) -> Result<()> {
     };
     shell.session.close();
     outcome
+}
+
+/// Splits the arguments into the servers and the command.
+fn split_hosts(words: &[String]) -> Result<(ConnectString, &[String]), UsageError> {
+    let (hosts, command) = match words {
+        [flag, hosts, command @ ..] if flag == "-server" || flag == "--server" => (hosts, command),
+        [first, ..] if is_command(first) => return Ok((ConnectString::default(), words)),
+        [flag, ..] if flag.starts_with('-') => {
+            let problem =
+                format!("unknown or incomplete option {flag}; see keepright shell --help");
+            return Err(UsageError(problem));
+        }
+        [hosts, command @ ..] => (hosts, command),
+        [] => return Ok((ConnectString::default(), words)),
+    };
+    let hosts = hosts.parse::<ConnectString>();
+    Ok((
+        hosts.map_err(|error| UsageError(error.to_string()))?,
+        command,
+    ))
 }
 
 fn is_command(word: &str) -> bool {
@@ -139,16 +174,8 @@ impl Shell {
         let Some(line) = parse(words)? else {
             return Ok(());
         };
-        let Output { text, json } = self.run(line.command)?;
-        let mut out = io::stdout().lock();
-        let written = if self.json || line.json {
-            writeln!(out, "{json}")
-        } else if text.is_empty() {
-            Ok(())
-        } else {
-            out.write_all(&text).and_then(|()| out.write_all(b"\n"))
-        };
-        console::exit_on_write_error(written.and_then(|()| out.flush()));
+        let json = self.json || line.json;
+        self.run(line.command, json)?.print(json);
         Ok(())
     }
 
@@ -169,7 +196,8 @@ impl Shell {
 fn run_script(shell: &Shell) -> Result<()> {
     for line in io::stdin().lock().lines() {
         let line = line.map_err(|error| anyhow!("cannot read input: {error}"))?;
-        if !line.trim_start().starts_with('#') && !shell.execute_line(&line)? {
+        let continues = line.trim_start().starts_with('#') || shell.execute_line(&line)?;
+        if !continues || shell.is_interrupted.get() {
             break;
         }
     }
@@ -216,16 +244,17 @@ fn run_interactive<'a>(mut editor: Prompt<'a>, hosts: &ConnectString, shell: &'a
 }
 
 /// Returns a listener that prints session events above the prompt, or to standard error if the
-/// shell is not interactive.
-fn listener(editor: Option<&mut Prompt<'_>>) -> Listener {
+/// shell is not interactive. While a `watch` runs, `subscriber` receives the events instead.
+fn listener(editor: Option<&mut Prompt<'_>>, subscriber: Subscriber) -> Listener {
     let is_interactive = editor.is_some();
     let mut printer = editor.and_then(|editor| editor.create_external_printer().ok());
     Box::new(move |event| {
+        let Some(event) = subscriber.offer(event) else {
+            return;
+        };
         let text = match &event {
             SessionEvent::Watch(event) => output::event(event),
-            SessionEvent::Expired => {
-                "the session expired; its ephemeral znodes are deleted".to_owned()
-            }
+            SessionEvent::Expired => output::EXPIRED.to_owned(),
             SessionEvent::Connected(server) if is_interactive => format!("connected to {server}"),
             SessionEvent::Disconnected if is_interactive => "the connection was lost".to_owned(),
             SessionEvent::Connected(_) | SessionEvent::Disconnected => return,

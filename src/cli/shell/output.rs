@@ -5,8 +5,12 @@ use anyhow::anyhow;
 use client::RequestError;
 use jute::{EventType, WatchEvent};
 use serde_json::{Map, Value};
+use std::io::{self, Write};
 use storage::dump::{date, insert_stat};
 use znode::{Acl, AuthId, ErrorCode, Perms, Stat};
+
+/// The message for an expired session.
+pub const EXPIRED: &str = "the session expired; its ephemeral znodes are deleted";
 
 /// The output of a command, as text and as JSON.
 pub struct Output {
@@ -18,6 +22,25 @@ impl Output {
     pub fn new(text: impl Into<Vec<u8>>, json: impl Into<Value>) -> Self {
         let (text, json) = (text.into(), json.into());
         Self { text, json }
+    }
+
+    /// Returns the output of a command that has already printed its results.
+    pub fn none() -> Self {
+        Self::new("", Value::Null)
+    }
+
+    /// Prints the text or the JSON, followed by a newline, unless it is empty.
+    pub fn print(&self, as_json: bool) {
+        let mut out = io::stdout().lock();
+        let written = if as_json && !self.json.is_null() {
+            writeln!(out, "{}", self.json)
+        } else if self.text.is_empty() {
+            Ok(())
+        } else {
+            out.write_all(&self.text)
+                .and_then(|()| out.write_all(b"\n"))
+        };
+        console::exit_on_write_error(written.and_then(|()| out.flush()));
     }
 
     /// Appends a stat to the text if `is_shown` is set.
@@ -56,14 +79,18 @@ pub fn stat_fields(stat: &Stat) -> Map<String, Value> {
 
 /// Formats a watch event as `zkCli.sh` does.
 pub fn event(event: &WatchEvent) -> String {
-    let kind = match event.kind {
+    let (kind, path) = (event_name(event), &event.path);
+    format!("WATCHER::\nWatchedEvent state:SyncConnected type:{kind} path:{path}")
+}
+
+/// Returns ZooKeeper's name for the type of an event.
+pub fn event_name(event: &WatchEvent) -> &'static str {
+    match event.kind {
         EventType::Created => "NodeCreated",
         EventType::Deleted => "NodeDeleted",
         EventType::DataChanged => "NodeDataChanged",
         EventType::ChildrenChanged => "NodeChildrenChanged",
-    };
-    let path = &event.path;
-    format!("WATCHER::\nWatchedEvent state:SyncConnected type:{kind} path:{path}")
+    }
 }
 
 /// Describes why a request for `path` failed.
@@ -110,22 +137,24 @@ pub fn acl(acl: &[Acl]) -> String {
 
 /// Parses an ACL of the form `scheme:id:cdrwa,...`.
 pub fn parse_acl(text: &str) -> Result<Vec<Acl>, UsageError> {
-    let entries = text.split(',').map(|entry| {
-        let parts = entry.split_once(':');
-        let parts = parts.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
-        let malformed = || UsageError(format!("{entry} does not have the form scheme:id:perm"));
-        let (scheme, (id, letters)) = parts.ok_or_else(malformed)?;
-        let mut perms = Perms::default();
-        for letter in letters.chars() {
-            let known = Perms::LETTERS.iter().find(|(known, _)| *known == letter);
-            let unknown = || format!("Unknown perm type: {letter}; expected one of cdrwa");
-            let (_, one) = known.ok_or_else(|| UsageError(unknown()))?;
-            perms.0 |= one.0;
-        }
-        let who = AuthId::new(scheme, id);
-        Ok(Acl { perms, who })
-    });
-    entries.collect()
+    text.split(',').map(parse_acl_entry).collect()
+}
+
+/// Parses one entry of an ACL, `scheme:id:cdrwa`. The id may contain commas and colons.
+pub fn parse_acl_entry(entry: &str) -> Result<Acl, UsageError> {
+    let parts = entry.split_once(':');
+    let parts = parts.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
+    let malformed = || UsageError(format!("{entry} does not have the form scheme:id:perm"));
+    let (scheme, (id, letters)) = parts.ok_or_else(malformed)?;
+    let mut perms = Perms::default();
+    for letter in letters.chars() {
+        let known = Perms::LETTERS.iter().find(|(known, _)| *known == letter);
+        let unknown = || format!("Unknown perm type: {letter}; expected one of cdrwa");
+        let (_, one) = known.ok_or_else(|| UsageError(unknown()))?;
+        perms.0 |= one.0;
+    }
+    let who = AuthId::new(scheme, id);
+    Ok(Acl { perms, who })
 }
 
 #[cfg(test)]
