@@ -7,6 +7,8 @@
 
 #[path = "server/addresses.rs"]
 mod addresses;
+#[path = "server/browser.rs"]
+mod browser;
 #[path = "server/client.rs"]
 mod client;
 #[path = "server/deploy.rs"]
@@ -27,6 +29,8 @@ mod operators;
 mod peer_auth;
 #[path = "server/recovery.rs"]
 mod recovery;
+#[path = "server/shell.rs"]
+mod shell;
 #[path = "server/supervisor.rs"]
 mod supervisor;
 #[path = "server/threads.rs"]

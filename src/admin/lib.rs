@@ -6,6 +6,8 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+mod browser;
+mod html;
 mod pages;
 mod rates;
 mod status_page;
@@ -14,7 +16,7 @@ mod template;
 use config::{HttpAddress, Monitoring};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
@@ -23,6 +25,7 @@ use pages::Pages;
 use port::{ClientPort, listen};
 use status_page::StatusPage;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -122,26 +125,30 @@ impl Site {
 
     /// Serves one connection, with TLS if it is configured.
     async fn serve_connection(&self, stream: TcpStream) {
+        let Ok(peer) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
+            return;
+        };
         let Some(acceptor) = &self.tls else {
-            return self.serve(stream).await;
+            return self.serve(stream, peer).await;
         };
         let mut first = [0];
         match stream.peek(&mut first).await {
             Ok(1) if first == [HANDSHAKE] => match acceptor.tls().accept(stream).await {
-                Ok(stream) => self.serve(stream).await,
+                Ok(stream) => self.serve(stream, peer).await,
                 Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
             },
             Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
                 self.port.on_plaintext_admin();
-                self.serve(stream).await;
+                self.serve(stream, peer).await;
             }
             _ => {}
         }
     }
 
     /// Serves a single HTTP request on an established stream.
-    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let service = service_fn(async |request| Ok::<_, Infallible>(self.respond(request).await));
+    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin, peer: IpAddr) {
+        let service =
+            service_fn(async |request| Ok::<_, Infallible>(self.respond(request, peer).await));
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
@@ -152,7 +159,7 @@ impl Site {
         }
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> Response {
+    async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let problem = "this server is read-only: use GET\n";
             let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
@@ -160,7 +167,7 @@ impl Site {
             response.headers_mut().insert(ALLOW, allowed);
             return response;
         }
-        let page = self.pages.get(&self.port, request.uri().path()).await;
+        let page = self.pages.get(&self.port, &request, peer).await;
         page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
     }
 }
@@ -174,5 +181,7 @@ fn page(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Respo
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    // A stored response could show a stopped server as healthy, or keep znode data on a disk.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }

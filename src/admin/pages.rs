@@ -3,10 +3,12 @@
 //! Spec: `spec/6-server.md`.
 
 use super::status_page::{self, StatusPage};
-use super::{Response, page, text};
+use super::{Response, browser, page, text};
 use config::{AdminServer, MetricsServer};
-use hyper::StatusCode;
+use hyper::body::Incoming;
+use hyper::{Request, StatusCode};
 use port::ClientPort;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 /// The content type of Prometheus's text format.
@@ -22,8 +24,14 @@ pub(super) enum Pages {
 }
 
 impl Pages {
-    /// Returns the response for `path`, or `None` if the server is shutting down.
-    pub(super) async fn get(&self, port: &ClientPort, path: &str) -> Option<Response> {
+    /// Returns the response to a request from `peer`, or `None` if the server is shutting down.
+    pub(super) async fn get(
+        &self,
+        port: &ClientPort,
+        request: &Request<Incoming>,
+        peer: IpAddr,
+    ) -> Option<Response> {
+        let path = request.uri().path();
         let (admin, status) = match self {
             Self::Admin(admin, status) => (admin, status),
             Self::Metrics(site) if path == "/metrics" => {
@@ -35,6 +43,8 @@ impl Pages {
         Some(match path {
             "/" => status_page::html(&status.values(port).await?),
             "/status.json" => json(format!("{:#}", status.values(port).await?)),
+            "/znodes" => browser::html(),
+            "/znodes.json" | "/sessions.json" => browser::json(port, request, peer).await?,
             // The liveness probe passes if the event loop responds at all.
             "/live" => {
                 port.readiness().await?;

@@ -6,14 +6,9 @@
 //! Spec: `spec/6-server.md`.
 
 use super::rates::{Rates, SAMPLE_INTERVAL};
-use super::{Response, page, template};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use super::{Response, template};
 use client::status::{EnsembleStatus, Member, ServerStatus};
-use hyper::StatusCode;
-use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
 use port::ClientPort;
-use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -99,22 +94,7 @@ impl StatusPage {
     }
 }
 
-/// Renders the page. Its content security policy allows only the page's own script, inline styles
-/// and images, and requests to this server.
+/// Renders the page.
 pub(super) fn html(values: &Value) -> Response {
-    let script = PAGE.split_once("<script>");
-    let script = script.and_then(|(_, rest)| rest.split_once("</script>"));
-    let hash = digest(&SHA256, script.map_or("", |(script, _)| script).as_bytes());
-    let hash = BASE64_STANDARD.encode(hash);
-    let policy = format!(
-        "default-src 'none'; connect-src 'self'; style-src 'unsafe-inline'; img-src data:; script-src 'sha256-{hash}'; base-uri 'none'; \
-         form-action 'none'; frame-ancestors 'none'"
-    );
-    let html = template::fill(PAGE, values);
-    let mut response = page(StatusCode::OK, "text/html; charset=utf-8", html);
-    let headers = response.headers_mut();
-    if let Ok(policy) = HeaderValue::from_str(&policy) {
-        headers.insert(CONTENT_SECURITY_POLICY, policy);
-    }
-    response
+    super::html::response(&template::fill(PAGE, values))
 }

@@ -128,6 +128,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("admin.forceHttps", Switch),
     ("admin.portUnification", Switch),
     ("admin.needClientAuth", Switch),
+    ("admin.znodeBrowser", Other),
     ("logLevel", Other),
     ("metricsProvider.className", Other),
     ("metricsProvider.httpHost", Host),

@@ -27,7 +27,7 @@ pub use error::{ConfigError, ConfigErrors};
 pub use four_letter::{
     DEFAULT_COMMANDS, LISTING_COMMANDS, RESET_COMMANDS, TRACE_MASK_COMMANDS, all_commands,
 };
-pub use monitoring::{AdminServer, HttpAddress, MetricsServer, Monitoring};
+pub use monitoring::{AdminServer, BrowserAccess, HttpAddress, MetricsServer, Monitoring};
 pub use peers::{Certificates, Credentials, Peers};
 pub use requests::ServiceOptions;
 pub use rewrite::{ConfigFile, replace_file};

@@ -34,6 +34,19 @@ pub struct AdminServer {
     pub tls: Option<Tls>,
     /// Whether the port accepts plaintext HTTP even if TLS is enabled.
     pub allow_plaintext: bool,
+    /// The clients that may use the znode browser, if `admin.znodeBrowser` is set.
+    pub znode_browser: Option<BrowserAccess>,
+}
+
+/// The HTTP clients that may use the znode browser. ACLs apply to all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrowserAccess {
+    /// The browser is disabled.
+    Off,
+    /// Only clients on the server's machine.
+    Local,
+    /// Every client that reaches the AdminServer.
+    All,
 }
 
 impl AdminServer {
@@ -99,7 +112,13 @@ impl Parser {
         }
         let has_tls = tls_only || self.get_or("admin.portUnification", false);
         let tls = has_tls.then(|| self.admin_tls(&address, needs_certificates));
+        let znode_browser = self.text("admin.znodeBrowser").map(|text| match &*text {
+            "all" => BrowserAccess::All,
+            "local" => BrowserAccess::Local,
+            _ => BrowserAccess::Off,
+        });
         Ok(AdminServer {
+            znode_browser,
             tls: tls.transpose()?,
             allow_plaintext: !tls_only,
             address,

@@ -97,6 +97,10 @@ impl Parser {
             "admin.commandURL" if !value.starts_with('/') || value.len() < 2 => {
                 return invalid("is not a URL path", "write a path such as /commands");
             }
+            "admin.znodeBrowser" if !matches!(&*lowercase, "off" | "local" | "all") => {
+                return unknown("write off, local or all");
+            }
+            "admin.znodeBrowser" => valid = lowercase,
             "metricsProvider.className" if !METRICS_PROVIDERS.contains(&value) => {
                 let hint = "specify one of ZooKeeper's own providers, or remove the line";
                 return invalid("is invalid", hint);

@@ -7,9 +7,19 @@ import fcntl
 import json
 import os
 import shutil
+import socket
 import subprocess
 import time
 from pathlib import Path
+
+
+def free_ports(count):
+    """Returns distinct ports that are unused at this moment."""
+    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    ports = [listener.getsockname()[1] for listener in sockets]
+    for listener in sockets:
+        listener.close()
+    return ports
 
 
 class Browser:
@@ -80,13 +90,18 @@ class Browser:
             raise RuntimeError(response["exceptionDetails"]["exception"].get("description", script))
         return response["result"].get("value")
 
-    def until(self, script, tries=600):
+    def until(self, script, tries=400):
         """Wait until a script evaluates to true in the page."""
         for _ in range(tries):
             if self.value(f"Boolean({script})"):
                 return
             time.sleep(0.1)
         raise RuntimeError(f"never true: {script}")
+
+    def shows(self, what, script):
+        """Wait until a script is true, and report what the page then shows."""
+        self.until(script)
+        print(f"  seen: {what}", flush=True)
 
     def middle(self, selector):
         """Scroll an element into view and return the coordinates of its centre."""
@@ -124,4 +139,5 @@ class Browser:
 
     def picture(self, file, whole=False):
         response = self.call("Page.captureScreenshot", format="png", captureBeyondViewport=whole)
+        Path(file).parent.mkdir(parents=True, exist_ok=True)
         Path(file).write_bytes(base64.b64decode(response["data"]))

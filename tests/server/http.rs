@@ -14,9 +14,14 @@ const PROMETHEUS: &str =
 
 /// Sends an HTTP request, and returns the response's status and body.
 pub fn ask(port: u16, request: &str) -> (u16, String) {
+    ask_with(port, request, "")
+}
+
+/// Like [`ask`], with additional header lines.
+pub fn ask_with(port: u16, request: &str, headers: &str) -> (u16, String) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
-    let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();

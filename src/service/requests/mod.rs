@@ -14,10 +14,10 @@ pub mod forward;
 pub mod long_read;
 pub mod sync;
 pub mod view;
+pub mod visible;
 
 pub(crate) mod commit;
 pub(crate) mod missed;
 pub(crate) mod prepare;
 pub(crate) mod response;
 pub(crate) mod size;
-pub(crate) mod visible;

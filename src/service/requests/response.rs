@@ -18,7 +18,7 @@ use jute::{
 use stateright::actor::Id;
 use types::Zxid;
 use watches::{NO_ZXID, WatchKind, Watches};
-use znode::{Acl, AuthId, ErrorCode, Identities, Outcome, Perms, SessionId, Tree, acl};
+use znode::{AuthId, ErrorCode, Identities, Outcome, Perms, SessionId, Tree};
 
 /// Maximum size of a multiRead response or of a listing with data. Clients accept less by default.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
@@ -298,22 +298,8 @@ pub fn get_children(
 fn get_acl(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, ErrorCode> {
     let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
     visible::permit(&node, Perms(Perms::READ.0 | Perms::ADMIN.0), auth)?;
-    let list = if acl::permits(node.acl, Perms::ADMIN, auth) {
-        node.acl.to_vec()
-    } else {
-        node.acl.iter().map(without_hash).collect()
-    };
+    let list = visible::acl(&node, auth);
     Ok(Response::Acl(list, visible::stat(tree, path, &node)))
-}
-
-/// Hides the password hash of an ACL entry, for a client without the ADMIN permission.
-fn without_hash(entry: &Acl) -> Acl {
-    let mut entry = entry.clone();
-    if entry.who.scheme == "digest" {
-        let user = entry.who.id.split(':').next().unwrap_or_default();
-        entry.who.id = format!("{user}:x");
-    }
-    entry
 }
 
 /// Converts the outcome of a transaction to the kind of response that its request expects.

@@ -8,7 +8,7 @@
 
 use crate::clock::checkpoint;
 use crate::sessions::secret;
-use znode::{ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path};
+use znode::{Acl, ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path};
 
 /// The parent of the hidden subtree.
 const PARENT: &str = "/zookeeper";
@@ -26,15 +26,31 @@ pub fn node<'a>(tree: &'a Tree, path: &str) -> Option<Node<'a>> {
 }
 
 /// Returns the visible znode at `path` if a client with the identities `auth` may read it.
+///
+/// # Errors
+/// Returns `NoNode` or `NoAuth`.
 pub fn readable<'a>(tree: &'a Tree, auth: &Identities, path: &str) -> Result<Node<'a>, ErrorCode> {
     let node = node(tree, path).ok_or(ErrorCode::NoNode)?;
     permit(&node, Perms::READ, auth).map(|()| node)
 }
 
 /// Fails with `NoAuth` unless one of the identities `auth` has `perms` on the znode.
-pub fn permit(node: &Node<'_>, perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
+pub(crate) fn permit(node: &Node<'_>, perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
     let permits = acl::permits(node.acl, perms, auth);
     permits.then_some(()).ok_or(ErrorCode::NoAuth)
+}
+
+/// Returns the ACL that a client with the identities `auth` sees. Without the ADMIN permission, the
+/// password hashes are replaced by `x`.
+pub fn acl(node: &Node<'_>, auth: &Identities) -> Vec<Acl> {
+    let mut list = node.acl.to_vec();
+    if !acl::permits(node.acl, Perms::ADMIN, auth) {
+        for entry in list.iter_mut().filter(|entry| entry.who.scheme == "digest") {
+            let user = entry.who.id.split(':').next().unwrap_or_default();
+            entry.who.id = format!("{user}:x");
+        }
+    }
+    list
 }
 
 /// Returns the stat that clients see for the znode at `path`.
@@ -43,7 +59,7 @@ pub fn stat(tree: &Tree, path: &str, node: &Node<'_>) -> Stat {
 }
 
 /// Adjusts the stats in a transaction's outcome so that they do not reveal the hidden znode.
-pub fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
+pub(crate) fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
     match (body, outcome) {
         (
             TxnBody::SetData { path, .. } | TxnBody::SetAcl { path, .. },
