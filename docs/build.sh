@@ -17,12 +17,4 @@ echo "$log"
 if echo "$log" | grep --quiet -e WARN -e ERROR; then
     exit 1
 fi
-# The playground needs a WebAssembly toolchain. If it was not built, use a placeholder page.
-playground=../target/playground.html
-if [ -f "$playground" ]; then
-    cp "$playground" ../target/book/playground.html
-else
-    echo '<!doctype html><title>The playground</title><p>Build it with <code>models/playground/build.sh</code>, then rebuild this book.' \
-        > ../target/book/playground.html
-fi
 python3 check-links.py ../target/book

@@ -1,14 +1,12 @@
 //! The models of keepright's protocol and service, and the checks that run on them.
 //!
 //! The models run the production Zab actor and service in small ensembles and search every
-//! interleaving of messages and faults. The `check` program in `models/cli` is their command line,
-//! and the feature `playground` adds the interactive model that runs in a browser.
+//! interleaving of messages and faults. The `check` program in `models/cli` is their command line.
 
 pub mod bugs;
 mod erase;
 pub mod liveness;
 pub mod mutants;
-#[cfg(any(test, feature = "playground"))]
 pub mod playground;
 pub mod service;
 pub mod simulate;

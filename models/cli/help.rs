@@ -145,6 +145,7 @@ The specification, the theorems and their limits are described in spec/16-proof.
 
 pub const EXPLORE: &str = "\
 Examples:
+  check explore                            serve the playground, where you control the network
   check explore zab                        serve the explorer at http://localhost:3000
   check explore ensemble --writes 1 --port 3001
   check explore zab --mutant no_trunc      look for the counterexample of a mutant

@@ -33,6 +33,7 @@ use display::style::wrapped;
 use error::{Error, Result};
 use explore::output::{OutputFiles, OutputOptions};
 use limits::{BasicLimits, SearchLimits};
+use models::playground::Playground;
 use models::simulate;
 use report::{json, list};
 use select::Plan;
@@ -174,16 +175,16 @@ enum Command {
         #[command(flatten, next_help_heading = "Output")]
         files: OutputFiles,
     },
-    /// Step through the states of a model in a browser
+    /// Open the playground in a browser, or step through the states of any model
     #[command(after_help = help::EXPLORE)]
     Explore {
-        /// The model to open (see check list models)
-        model: String,
+        /// The model to open (see check list models) [default: the playground]
+        model: Option<String>,
         /// The port to listen on, on localhost
         #[arg(long, default_value_t = 3000)]
         port: u16,
         /// Open this mutant or historical bug instead of the unmodified protocol
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", requires = "model")]
         mutant: Option<String>,
         #[command(flatten)]
         bounds: AllBounds,
@@ -270,7 +271,10 @@ impl Cli {
                 mutant,
                 bounds,
             } => {
-                select::open(&model, mutant.as_deref(), &bounds)?.serve(port)?;
+                match model {
+                    Some(model) => select::open(&model, mutant.as_deref(), &bounds)?.serve(port)?,
+                    None => serve_playground(&bounds, port)?,
+                }
                 Ok(true)
             }
             Command::Replay(replay) => replay.run(),
@@ -280,6 +284,13 @@ impl Cli {
             Command::Exact { scope, limits } => exact::run(scope.plan()?, limits.get()),
         }
     }
+}
+
+fn serve_playground(bounds: &AllBounds, port: u16) -> Result<()> {
+    bounds.check_applicable(None)?;
+    let playground = Playground::new(list::INVARIANTS).expect("the list of invariants is valid");
+    let respond = |request: &str| playground.respond(request);
+    Ok(explore::explorer::serve_playground(port, &respond)?)
 }
 
 fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool> {

@@ -4,11 +4,9 @@
 //!
 //! | Mode | Source of the data | Scripts |
 //! | --- | --- | --- |
-//! | explorer | the HTTP server of `check explore` | `core.js`, `explorer.js` |
-//! | playground | embedded WebAssembly | `core.js`, `wasm.js`, `ensemble.js`, `playground.js` |
+//! | explorer | the HTTP server of `check explore MODEL` | `core.js`, `explorer.js` |
+//! | playground | the HTTP server of `check explore` | `core.js`, `ensemble.js`, `playground.js` |
 //! | incident | HTML that `check explain` renders | none, so that the file is safe to share |
-//!
-//! `models/playground/build.sh` assembles the playground, because it must first compile the module.
 
 use crate::svg::escape;
 
@@ -18,12 +16,26 @@ const EXPLORER_SCRIPT: &str = concat!(
     include_str!("page/core.js"),
     include_str!("page/explorer.js")
 );
+const PLAYGROUND_SCRIPT: &str = concat!(
+    include_str!("page/core.js"),
+    include_str!("page/ensemble.js"),
+    include_str!("page/playground.js")
+);
 
 /// Returns the page in explorer mode.
 pub fn explorer() -> String {
+    with_script(EXPLORER_SCRIPT)
+}
+
+/// Returns the page in playground mode.
+pub fn playground() -> String {
+    with_script(PLAYGROUND_SCRIPT)
+}
+
+fn with_script(script: &str) -> String {
     DOCUMENT
         .replace("/*style*/", STYLE)
-        .replace("/*script*/", EXPLORER_SCRIPT)
+        .replace("/*script*/", script)
 }
 
 /// Returns the start of a page without scripts, up to its heading. The caller appends the content

@@ -4,6 +4,8 @@
 //! vertical lane. The layout reserves space for every label, so labels never overlap. All
 //! coordinates are in pixels.
 
+mod strips;
+
 use crate::style;
 
 /// A sequence diagram of a path through the states of a model.

@@ -49,7 +49,6 @@ type Status = (String, Option<(usize, usize)>);
 
 /// Runs `work` and shows its status on standard error: as a progress bar on a terminal, otherwise
 /// as a line every ten seconds.
-#[cfg(not(target_family = "wasm"))]
 pub(crate) fn report_while<R>(
     work: impl FnOnce() -> R,
     mut status: impl FnMut() -> Status + Send,
@@ -80,12 +79,6 @@ pub(crate) fn report_while<R>(
     });
     bar.finish_and_clear();
     result
-}
-
-/// Runs `work` without reports, because WebAssembly has no second thread to print them.
-#[cfg(target_family = "wasm")]
-pub(crate) fn report_while<R>(work: impl FnOnce() -> R, _: impl FnMut() -> Status + Send) -> R {
-    work()
 }
 
 /// Computes the status line of one search.

@@ -3,7 +3,7 @@
 use super::step::Step;
 use super::*;
 use crate::mutants::cases;
-use search::engine::{self, Limits, Progress};
+use search::engine::{self, Limits};
 use std::fmt::Write as _;
 use zab::State;
 
@@ -18,8 +18,8 @@ fn playground() -> Playground {
 }
 
 /// Sends a request as the page does, and returns the response.
-fn send(playground: &mut Playground, request: &Value) -> Value {
-    let response = playground.respond(&request.to_string(), &|_, _| {});
+fn send(playground: &Playground, request: &Value) -> Value {
+    let response = playground.respond(&request.to_string());
     serde_json::from_str(&response).expect("JSON")
 }
 
@@ -135,28 +135,27 @@ fn fault_free_run_elects_a_leader_and_commits_a_write() {
 
 #[test]
 fn search_continues_from_the_end_of_a_run() {
-    let mut playground = playground();
+    let playground = playground();
     // The first five steps to ZOOKEEPER-962; the search finds the rest.
     let steps = scenario("zk962").counterexample().split('.').take(5);
     let steps = steps.collect::<Vec<_>>().join(".");
-    let request =
-        json!({ "type": "search", "scenario": "zk962", "steps": steps, "max_states": 100_000 });
-    let found = send(&mut playground, &request);
+    let request = json!({ "type": "search", "scenario": "zk962", "steps": steps });
+    let found = send(&playground, &request);
     let rest = found["steps"].as_str().expect("a path");
     let steps = format!("{steps}.{rest}");
     let request = json!({ "type": "view", "scenario": "zk962", "steps": steps, "position": 1000 });
-    let view = send(&mut playground, &request);
+    let view = send(&playground, &request);
     let last = view["steps"].as_array().and_then(|steps| steps.last());
     assert!(last.expect("a step")["violations"][0]["why"].is_string());
 }
 
 #[test]
 fn random_walk_is_reproducible_and_violates_no_invariant() {
-    let mut playground = playground();
+    let playground = playground();
     for seed in 0..5 {
         let request = json!({ "type": "random", "scenario": "slow-disks", "steps": "", "seed": seed, "count": 150 });
-        let steps = send(&mut playground, &request);
-        assert_eq!(steps, send(&mut playground, &request));
+        let steps = send(&playground, &request);
+        assert_eq!(steps, send(&playground, &request));
         let steps = steps["steps"].as_str().expect("steps");
         assert_eq!(
             steps.split('.').count(),
@@ -168,7 +167,7 @@ fn random_walk_is_reproducible_and_violates_no_invariant() {
 
 #[test]
 fn invalid_steps_are_rejected_with_a_reason() {
-    let mut playground = playground();
+    let playground = playground();
     for (scenario, steps, error) in [
         ("zab", "d999", "step 1, d999: no such message is in flight"),
         ("zab", "w1", "step 1, w1: this step is not enabled"),
@@ -185,6 +184,29 @@ fn invalid_steps_are_rejected_with_a_reason() {
     ] {
         let request =
             json!({ "type": "view", "scenario": scenario, "steps": steps, "position": 0 });
-        assert_eq!(send(&mut playground, &request)["error"], error);
+        assert_eq!(send(&playground, &request)["error"], error);
     }
+}
+
+#[test]
+fn the_view_marks_steps_without_effect_and_draws_dropped_messages() {
+    let playground = playground();
+    let view = |steps: &str| {
+        let request =
+            json!({ "type": "view", "scenario": "zk962", "steps": steps, "position": 99 });
+        send(&playground, &request)
+    };
+    // The follower's first message arrives twice, and the leader's response is dropped.
+    let repeated = view("e1-1.e2-1.d1.d1");
+    assert_eq!(repeated["steps"][3]["idle"], false);
+    assert_eq!(repeated["steps"][4]["idle"], true);
+    let dropped = view("e1-1.e2-1.d1.x2.d1");
+    let strip = |number: &str| {
+        dropped["diagram"]["strips"][number]
+            .as_str()
+            .expect("a strip")
+    };
+    assert!(strip("3").contains(">FollowerInfo") && !strip("3").contains("'lost'"));
+    assert!(strip("4").contains("'lost'") && strip("4").contains(">NewEpoch 1<"));
+    assert_eq!(dropped["steps"][4]["idle"], false);
 }

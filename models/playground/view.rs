@@ -2,12 +2,13 @@
 //!
 //! The format is that of the explorer, with additional fields for the picture of the ensemble.
 
-use super::run::{Frame, Packet, Run};
+use super::run::{Delivery, Frame, Packet, Run};
 use super::step::Step;
 use crate::zab::diagram;
 use crate::zab::model::Action;
 use crate::zab::state::{Envelope, Process, Writes};
-use display::svg::{LaneRole, LaneState};
+use display::messages::short;
+use display::svg::{Diagram, LaneRole, LaneState, Sent};
 use explore::checked::Checked as _;
 use explore::explorer;
 use serde_json::{Value, json};
@@ -27,6 +28,7 @@ pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
     json!({
         "steps": Value::from_iter(steps.map(|(before, frame)| step(run, before, frame))),
         "next": next_steps(run, frame),
+        "diagram": explorer::step::diagram_to_json(&sequence_diagram(run)),
         "properties": properties(run, invariants),
         "servers": Value::from_iter(frame.world.ids().map(|id| server(frame, before, id))),
         "messages": messages(run, frame),
@@ -34,13 +36,56 @@ pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
     })
 }
 
+/// Builds the sequence diagram of a run.
+fn sequence_diagram(run: &Run) -> Diagram {
+    let transitions = run.frames[1..]
+        .iter()
+        .map(|frame| frame.transition.as_ref());
+    let actions = transitions.map(|transition| transition?.action);
+    let worlds = run.frames.iter().map(|frame| frame.world.clone());
+    let path = Vec::from_iter(worlds.zip(actions.chain([None])));
+    // A message that has not arrived may still be in flight, so only dropped ones count as lost.
+    let lost = run.frames.iter().enumerate().filter_map(|(row, frame)| {
+        let Step::Lose(number) = frame.transition.as_ref()?.step else {
+            return None;
+        };
+        let Envelope { src, dst, message } = frame.packet(number).ok()?.envelope.get();
+        Some(Sent {
+            since: row,
+            from: diagram::lane(*src),
+            to: diagram::lane(*dst),
+            label: short(&message.to_string()),
+        })
+    });
+    Diagram {
+        undelivered: lost.collect(),
+        ..diagram::of_path(&run.model, &path)
+    }
+}
+
+/// Returns whether a step sends a message again that is not in flight and would have an effect. The
+/// model's state does not show this, because its network keeps every message.
+fn retransmits(run: &Run, before: &Frame, frame: &Frame) -> bool {
+    let mut packets = before.packets.iter().zip(&frame.packets);
+    packets.any(|(old, new)| {
+        old.delivery != Delivery::InFlight
+            && new.delivery == Delivery::InFlight
+            && frame.is_up(new.envelope.dst)
+            && run.has_effect(frame, Action::Deliver(new.envelope))
+    })
+}
+
 /// Describes the step from `before` to `frame`, or the initial state if `before` is `None`.
 fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
     let transition = frame.transition.as_ref();
     let action = transition.and_then(|transition| transition.action);
+    let retransmits = before.is_some_and(|before| retransmits(run, before, frame));
     let before = before.map(|before| &before.world);
     let (model, after) = (&run.model, &frame.world);
     let mut json = explorer::step::to_json(model, before, action.as_ref(), after, &frame.violated);
+    if retransmits {
+        json["idle"] = false.into();
+    }
     if let Some(transition) = transition {
         json["step"] = transition.step.to_string().into();
         json["description"] = transition.description.as_str().into();
@@ -56,15 +101,10 @@ fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
 
 /// Describes each enabled local action, and each delivery that has an effect.
 fn next_steps(run: &Run, frame: &Frame) -> Vec<Value> {
-    let local = run.local_actions(frame).into_iter();
-    let local = local.map(|action| (Step::Local(action), run.has_effect(frame, action)));
+    let local = run.local_actions(frame).into_iter().map(Step::Local);
     let deliveries = run.deliveries(frame).filter(|(.., has_effect)| *has_effect);
-    let deliveries = deliveries.map(|(number, ..)| (Step::Deliver(number), true));
-    let describe = |(next, has_effect): (Step, bool)| {
-        let mut json = step(run, Some(frame), &run.apply(frame, next).ok()?);
-        json["idle"] = (!has_effect).into();
-        Some(json)
-    };
+    let deliveries = deliveries.map(|(number, ..)| Step::Deliver(number));
+    let describe = |next| Some(step(run, Some(frame), &run.apply(frame, next).ok()?));
     deliveries.chain(local).filter_map(describe).collect()
 }
 

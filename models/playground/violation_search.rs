@@ -11,33 +11,21 @@ use crate::zab::model::Environment;
 use crate::zab::state::{Budget, World};
 use search::engine::{self, End, Limits, Progress};
 use serde_json::{Value, json};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The number of states between two progress reports.
-const PROGRESS_INTERVAL_STATES: usize = 1 << 13;
+/// The number of states after which a search stops. It keeps the wait short.
+const MAX_STATES: usize = 400_000;
 
-/// Searches from the end of `run`, and stops after approximately `states` states.
+/// Searches from the end of `run`, until it reaches [`MAX_STATES`] or `progress` stops it.
 ///
 /// The result contains the path to a violation if there is one, the number of distinct states, the
 /// number of levels including that of the first state, and whether the search was complete.
-pub fn find(
-    run: &mut Run,
-    states: usize,
-    progress: &(dyn Fn(usize, usize) + Sync),
-) -> Result<Value, Error> {
+pub fn find(run: &mut Run, progress: &Progress) -> Result<Value, Error> {
     let model = continuation(run);
     let limits = Limits {
-        max_states: Some(states),
+        max_states: Some(MAX_STATES),
         ..Limits::none(1)
     };
-    let visited = AtomicUsize::new(0);
-    let visit = |_: &World, depth: usize| {
-        let visited = 1 + visited.fetch_add(1, Relaxed);
-        if visited.is_multiple_of(PROGRESS_INTERVAL_STATES) {
-            progress(visited, depth);
-        }
-    };
-    let outcome = engine::search_and_visit(&model, limits, &Progress::default(), &visit);
+    let outcome = engine::search(&model, limits, progress);
     let first = run.frames.len();
     let discovery = outcome.discoveries.first();
     if let Some(discovery) = discovery {

@@ -2,7 +2,6 @@
 //!
 //! This crate does not depend on any protocol.
 
-mod clock;
 pub mod collisions;
 pub mod engine;
 pub mod fair;

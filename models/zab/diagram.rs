@@ -50,7 +50,8 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
     }
 }
 
-fn lane(id: ServerId) -> usize {
+/// Returns the index of a server's lane.
+pub fn lane(id: ServerId) -> usize {
     usize::from(id.0) - 1
 }
 

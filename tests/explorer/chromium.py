@@ -98,6 +98,10 @@ class Browser:
             time.sleep(0.1)
         raise RuntimeError(f"never true: {script}")
 
+    def settle(self):
+        """Wait until the page has shown the responses to its requests."""
+        self.until("document.body?.ariaBusy != 'true'")
+
     def shows(self, what, script):
         """Wait until a script is true, and report what the page then shows."""
         self.until(script)
@@ -124,6 +128,7 @@ class Browser:
         location = self.middle(selector)
         self.mouse("mousePressed", location)
         self.mouse("mouseReleased", location, 0)
+        self.settle()
 
     def drag(self, selector, target):
         start, end = self.middle(selector), self.middle(target)
@@ -131,11 +136,13 @@ class Browser:
         for part in (0.3, 0.7, 1):
             self.mouse("mouseMoved", [a + (b - a) * part for a, b in zip(start, end)])
         self.mouse("mouseReleased", end, 0)
+        self.settle()
 
     def press(self, key):
         text = {"text": key} if len(key) == 1 else {}
         self.call("Input.dispatchKeyEvent", type="keyDown", key=key, **text)
         self.call("Input.dispatchKeyEvent", type="keyUp", key=key)
+        self.settle()
 
     def picture(self, file, whole=False):
         response = self.call("Page.captureScreenshot", format="png", captureBeyondViewport=whole)

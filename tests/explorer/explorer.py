@@ -8,11 +8,6 @@ import tempfile
 from chromium import Browser
 
 
-def shows(what, script):
-    browser.until(script, tries=300)
-    print(f"  seen: {what}")
-
-
 def at(step):
     return f"by('position').textContent.startsWith('step {step} of')"
 
@@ -26,12 +21,16 @@ def write(field, text):
 # The helper processes of Chromium may still write to the profile after it has exited.
 with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
     browser = Browser(profile, width=390, height=600)
+    shows = browser.shows
     try:
         browser.open(sys.argv[1])
         browser.until("document.querySelector('#properties li')")
         browser.value("by = id => document.getElementById(id)")
         browser.press("ArrowLeft")
         shows("the left arrow steps back without scrolling the page", f"{at(16)} && scrollY == 0")
+        shows("the current step, marked beside its part of the diagram", "by('steps').querySelector('[aria-current]:has(.strip) .number').textContent == '16.'")
+        shows("no next step without effect", "!by('next').querySelector('.dimmed') && by('next-count').textContent.includes('hidden')")
+        assert browser.value("document.documentElement.scrollWidth <= 390"), "the page is wider than a phone"
         browser.value("by('baseline').value = 0")
         browser.click("#only-differences")
         shows("only the differences from the initial state", "/^(- s.*\\n\\+ s.*\\n){3}  sent/.test(by('state').textContent)")

@@ -1,16 +1,24 @@
 """Tests the playground in a real browser.
 
-Usage: playground.py PAGE [FOLDER]    saves screenshots in FOLDER
+Usage: playground.py CHECK [FOLDER]    saves screenshots in FOLDER
 """
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from chromium import Browser
+from chromium import Browser, free_ports
 
-page = Path(sys.argv[1]).resolve().as_uri()
+[port] = free_ports(1)
+page = f"http://localhost:{port}/"
 pictures = Path(sys.argv[2]) if len(sys.argv) > 2 else None
 passed = failed = 0
+
+
+def start_check():
+    process = subprocess.Popen([sys.argv[1], "explore", "--port", str(port)], stdout=subprocess.PIPE, text=True)
+    assert page in process.stdout.readline()
+    return process
 
 
 def expect(what, holds):
@@ -23,7 +31,7 @@ def screenshot(browser, name):
     if pictures:
         pictures.mkdir(parents=True, exist_ok=True)
         browser.value("new Promise(done => setTimeout(done, 600))")  # Wait for animations.
-        browser.picture(pictures / f"{name}.png", whole=True)
+        browser.picture(pictures / f"playground-{name}.png", whole=True)
 
 
 def open_page(browser, address=""):
@@ -41,7 +49,11 @@ def text(browser, element):
 
 def wait_until_idle(browser):
     """Wait until the page has played all steps."""
-    browser.until("document.getElementById('play').textContent == 'Run'")
+    browser.until("document.getElementById('play').textContent == 'Run' && document.body.ariaBusy == 'false'", tries=1200)
+
+
+def box(browser, selector):
+    return browser.value(f"document.querySelector('{selector}').getBoundingClientRect().toJSON()")
 
 
 COMMITTED = "document.querySelectorAll('.server .log .committed').length"
@@ -51,6 +63,7 @@ LEADERS = "document.querySelectorAll('.server[data-role=leading]').length"
 # The helper processes of Chromium may still write to the profile after it has exited.
 with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
     browser = Browser(profile)
+    check = start_check()
     try:
         print("an ensemble:")
         open_page(browser)
@@ -61,6 +74,20 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         screenshot(browser, "write")
         wait_until_idle(browser)
         expect("a write that all three servers have committed", browser.value(COMMITTED) == 3)
+
+        current = "#steps [aria-current]"
+        expect("the current step, marked in the diagram", count(browser, current) == 1 and "Commit" in browser.value(f"document.querySelector('{current} svg').textContent"))
+        words, strip, steps = box(browser, f"{current} .number"), box(browser, f"{current} svg"), box(browser, "#steps")
+        expect("its arrow beside its text, in view", words["right"] < strip["left"] and strip["top"] <= words["top"] < strip["bottom"] <= steps["bottom"] + 1)
+        notation = browser.value("document.getElementById('notation').innerText")
+        expect("the notation of this state, and no other", "highest accepted epoch" in notation and "Client 1" not in notation)
+        expect("no next step without effect", count(browser, "#next .dimmed") == 0 and "hidden" in text(browser, "next-count"))
+        browser.click("#show-idle")
+        browser.click("#next .dimmed button")
+        shown = count(browser, "#steps li")
+        browser.click("#show-idle")
+        browser.click("#back")
+        expect("a step without effect is hidden once it is not current", count(browser, "#steps li") == shown - 1 and "1 without" in text(browser, "steps-count"))
 
         browser.click(".server[data-role=leading] [data-kind=c]")
         expect("a leader that has crashed", browser.value(LEADERS) == 0 and count(browser, ".server[data-role=down]") == 1)
@@ -81,6 +108,7 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         browser.value("new Promise(done => setTimeout(done, 500))")
         browser.drag(".message:not(.old)", "#drop-zone")
         expect("a message dragged to the drop zone is lost", text(browser, "current").endswith("is lost"))
+        expect("the diagram shows the loss", count(browser, "#steps .lost") == 1)
         browser.value("new Promise(done => setTimeout(done, 500))")
         browser.click(".message[data-status=lost]")
         expect("the lost message arrives late", "receives Propose" in text(browser, "current"))
@@ -113,11 +141,28 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         browser.click("#back")
         expect("no violation one step earlier", not browser.value(VIOLATED))
         browser.value("(slider => { slider.value = 5; slider.oninput() })(document.getElementById('slider'))")
+        browser.settle()
         browser.click("#find-violation")
         browser.until(VIOLATED)
         expect("a search from the fifth step finds the violation", "shortest path" in text(browser, "notice"))
         open_page(browser, "#zab/d999")
         expect("an invalid step is rejected", "no such message" in text(browser, "notice"))
+
+        print("the program:")
+        open_page(browser)
+        browser.value("document.getElementById('find-violation').click()")
+        browser.until("/ahead|complete/.test(document.getElementById('notice').textContent)")
+        browser.value("(button => button.textContent == 'Stop the search' && button.click())(document.getElementById('find-violation'))")
+        browser.until("document.getElementById('find-violation').textContent == 'Find a violation'")
+        expect("a search that reports its progress, and ends", "The search is" in text(browser, "notice"))
+        position = text(browser, "position")
+        check.kill()
+        check.wait()
+        browser.press("w")
+        expect("a message when check has stopped", "does not respond" in text(browser, "notice") and text(browser, "position") == position)
+        check = start_check()
+        browser.press("w")
+        expect("the same run after its restart", "a client sends a write" in text(browser, "current"))
 
         print("on a phone, in dark mode:")
         browser.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
@@ -126,7 +171,8 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         browser.click("[data-demo=write]")
         browser.until("document.querySelectorAll('.message').length > 0")
         screenshot(browser, "phone")
-        expect("nothing is wider than the screen", browser.value("document.documentElement.scrollWidth <= innerWidth"))
+        expect("nothing is wider than the screen", browser.value("document.documentElement.scrollWidth <= 390"))
+        expect("the whole diagram without scrolling sideways", 300 < box(browser, "#steps svg")["width"] and box(browser, "#steps svg")["right"] <= 390)
         wait_until_idle(browser)
         browser.click("#open")
         screenshot(browser, "phone-bugs")
@@ -141,6 +187,7 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         print("\n".join(browser.script_errors), end="")
     finally:
         browser.close()
+        check.kill()
 
 print(f"{passed} passed, {failed} failed")
 sys.exit(failed > 0)

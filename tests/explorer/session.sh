@@ -37,7 +37,7 @@ load() {
     link="$("$BINARY" "$2" "$3" 2>/dev/null | sed -n 's|.*\(#/steps/.*\)|\1|p' | head -n 1)"
     url="http://localhost:$PORT/$link"
     dump "$url"
-    [ -z "$PICTURES" ] || browse --screenshot="$PICTURES/$1.png" "$url" >/dev/null
+    [ -z "$PICTURES" ] || browse --screenshot="$PICTURES/explorer-$1.png" "$url" >/dev/null
 }
 
 load zab mutants keep_own_history
@@ -47,8 +47,8 @@ expect ">AckEpoch" "the name of a message at its arrow"
 expect "server 1 is elected leader" "actions as sentences"
 expect "FollowerInfo(accepted" "messages by their names"
 expect "a client sends a write to leader 1" "the path to the counterexample"
-expect "<svg" "the sequence diagram"
-expect "server 3</text>" "the diagram's lane for each server"
+expect 'class="strip" height' "the sequence diagram"
+expect "server 3</span>" "the diagram's lane for each server"
 expect "violates committed_survives" "the violated invariant"
 expect "epochs 2/2; [-]" "the servers, one per line"
 expect "- s2 FOLLOWING 3 in epoch 2; epochs 1/2; [1.1=w1]" "the changed line before the last step"
@@ -77,7 +77,7 @@ expect "zab (3,1,1,0), mutant keep_own_history</span>" "the name of the model in
 expect 'class="path-list" start="0"' "steps with the same numbers there"
 
 load ensemble bugs zk975
-expect "server 3</text>" "the diagram's lane for each server"
+expect "server 3</span>" "the diagram's lane for each server"
 expect "Notification(round 0.1, votes for 3 with 0/0)" "votes"
 expect "LOOKING in round 0.1 for 2 with 2" "the state of the election"
 expect "+ s1 FOLLOWING 3 in epoch 1, serving" "the line that the last step changed"
@@ -85,7 +85,7 @@ expect "violates leader_undisturbed" "the violated invariant"
 
 load service mutants stale_connection_accepted
 expect "client 1 sends delete /a to server 2" "actions as sentences"
-expect "client 1</text>" "the diagram's lane for each client"
+expect "client 1</span>" "the diagram's lane for each client"
 expect "c1 no connection" "the clients, one per line"
 expect "proposed 2.3=delete /a" "the changed line before the last step"
 expect "+ log ... 2.1=open session, 2.2=nothing, 2.3=delete /a" "the changed line after it"

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+/// The text of `spec/invariants.toml`.
+pub const INVARIANTS: &str = include_str!("invariants.toml");
+
 /// A model with its recorded bounds and the ids of its invariants.
 #[derive(Serialize)]
 pub struct ModelEntry {
@@ -151,9 +154,8 @@ fn invariants() -> Vec<Entry> {
         id: String,
         prose: String,
     }
-    static SPEC: LazyLock<Spec> = LazyLock::new(|| {
-        toml::from_str(include_str!("invariants.toml")).expect("the list of invariants is valid")
-    });
+    static SPEC: LazyLock<Spec> =
+        LazyLock::new(|| toml::from_str(INVARIANTS).expect("the list of invariants is valid"));
     let of_keepright = SPEC.invariant.iter().map(|i| (&*i.id, &*i.prose));
     let others = protocols::ALL.iter().flat_map(|kind| &kind.invariants);
     let entry = |(name, prose): (_, &'static str)| {

@@ -1,7 +1,7 @@
 // Shows a run of a model and lets the user move along it and extend it.
 //
 // A mode (explorer.js or playground.js) supplies the data by calling `start` with these members:
-//   load(run)      returns a view of the run, or { error }; it may be asynchronous
+//   load(run)      resolves to a view of the run, or to { error }
 //   url(run)       returns the URL fragment that encodes the run
 //   openUrl()      opens the run that the current URL encodes
 //   render()       draws the parts of the page that only this mode has
@@ -10,7 +10,7 @@
 //   keys           (optional) additional keyboard shortcuts
 //
 // A view has `steps` (the initial state, then each step), `next` (the steps that are enabled at the
-// run's position) and `properties`. models/explore/explorer/step.rs defines the format of a step.
+// run's position), `diagram` and `properties`. models/explore/explorer/step.rs defines the formats.
 
 const $ = id => document.getElementById(id)
 
@@ -31,6 +31,21 @@ const filterOf = field => {
 const notify = (message = '') => {
   $('notice').textContent = message
   $('notice').hidden = !message
+}
+
+// Sends a request to `check`, and resolves to the response or to { error }. The page is marked as
+// busy until it has shown the responses to all requests.
+let pendingRequests = 0
+const getJson = async (url, options) => {
+  pendingRequests++
+  document.body.ariaBusy = true
+  try {
+    return await (await fetch(url, options)).json()
+  } catch {
+    return { error: 'The program check does not respond. Start it again, and this page will continue.' }
+  } finally {
+    setTimeout(() => (document.body.ariaBusy = --pendingRequests > 0))
+  }
 }
 
 let mode
@@ -98,6 +113,7 @@ const render = () => {
   renderNext()
   renderProperties()
   mode.render()
+  renderNotation()
 }
 
 const searchableText = step =>
@@ -137,17 +153,30 @@ const renderVerdict = () => {
   )
 }
 
+const isHidden = step => step.idle && !$('show-idle').checked
+const hiddenNote = count => count > 0 && `${count} without effect hidden`
+
+// Lists the steps, each beside its part of the sequence diagram.
 const renderSteps = () => {
   const matches = filterOf('filter-steps')
   const list = $('steps')
+  const { lanes, strips } = view.diagram
+  let hiddenCount = 0
   const items = view.steps.map((step, number) => {
+    const isCurrent = number == loadedRun.position
     if (!matches(searchableText(step))) return null
-    const label = [span('number faint', `${number}.`), step.description, ...newViolations(step, view.steps[number - 1])]
+    if (isHidden(step) && !isCurrent) return void hiddenCount++
+    const label = [span('number faint', `${number}.`), step.description, step.idle && span('faint', ' (no effect)')]
+    const text = make('span', {}, make('span', {}, ...label), ...newViolations(step, view.steps[number - 1]))
+    // The server has escaped all text in the strip.
+    const strip = make('span', { innerHTML: strips[number] ?? '' })
     const className = number > loadedRun.position ? 'dimmed' : ''
-    const ariaCurrent = number == loadedRun.position ? 'step' : null
-    return make('li', { className, ariaCurrent }, make('button', { onclick: () => moveTo(number) }, ...label))
+    const button = make('button', { className: 'step', onclick: () => moveTo(number) }, text, strip)
+    return make('li', { className, ariaCurrent: isCurrent ? 'step' : null }, button)
   })
   list.replaceChildren(...items.filter(Boolean))
+  $('steps-count').textContent = hiddenNote(hiddenCount) || ''
+  $('lane-names').replaceChildren(...lanes.map(name => span('', name)))
   // Scroll only the list. On a phone, scrolling the page would hide the state above it.
   const current = list.querySelector('[aria-current]')
   if (!current) return
@@ -164,11 +193,20 @@ const renderState = () => {
   $('state').replaceChildren(...lines)
 }
 
+// Explains the terms that the current step uses.
+const renderNotation = () => {
+  const { description, lines, sent } = currentStep()
+  const text = [document.title, description, ...lines, ...sent.map(message => `sent ${message}`)].join('\n')
+  for (const entry of $('notation').querySelectorAll('[data-pattern]')) entry.hidden = !new RegExp(entry.dataset.pattern, 'm').test(text)
+}
+
 const renderNext = () => {
   const matches = filterOf('filter-next')
-  const shown = view.next.filter(step => (!selectedServer || step.server == selectedServer) && matches(searchableText(step)))
-  const count = shown.length == view.next.length ? shown.length : `${shown.length} of ${view.next.length}`
-  $('next-count').textContent = selectedServer ? `${count}, at server ${selectedServer}` : count
+  const matching = view.next.filter(step => (!selectedServer || step.server == selectedServer) && matches(searchableText(step)))
+  const shown = matching.filter(step => !isHidden(step))
+  const count = matching.length == view.next.length ? `${shown.length}` : `${shown.length} of ${view.next.length}`
+  const notes = [count, selectedServer && `at server ${selectedServer}`, hiddenNote(matching.length - shown.length)]
+  $('next-count').textContent = notes.filter(Boolean).join(', ')
   const item = step =>
     make(
       'li',
@@ -226,6 +264,9 @@ const start = async newMode => {
     renderState()
     renderNext()
   }
+  $('show-idle').onchange = render
+  // On a small screen, the explanations would push the steps out of view.
+  $('notation').open = matchMedia('(min-width: 64rem)').matches
   $('filter-steps').oninput = renderSteps
   $('filter-next').oninput = renderNext
   $('filter-properties').oninput = renderProperties

@@ -5,14 +5,14 @@
 document.body.dataset.mode = 'explorer'
 $('property-list').open = true
 
-const getJson = async url => (await fetch(url)).json()
 const pathOf = (origin, steps) => [origin, ...steps].join('/')
 
 // Caches the server's response for each path.
 const responses = new Map()
 const fetchPath = async path => {
-  if (!responses.has(path)) responses.set(path, await getJson(`/.walk/${path}`))
-  return responses.get(path)
+  const response = responses.get(path) ?? (await getJson(`/.walk/${path}`))
+  if (!response.error) responses.set(path, response)
+  return response
 }
 
 // The status of the search of the whole model.
@@ -31,7 +31,9 @@ const renderSearch = () => {
 }
 
 const pollSearch = async () => {
-  search = await getJson('/.search')
+  const response = await getJson('/.search')
+  if (response.error) return notify(response.error)
+  search = response
   if (!search.ended) setTimeout(pollSearch, 500)
   renderSearch()
   if (!view) return
@@ -40,7 +42,7 @@ const pollSearch = async () => {
 }
 
 $('search-all').onclick = async () => {
-  await fetch('/.search', { method: 'POST' })
+  await getJson('/.search', { method: 'POST' })
   setTimeout(pollSearch, 100)
 }
 
@@ -49,8 +51,8 @@ await start({
   async load({ origin, steps, position }) {
     const whole = await fetchPath(pathOf(origin, steps))
     if (whole.error) return whole
-    const { next } = await fetchPath(pathOf(origin, steps.slice(0, position)))
-    return { ...whole, next, properties: properties() }
+    const { next, error } = await fetchPath(pathOf(origin, steps.slice(0, position)))
+    return { ...whole, next, error, properties: properties() }
   },
   // The path has the form that `check` prints (#/steps/0/3/1). A number after @ is the position.
   url: ({ origin, steps, position }) => `#/steps/${pathOf(origin, steps)}${position < steps.length ? `@${position}` : ''}`,
@@ -62,7 +64,6 @@ await start({
   },
   render() {
     setTitle(view.title)
-    $('diagram').innerHTML = view.diagram
     renderSearch()
   },
 })

@@ -1,15 +1,16 @@
-// The playground mode: an embedded WebAssembly module computes the states of a Zab ensemble.
+// The playground mode: the HTTP server of `check explore` computes the states of a Zab ensemble.
 //
 // The origin of a run is the name of a scenario. models/playground/step.rs defines the steps.
 
 document.body.dataset.mode = 'playground'
 
-const moduleBytes = await unpack(PACKED_MODULE)
-const send = await instantiate(moduleBytes, () => {})
-const scenarios = send({ type: 'scenarios' })
+const send = request =>
+  getJson('/.playground', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(request) })
+const scenarios = await send({ type: 'scenarios' })
 
-let playTimer = null
-let activeSearch = null
+// Identifies the animation that is playing, if there is one.
+let animation = null
+let isSearching = false
 
 const scenarioOf = name => scenarios.find(scenario => scenario.name == name)
 const isBug = name => Boolean(scenarioOf(name).invariant)
@@ -20,47 +21,55 @@ const writeStep = () => view.next.find(next => next.step[0] == 'w')
 // Returns a request to continue the run from its current position.
 const request = (type, fields) => ({ type, scenario: run.origin, steps: run.steps.slice(0, run.position).join('.'), ...fields })
 
-// Returns the steps with which the module continues the run.
-const continuation = (type, fields) => {
-  const { steps, error } = send(request(type, fields))
+// Returns the steps up to the current position, followed by those with which the server continues
+// the run. Returns null if that fails, or if the user has moved in the meantime.
+const continuation = async (type, fields) => {
+  const from = run
+  const { steps, error } = await send(request(type, fields))
+  if (run != from) return null
   notify(error)
-  return parseSteps(steps)
+  return error ? null : continuedWith(parseSteps(steps))
 }
 
 const renderPlayButton = () => {
-  $('play').textContent = playTimer ? 'Pause' : run.position < run.steps.length ? 'Play the steps' : 'Run'
+  $('play').textContent = animation ? 'Pause' : run.position < run.steps.length ? 'Play the steps' : 'Run'
 }
 
 const pause = () => {
-  clearTimeout(playTimer)
-  playTimer = null
+  animation = null
   renderPlayButton()
 }
 
 // Replaces the steps of the run, and animates those after the current position.
-const play = (steps = run.steps) => {
-  pause()
+const play = async (steps = run.steps) => {
+  if (!steps) return
+  const own = (animation = Symbol())
+  renderPlayButton()
   const left = steps.length - run.position
   const delayMs = matchMedia('(prefers-reduced-motion: reduce)').matches ? 900 : left > 60 ? 120 : left > 25 ? 260 : 480
-  const advance = async () => {
-    playTimer = run.position + 1 < steps.length ? setTimeout(advance, delayMs) : null
-    if (!(await update({ steps, position: run.position + 1 }))) pause()
+  while (animation == own) {
+    const delay = new Promise(resolve => setTimeout(resolve, delayMs))
+    if (!(await update({ steps, position: run.position + 1 })) || run.position == steps.length) break
+    await delay
   }
-  advance()
+  if (animation == own) pause()
 }
 
-const togglePlay = () => {
-  if (playTimer) return pause()
+const togglePlay = async () => {
+  if (animation) return pause()
   if (run.position < run.steps.length) return play()
-  const steps = continuation('fault_free')
-  if (steps.length) play(continuedWith(steps))
-  else notify('The ensemble is idle. Send a write or inject a fault.')
+  const steps = await continuation('fault_free')
+  if (steps?.length == run.position) notify('The ensemble is idle. Send a write or inject a fault.')
+  else play(steps)
 }
 
-const randomWalk = () => play(continuedWith(continuation('random', { seed: Math.floor(Math.random() * 2 ** 48), count: 30 })))
+const randomWalk = async () => {
+  pause()
+  play(await continuation('random', { seed: Math.floor(Math.random() * 2 ** 48), count: 30 }))
+}
 
 const findViolation = async () => {
-  if (activeSearch) return activeSearch.stop()
+  if (isSearching) return send({ type: 'stop' })
   pause()
   if (currentStep().violations.length) return notify('An invariant is already violated.')
   const from = run
@@ -71,13 +80,16 @@ const findViolation = async () => {
   }
   notify('Searching …')
   $('find-violation').textContent = 'Stop the search'
-  activeSearch = sendInWorker(moduleBytes, request('search', { max_states: 400_000 }), ({ states, depth }) =>
-    notify(`Searching ${depth - 1} steps ahead (${statistics(states)}) …`),
-  )
-  const result = await activeSearch.done
-  activeSearch = null
+  isSearching = true
+  const poll = setInterval(async () => {
+    const { states, depth } = await send({ type: 'progress' })
+    if (isSearching && states) notify(`Searching ${depth - 1} steps ahead (${statistics(states)}) …`)
+  }, 300)
+  const result = await send(request('search'))
+  clearInterval(poll)
+  isSearching = false
   $('find-violation').textContent = 'Find a violation'
-  if (!result || result.error) return notify(result?.error)
+  if (result.error) return notify(result.error)
   const searched = statistics(result.states)
   if (result.steps) {
     const steps = parseSteps(result.steps)
@@ -90,12 +102,15 @@ const findViolation = async () => {
   notify(
     result.complete
       ? `No violation is reachable with ${bounds}. The search is complete (${searched}).`
-      : `No violation is reachable within ${result.depth - 1} steps. The search is incomplete (${searched}).`,
+      : `The search is incomplete. It found no violation up to ${result.depth - 1} steps ahead (${searched}).`,
   )
 }
 
 // Skips to the state in which the ensemble becomes idle if no fault occurs.
-const settle = () => update({ steps: continuedWith(continuation('fault_free')), position: Infinity })
+const settle = async () => {
+  const steps = await continuation('fault_free')
+  if (steps) await update({ steps, position: Infinity })
+}
 
 // Applies a write or a fault to the leader, and plays what follows.
 const runDemo = async name => {
@@ -140,7 +155,7 @@ const openScenario = async (name, steps, position = Infinity) => {
   selectedServer = null
   const isOpen = await navigate({ origin: name, steps: parseSteps(steps ?? scenarioOf(name).counterexample), position })
   // A URL from another version can contain steps that are no longer enabled.
-  if (!isOpen) await update({ origin: name, steps: [] })
+  if (!isOpen && !(await update({ origin: name, steps: [] }))) return
   renderScenario()
   if (steps !== undefined || isBug(name)) return
   await settle()
@@ -183,7 +198,6 @@ $('play').onclick = togglePlay
 $('random').onclick = randomWalk
 $('find-violation').onclick = findViolation
 $('restart').onclick = () => openScenario(run.origin, undefined, 0)
-$('show-idle').onchange = drawEnsemble
 $('badge').onclick = () => $('verdict').scrollIntoView({ block: 'center', behavior: 'smooth' })
 $('share').onclick = async () => {
   try {
@@ -194,6 +208,7 @@ $('share').onclick = async () => {
   }
 }
 onresize = () => {
+  if (!view) return
   stage.classList.add('no-animation')
   drawEnsemble()
   stage.getBoundingClientRect() // Apply the new positions before animations resume.

@@ -4,6 +4,7 @@
 
 mod full_search;
 mod path;
+mod playground;
 mod stateright;
 pub mod step;
 
@@ -12,9 +13,11 @@ use super::erased::AnyModel;
 use super::error::Error;
 use console::outln;
 use full_search::FullSearch;
+pub use playground::serve_playground;
 use serde_json::{Value, json};
 pub use stateright::STEP_LIST_PATCH;
 use stateright::StaterightProxy;
+use std::io::Cursor;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::thread;
@@ -37,8 +40,7 @@ pub fn serve(model: impl Checked + Send + 'static, port: u16) -> Result<(), Erro
 }
 
 fn serve_erased(model: AnyModel, port: u16) -> Result<(), Error> {
-    let server = Server::http((Ipv4Addr::LOCALHOST, port))
-        .map_err(|error| Error::Listen(port, std::io::Error::other(error)))?;
+    let server = listen(port)?;
     let heading = model.info().heading();
     let stateright = StaterightProxy::start(model.clone(), heading.clone())
         .map_err(|error| Error::Listen(0, error))?;
@@ -57,15 +59,20 @@ fn serve_erased(model: AnyModel, port: u16) -> Result<(), Error> {
     Ok(())
 }
 
+fn listen(port: u16) -> Result<Server, Error> {
+    Server::http((Ipv4Addr::LOCALHOST, port))
+        .map_err(|error| Error::Listen(port, std::io::Error::other(error)))
+}
+
+fn response(status: u16, content_type: &str, body: &str) -> Response<Cursor<Vec<u8>>> {
+    let header = Header::from_bytes("Content-Type", format!("{content_type}; charset=utf-8"));
+    Response::from_data(body)
+        .with_status_code(status)
+        .with_header(header.expect("the header is ASCII"))
+}
+
 impl Explorer {
     fn handle(self: &Arc<Self>, request: Request) {
-        let response = |status: u16, content_type: &str, body: &str| {
-            let header =
-                Header::from_bytes("Content-Type", format!("{content_type}; charset=utf-8"));
-            Response::from_data(body)
-                .with_status_code(status)
-                .with_header(header.expect("the header is ASCII"))
-        };
         let json = |status, body: Value| response(status, "application/json", &body.to_string());
         let response = match (request.method(), request.url()) {
             (Method::Get, "/") => response(200, "text/html", &display::page::explorer()),

@@ -31,7 +31,6 @@ pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
         let after = model.next_state(&state, action.clone())?;
         let mut json = describe_step(model, Some((&state, &action)), &after);
         json["step"] = number.into();
-        json["idle"] = (after == state).into();
         Some(json)
     });
     let next: Vec<Value> = next.collect();
@@ -40,7 +39,7 @@ pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
         "title": model.info().heading(),
         "steps": steps,
         "next": next,
-        "diagram": model.diagram(&path).draw(),
+        "diagram": step::diagram_to_json(&model.diagram(&path)),
     }))
 }
 

@@ -1,7 +1,9 @@
 //! Describes one step as JSON for the web page. The explorer and the playground share this format.
 
 use crate::checked::Checked;
+use display::svg::Diagram;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// Describes the step from `before` to `after`, and explains each invariant in `violated`.
 ///
@@ -27,7 +29,13 @@ pub fn to_json<M: Checked>(
         "sent": before.map(|before| model.sent(before, after)).unwrap_or_default(),
         "lines": lines.collect::<Vec<_>>(),
         "violations": violations.collect::<Vec<_>>(),
+        "idle": step.is_some_and(|(before, _)| before == after),
     })
+}
+
+/// Returns the names of a diagram's lanes, and the part of the diagram for each step number.
+pub fn diagram_to_json(diagram: &Diagram) -> Value {
+    json!({ "lanes": diagram.lanes, "strips": BTreeMap::from_iter(diagram.strips()) })
 }
 
 /// Returns a sentence that describes `action`, including why it is ignored or starts an election.

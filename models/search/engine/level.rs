@@ -13,12 +13,12 @@
 use super::frontier::{Batch, Level, Piece};
 use super::space::{Expansion, PARTITIONS, PREFETCH_STATES, Space, Task};
 use super::{Discovery, End, Limits, Progress, touch};
-use crate::clock::Stopwatch;
 use crate::memory;
 use crate::visited::{NO_PARENT, Partition, Visited};
 use crate::workers::Failure;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Instant;
 
 /// The inputs and the current state of a search.
 pub struct Search<'a> {
@@ -27,7 +27,7 @@ pub struct Search<'a> {
     pub properties: Vec<(&'static str, bool)>,
     pub limits: Limits,
     pub progress: &'a Progress,
-    pub started: Stopwatch,
+    pub started: Instant,
     pub visited: Visited,
     /// A bit mask of the properties that have not been discovered yet.
     pub open: u64,
@@ -81,7 +81,7 @@ impl<'a> Search<'a> {
             properties,
             limits,
             progress,
-            started: Stopwatch::started(),
+            started: Instant::now(),
             visited: Visited::default(),
             discoveries: Vec::new(),
             failure: None,

@@ -29,7 +29,7 @@ enum Input {
 pub struct Subscriber(Arc<Mutex<Option<Sender<Input>>>>);
 
 impl Subscriber {
-    /// Passes an event to the running `watch`. Returns the event if there is none.
+    /// Passes an event to the running `watch`. Returns the event if no `watch` runs.
     pub fn offer(&self, event: SessionEvent) -> Option<SessionEvent> {
         match &*self.sender() {
             Some(sender) => drop(sender.send(Input::Event(event))),
