@@ -173,6 +173,8 @@ impl ClientPort {
             ..ServerStatus::default()
         };
         own.set_applied(status.stats.applied);
+        // The last transaction may belong to an older epoch.
+        own.epoch = Some(quorum.current_epoch.0.into());
         if status.is_non_member(quorum.sid) {
             own.mark_as_non_member();
         }
