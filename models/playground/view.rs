@@ -44,7 +44,6 @@ fn sequence_diagram(run: &Run) -> Diagram {
     let actions = transitions.map(|transition| transition?.action);
     let worlds = run.frames.iter().map(|frame| frame.world.clone());
     let path = Vec::from_iter(worlds.zip(actions.chain([None])));
-    // A message that has not arrived may still be in flight, so only dropped ones count as lost.
     let lost = run.frames.iter().enumerate().filter_map(|(row, frame)| {
         let Step::Lose(number) = frame.transition.as_ref()?.step else {
             return None;
@@ -57,10 +56,14 @@ fn sequence_diagram(run: &Run) -> Diagram {
             label: short(&message.to_string()),
         })
     });
-    Diagram {
-        undelivered: lost.collect(),
-        ..diagram::of_path(&run.model, &path)
+    let mut diagram = diagram::of_path(&run.model, &path);
+    // A message that has not arrived may still be in flight. Show it as lost only in a
+    // counterexample, which it often explains.
+    if run.last().violated.is_empty() {
+        diagram.undelivered.clear();
     }
+    diagram.undelivered.extend(lost);
+    diagram
 }
 
 /// Returns whether a step sends a message again that is not in flight and would have an effect. The

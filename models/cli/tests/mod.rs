@@ -132,7 +132,7 @@ fn assert_valid(example: &str) {
             .ok_or(Error::Usage(name)),
         Some(Command::Live { options, .. }) => options.checks().map(|_| ()),
         Some(Command::Explore {
-            model,
+            model: Some(model),
             mutant,
             bounds,
             ..
