@@ -13,6 +13,8 @@ mod browser;
 mod client;
 #[path = "server/cluster.rs"]
 mod cluster;
+#[path = "server/containers.rs"]
+mod containers;
 #[path = "server/deploy.rs"]
 mod deploy;
 #[path = "server/diagnostics.rs"]
@@ -23,6 +25,8 @@ mod ensemble;
 mod failover;
 #[path = "server/http.rs"]
 mod http;
+#[path = "server/kerberos.rs"]
+mod kerberos;
 #[path = "server/move_leader.rs"]
 mod move_leader;
 #[path = "server/operators.rs"]

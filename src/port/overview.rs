@@ -5,7 +5,6 @@
 use super::status::links;
 use super::{ClientPort, Status, VERSION};
 use client::status::{Member, Role, ServerStatus};
-use config::Config;
 use members::Endpoint;
 use metrics::Distribution;
 use serde_json::{Value, json};
@@ -118,11 +117,6 @@ impl ClientPort {
             (stats.session != SessionId(0)).then_some((Id::from(*id), connection))
         });
         with_session.collect()
-    }
-
-    /// Returns the configuration with which the server started.
-    pub fn config(&self) -> &Config {
-        &self.config
     }
 
     /// Returns this server's view of the ensemble, or `None` during shutdown.

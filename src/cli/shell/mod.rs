@@ -8,6 +8,7 @@ mod quota;
 mod transfer;
 mod watch;
 
+use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
 pub use arguments::Line;
@@ -64,6 +65,8 @@ pub struct Options {
     timeout: u16,
     #[command(flatten)]
     tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
     /// The servers, followed by a command and its arguments.
     #[arg(
         value_name = "HOSTS] [COMMAND",
@@ -100,6 +103,7 @@ pub fn run(options: &Options) -> Result<()> {
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
     let (json, command) = (options.json || json_flags > 0, &command[json_flags..]);
     let connector = options.tls.connector()?;
+    let connector = connector.with_kerberos(options.kerberos.initiator()?);
     // Help and usage errors do not need a connection.
     if !command.is_empty() && parse(command)?.is_none() {
         return Ok(());
