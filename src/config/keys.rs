@@ -138,6 +138,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("admin.rateLimiterIntervalInMS", NOT_NEGATIVE),
     ("admin.portUnification", Switch),
     ("admin.needClientAuth", Switch),
+    ("admin.znodeBrowser", Other),
     ("logLevel", Other),
     ("metricsProvider.className", Other),
     ("metricsProvider.httpHost", Host),

@@ -7,9 +7,19 @@ import fcntl
 import json
 import os
 import shutil
+import socket
 import subprocess
 import time
 from pathlib import Path
+
+
+def free_ports(count):
+    """Returns distinct ports that are unused at this moment."""
+    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    ports = [listener.getsockname()[1] for listener in sockets]
+    for listener in sockets:
+        listener.close()
+    return ports
 
 
 class Browser:
@@ -80,13 +90,22 @@ class Browser:
             raise RuntimeError(response["exceptionDetails"]["exception"].get("description", script))
         return response["result"].get("value")
 
-    def until(self, script, tries=600):
+    def until(self, script, tries=400):
         """Wait until a script evaluates to true in the page."""
         for _ in range(tries):
             if self.value(f"Boolean({script})"):
                 return
             time.sleep(0.1)
         raise RuntimeError(f"never true: {script}")
+
+    def settle(self):
+        """Wait until the page has shown the responses to its requests."""
+        self.until("document.body?.ariaBusy != 'true'")
+
+    def shows(self, what, script):
+        """Wait until a script is true, and report what the page then shows."""
+        self.until(script)
+        print(f"  seen: {what}", flush=True)
 
     def middle(self, selector):
         """Scroll an element into view and return the coordinates of its centre."""
@@ -109,6 +128,7 @@ class Browser:
         location = self.middle(selector)
         self.mouse("mousePressed", location)
         self.mouse("mouseReleased", location, 0)
+        self.settle()
 
     def drag(self, selector, target):
         start, end = self.middle(selector), self.middle(target)
@@ -116,12 +136,15 @@ class Browser:
         for part in (0.3, 0.7, 1):
             self.mouse("mouseMoved", [a + (b - a) * part for a, b in zip(start, end)])
         self.mouse("mouseReleased", end, 0)
+        self.settle()
 
     def press(self, key):
         text = {"text": key} if len(key) == 1 else {}
         self.call("Input.dispatchKeyEvent", type="keyDown", key=key, **text)
         self.call("Input.dispatchKeyEvent", type="keyUp", key=key)
+        self.settle()
 
     def picture(self, file, whole=False):
         response = self.call("Page.captureScreenshot", format="png", captureBeyondViewport=whole)
+        Path(file).parent.mkdir(parents=True, exist_ok=True)
         Path(file).write_bytes(base64.b64decode(response["data"]))
