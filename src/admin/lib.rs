@@ -7,7 +7,9 @@
 //! Spec: `spec/6-server.md`.
 
 mod backup;
+mod browser;
 mod connections;
+mod html;
 mod pages;
 mod rates;
 mod status_page;
@@ -18,7 +20,7 @@ use config::{HttpAddress, Monitoring};
 use connections::{Connections, Lease};
 use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
@@ -27,6 +29,7 @@ use pages::Pages;
 use port::{ClientPort, listen};
 use status_page::StatusPage;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -184,11 +187,14 @@ impl Site {
             {
                 backups.get(request.headers(), requester, lease).await
             }
-            _ => self.respond(request).await.map(Either::Left),
+            _ => self
+                .respond(request, requester.address)
+                .await
+                .map(Either::Left),
         }
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> Response {
+    async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let problem = "this server is read-only: use GET\n";
             let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
@@ -196,7 +202,7 @@ impl Site {
             response.headers_mut().insert(ALLOW, allowed);
             return response;
         }
-        let page = self.pages.get(&self.port, request.uri().path()).await;
+        let page = self.pages.get(&self.port, &request, peer).await;
         page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
     }
 }
@@ -210,5 +216,7 @@ fn page(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Respo
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    // A stored response could show a stopped server as healthy, or keep znode data on a disk.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
