@@ -1,8 +1,8 @@
 //! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
 //!
 //! Both are read-only. They run on the event loop's thread and request its status as four-letter
-//! commands do. Their connections are limited in number and duration, and a failure to start them
-//! does not affect clients.
+//! commands do. Their connections are limited in number and duration, and a failure to bind their
+//! ports does not affect clients.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -26,7 +26,7 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::ReloadingAcceptor;
+use tls::{ReloadingAcceptor, TlsError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -39,9 +39,6 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for reading the request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The first byte of a TLS handshake. A plaintext request starts with a letter.
-const HANDSHAKE: u8 = 0x16;
-
 type Response = hyper::Response<Full<Bytes>>;
 
 /// One HTTP server.
@@ -52,23 +49,29 @@ struct Site {
     tls: Option<Arc<ReloadingAcceptor>>,
 }
 
-/// Starts the configured HTTP servers. A server that cannot start is logged and skipped. Must be
-/// called within a `LocalSet`.
-pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
+/// Loads the key stores of the AdminServer. Returns `None` if it does not use TLS.
+///
+/// # Errors
+/// Fails if a file cannot be used.
+pub fn acceptor(monitoring: &Monitoring) -> Result<Option<Arc<ReloadingAcceptor>>, TlsError> {
+    let tls = monitoring.admin.as_ref().and_then(|it| it.tls.as_ref());
+    tls.map(ReloadingAcceptor::new).transpose()
+}
+
+/// Starts the configured HTTP servers. `tls` is the result of [`acceptor`]. A server that cannot
+/// bind its port is logged and skipped. Must be called within a `LocalSet`.
+pub async fn open(
+    port: Arc<ClientPort>,
+    monitoring: Monitoring,
+    tls: Option<Arc<ReloadingAcceptor>>,
+) {
     if let Some(admin) = monitoring.admin {
-        match admin.tls.as_ref().map(ReloadingAcceptor::new).transpose() {
-            Ok(tls) => {
-                tls.iter().for_each(ReloadingAcceptor::watch_files);
-                let (address, protocol) = (admin.address.clone(), admin.protocol());
-                let pages = Pages::Admin(admin, StatusPage::start(&port));
-                let port = Arc::clone(&port);
-                let site = Site { port, pages, tls };
-                site.start("AdminServer", protocol, &address).await;
-            }
-            Err(error) => {
-                tracing::error!(server = %"AdminServer", %error, "cannot start HTTP server")
-            }
-        }
+        tls.iter().for_each(ReloadingAcceptor::watch_files);
+        let (address, protocol) = (admin.address.clone(), admin.protocol());
+        let pages = Pages::Admin(admin, StatusPage::start(&port));
+        let port = Arc::clone(&port);
+        let site = Site { port, pages, tls };
+        site.start("AdminServer", protocol, &address).await;
     }
     if let Some(metrics) = monitoring.metrics {
         let (address, pages, tls) = (metrics.address.clone(), Pages::Metrics(metrics), None);
@@ -127,7 +130,7 @@ impl Site {
         };
         let mut first = [0];
         match stream.peek(&mut first).await {
-            Ok(1) if first == [HANDSHAKE] => match acceptor.tls().accept(stream).await {
+            Ok(1) if first == [tls::HANDSHAKE] => match acceptor.tls().accept(stream).await {
                 Ok(stream) => self.serve(stream).await,
                 Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
             },

@@ -8,8 +8,7 @@ use rustls::sign::SingleCertAndKey;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
-use tls::TlsError;
-use tls::pem::PemFile;
+use tls::{Store, TlsError, store};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -38,15 +37,15 @@ impl Connector {
     /// Returns an error if a file is unreadable or invalid.
     pub fn with_tls(ca: &Path, cert: Option<&Path>) -> Result<Self, TlsError> {
         let provider = Arc::new(ring::default_provider());
-        let (_, roots) = PemFile::new("--tls-ca", ca).authorities()?;
-        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let (_, roots) = store::authorities(&Store::new("--tls-ca", ca))?;
+        let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         let config = match cert {
             None => config.with_no_client_auth(),
             Some(path) => {
-                let key = PemFile::new("--tls-cert", path).certified_key(&provider)?;
-                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
+                let key = store::keys(&Store::new("--tls-cert", path))?.remove(0);
+                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified)))
             }
         };
         Ok(Self(Some(TlsConnector::from(Arc::new(config)))))

@@ -19,6 +19,7 @@ pub mod requests;
 mod restrictions;
 mod rewrite;
 mod security;
+mod stores;
 mod throttling;
 mod values;
 mod without_effect;
@@ -32,6 +33,7 @@ pub use peers::{Certificates, Credentials, Peers};
 pub use requests::ServiceOptions;
 pub use rewrite::{ConfigFile, replace_file};
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
+pub use stores::{Store, Trust};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
 pub use storage::{Compression, Purge};

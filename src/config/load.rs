@@ -198,7 +198,7 @@ impl Parser {
             }
         }
         let client_port = self.get("clientPort");
-        if client_port.is_none() && security.tls.is_none() {
+        if client_port.is_none() && security.secure_port.is_none() {
             let hint =
                 "add a line clientPort=2181, or append ;2181 to this server's own server line";
             return Err(self.error("there is no port for clients", hint));

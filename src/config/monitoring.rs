@@ -10,7 +10,6 @@ use crate::parser::Parser;
 use crate::peers::{KEY_STORE, TRUST_STORE};
 use crate::security::{ClientAuth, Tls};
 use crate::values::{PROMETHEUS, is_same_host};
-use std::path::PathBuf;
 
 /// The HTTP endpoints and the log level.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,7 +97,7 @@ impl Parser {
             ));
         }
         let has_tls = tls_only || self.get_or("admin.portUnification", false);
-        let tls = has_tls.then(|| self.admin_tls(&address, needs_certificates));
+        let tls = has_tls.then(|| self.admin_tls(needs_certificates));
         Ok(AdminServer {
             tls: tls.transpose()?,
             allow_plaintext: !tls_only,
@@ -109,26 +108,25 @@ impl Parser {
 
     /// Returns the AdminServer's TLS settings. As in ZooKeeper, it uses the `ssl.quorum`
     /// certificate.
-    fn admin_tls(&self, at: &HttpAddress, needs_certificates: bool) -> Result<Tls, ConfigError> {
-        let file = |key: &str, what: &str| {
-            self.text(key).map(PathBuf::from).ok_or_else(|| {
-                let problem = format!("TLS is enabled for the AdminServer, but {key} is not set");
-                self.error(&problem, &format!("specify a PEM file with {what}"))
-            })
+    fn admin_tls(&self, needs_certificates: bool) -> Result<Tls, ConfigError> {
+        let missing = |key: &str, what: &str| {
+            let problem = format!("TLS is enabled for the AdminServer, but {key} is not set");
+            self.error(&problem, &format!("specify a file with {what}"))
         };
-        let key_store = file(KEY_STORE, "a private key and its certificates")?;
-        let (trust_store, client_auth) = if needs_certificates {
-            let trust_store = file(TRUST_STORE, "the CA certificates for verifying clients")?;
-            (Some(trust_store), ClientAuth::Need)
+        let Some(key_store) = self.key_store("ssl.quorum")? else {
+            return Err(missing(KEY_STORE, "a private key and its certificates"));
+        };
+        let (trust, client_auth) = if needs_certificates {
+            let Some(trust) = self.trust("ssl.quorum")? else {
+                return Err(missing(TRUST_STORE, "the CA certificates of the clients"));
+            };
+            (Some(trust), ClientAuth::Need)
         } else {
             (None, ClientAuth::None)
         };
         Ok(Tls {
-            port: at.port,
-            address: at.host.clone(),
-            key_prefix: "ssl.quorum",
             key_store,
-            trust_store,
+            trust,
             client_auth,
             offered: self.offered("ssl.quorum"),
         })

@@ -88,15 +88,6 @@ impl Parser {
         Ok(())
     }
 
-    /// Fails if a key with this prefix enables revocation checks with CRLs or OCSP.
-    pub(crate) fn reject_revocation(&self, prefix: &str) -> Result<(), ConfigError> {
-        self.reject(
-            &[&format!("{prefix}.crl"), &format!("{prefix}.ocsp")],
-            "certificate revocation checks are not supported",
-            "remove the line, or use short-lived certificates",
-        )
-    }
-
     /// Adds a warning about the line that is being read.
     pub(crate) fn warn(&mut self, key: &str, what: &str) {
         self.warnings.push(format!("{}: {key} {what}", self.origin));

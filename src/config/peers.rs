@@ -7,6 +7,7 @@
 
 use crate::error::ConfigError;
 use crate::parser::{Parser, items};
+use crate::stores::{Store, Trust};
 use members::Members;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -37,16 +38,16 @@ pub enum Credentials {
     /// A file with secret keys that all servers share (`ensembleKeyFile`).
     Secret(PathBuf),
     /// X.509 certificates, as with ZooKeeper's `sslQuorum`.
-    Certificates(Certificates),
+    Certificates(Box<Certificates>),
 }
 
-/// The PEM files for authenticating peers with certificates.
+/// The files for authenticating peers with certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
     /// The private key and the certificate chain of this server.
-    pub key_store: PathBuf,
-    /// The CA certificates for verifying peers.
-    pub trust_store: PathBuf,
+    pub key_store: Store,
+    /// The files for verifying peers.
+    pub trust: Trust,
     /// Whether a peer's certificate must match its host name. The first value applies to a peer
     /// that initiates the handshake, the second to a peer that responds.
     pub verify_hostnames: [bool; 2],
@@ -57,7 +58,7 @@ impl Credentials {
     pub fn files(&self) -> Vec<PathBuf> {
         match self {
             Self::Secret(file) => vec![file.clone()],
-            Self::Certificates(files) => vec![files.key_store.clone(), files.trust_store.clone()],
+            Self::Certificates(files) => [files.key_store.files(), files.trust.files()].concat(),
         }
     }
 }
@@ -83,7 +84,7 @@ impl Parser {
     pub(crate) fn peers(&mut self, members: Option<&Members>) -> Result<Peers, ConfigError> {
         let hint = format!("remove the quorum.auth lines, and {MAKE_KEY}");
         self.reject(&SASL, "SASL between servers is not supported", &hint)?;
-        self.reject_revocation("ssl.quorum")?;
+        self.revocation_lists("ssl.quorum")?;
         let servers = || members.map(Members::servers).into_iter().flatten();
         let has_several = servers().any(|(_, server)| server.addresses.len() > 1);
         // Multiple addresses are allowed by default, but the key can forbid them.
@@ -128,15 +129,16 @@ impl Parser {
             let hint = "remove this line or sslQuorum=true";
             return Err(self.key_error("ensembleKeyFile", problem, hint));
         }
-        let file = |key: &str, what: &str| {
-            self.text(key).map(PathBuf::from).ok_or_else(|| {
-                let hint = format!("specify a PEM file with {what}");
-                self.key_error("sslQuorum", &format!("{key} is not set"), &hint)
-            })
+        let missing = |key: &str, what: &str| {
+            let hint = format!("specify a file with {what}");
+            self.key_error("sslQuorum", &format!("{key} is not set"), &hint)
         };
-        let own = "the private key of this server and its certificates";
-        let key_store = file(KEY_STORE, own)?;
-        let trust_store = file(TRUST_STORE, "the CA certificates for verifying peers")?;
+        let Some(key_store) = self.key_store("ssl.quorum")? else {
+            return Err(missing(KEY_STORE, "this server's key and certificates"));
+        };
+        let Some(trust) = self.trust("ssl.quorum")? else {
+            return Err(missing(TRUST_STORE, "the CA certificates of the peers"));
+        };
         for (key, needed) in RESTRICTIONS {
             if let Some(list) = self.text(key)
                 && !items(&list).any(|item| item == needed)
@@ -156,11 +158,11 @@ impl Parser {
         let responders = self.flag_or_true("ssl.quorum.hostnameVerification")?;
         let initiators =
             responders && self.flag_or_true("ssl.quorum.clientHostnameVerification")?;
-        Ok(Some(Credentials::Certificates(Certificates {
+        Ok(Some(Credentials::Certificates(Box::new(Certificates {
             key_store,
-            trust_store,
+            trust,
             verify_hostnames: [initiators, responders],
-        })))
+        }))))
     }
 }
 

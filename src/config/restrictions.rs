@@ -8,6 +8,8 @@
 use crate::error::ConfigError;
 use crate::parser::Parser;
 
+const NIO_FACTORY: &str = "org.apache.zookeeper.server.NIOServerCnxnFactory";
+
 impl Parser {
     /// Checks a restricting key. Returns `false` if `key` is not one, and fails if its value asks
     /// for an unsupported feature.
@@ -17,6 +19,12 @@ impl Parser {
             "audit.impl.class" => (
                 "org.apache.zookeeper.audit.Slf4jAuditLogger",
                 "remove the line: audit records are written to the server's log",
+            ),
+            // A custom factory may check clients in ways that keepright does not know.
+            "serverCnxnFactory" if value == NIO_FACTORY => return Ok(true),
+            "serverCnxnFactory" => (
+                "org.apache.zookeeper.server.NettyServerCnxnFactory",
+                "remove the line: keepright cannot load Java classes",
             ),
             "fips-mode" => (
                 "false",
@@ -28,7 +36,7 @@ impl Parser {
             ),
             "ssl.context.supplier.class" | "ssl.quorum.context.supplier.class" => (
                 "",
-                "remove the line, and specify PEM files in ssl.keyStore.location and the related keys",
+                "remove the line, and specify files in ssl.keyStore.location and the related keys",
             ),
             "ssl.authProvider" => (
                 "x509",

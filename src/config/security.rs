@@ -8,6 +8,7 @@ use crate::error::{ConfigError, Origin};
 use crate::jaas::{self, Users};
 use crate::keys::AUTH_PROVIDER;
 use crate::parser::Parser;
+use crate::stores::{Store, Trust};
 use crate::values;
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,27 +38,35 @@ pub struct Security {
     /// A client must authenticate with one of these schemes. If the set is empty, authentication is
     /// optional.
     pub enforced: BTreeSet<String>,
-    /// The secure client port, if there is one.
+    /// The port that accepts only TLS (`secureClientPort`), if there is one.
+    pub secure_port: Option<u16>,
+    /// The address of the secure port. `None` means all addresses.
+    pub secure_address: Option<String>,
+    /// Whether `clientPort` accepts TLS as well as plaintext (`client.portUnification`).
+    pub port_unification: bool,
+    /// The TLS settings, if a client port accepts TLS.
     pub tls: Option<Tls>,
 }
 
-/// The settings of a TLS port: the secure client port or the AdminServer.
+/// The TLS settings of the client ports or the AdminServer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// The TCP port.
-    pub port: u16,
-    /// The address to bind to. `None` means all addresses.
-    pub address: Option<String>,
-    /// The prefix of the configuration keys for this port, `ssl` or `ssl.quorum`. Used in errors.
-    pub key_prefix: &'static str,
-    /// The PEM file with the private key and the certificate chain.
-    pub key_store: PathBuf,
-    /// The PEM file with the CA certificates for verifying clients.
-    pub trust_store: Option<PathBuf>,
+    /// The private key and the certificate chain.
+    pub key_store: Store,
+    /// The files for verifying clients.
+    pub trust: Option<Trust>,
     /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
     /// The enabled protocol versions and cipher suites.
     pub offered: TlsProtocols,
+}
+
+impl Tls {
+    /// Returns the paths of all files.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let trust = self.trust.iter().flat_map(Trust::files);
+        trust.chain(self.key_store.files()).collect()
+    }
 }
 
 /// The enabled TLS versions and cipher suites, by their Java names.
@@ -84,6 +93,8 @@ const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
 const JAAS_FILE: &str = "java.security.auth.login.config";
 const REQUIRE_SASL: &str = "sessionRequireClientSASLAuth";
 const SECURE_PORT: &str = "secureClientPort";
+const SECURE_ADDRESS: &str = "secureClientPortAddress";
+const PORT_UNIFICATION: &str = "client.portUnification";
 
 const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 const ENSEMBLE_PROVIDER: &str = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
@@ -97,7 +108,7 @@ const BUILT_IN: [&str; 3] = [
 impl Parser {
     /// Builds and validates the client security settings.
     pub(crate) fn security(&self) -> Result<Security, ConfigError> {
-        self.reject_revocation("ssl")?;
+        self.revocation_lists("ssl")?;
         // Setting a name enables the check of the ensemble's name even without the provider.
         let has_name = self.text("ensembleAuthName").is_some();
         let checks_name = has_name || self.has_provider(ENSEMBLE_PROVIDER);
@@ -112,6 +123,9 @@ impl Parser {
             ensemble: checks_name.then(|| BTreeSet::from_iter(self.list("ensembleAuthName"))),
             allow_sasl_failed: self.flag("allowSaslFailedClients")?,
             enforced: BTreeSet::new(),
+            secure_port: self.secure_port()?,
+            secure_address: self.text(SECURE_ADDRESS).as_deref().map(values::host),
+            port_unification: self.flag(PORT_UNIFICATION)?,
             tls: self.tls()?,
         };
         let algorithm = self.get_or(DIGEST_ALGORITHM, "SHA1".to_owned());
@@ -213,25 +227,34 @@ impl Parser {
         Ok(users)
     }
 
-    fn tls(&self) -> Result<Option<Tls>, ConfigError> {
-        let address = self.text("secureClientPortAddress");
+    fn secure_port(&self) -> Result<Option<u16>, ConfigError> {
         let Some(port) = self.get::<String>(SECURE_PORT) else {
-            if address.is_some() {
+            if self.text(SECURE_ADDRESS).is_some() {
                 let problem = "the secure client port has an address but no port number";
                 let hint = "add a line secureClientPort=2281, or remove this one";
-                return Err(self.key_error("secureClientPortAddress", problem, hint));
+                return Err(self.key_error(SECURE_ADDRESS, problem, hint));
             }
             return Ok(None);
         };
-        let Ok(port) = port.parse() else {
+        port.parse().map(Some).map_err(|_| {
             let problem = format!("`{port}` is not a port");
-            return Err(self.key_error(SECURE_PORT, &problem, "write a number from 1 to 65535"));
+            self.key_error(SECURE_PORT, &problem, "write a number from 1 to 65535")
+        })
+    }
+
+    fn tls(&self) -> Result<Option<Tls>, ConfigError> {
+        let enabled_by = if self.secure_port()?.is_some() {
+            SECURE_PORT
+        } else if self.flag(PORT_UNIFICATION)? {
+            PORT_UNIFICATION
+        } else {
+            return Ok(None);
         };
-        let Some(key_store) = self.text("ssl.keyStore.location") else {
-            let hint = "set ssl.keyStore.location to a PEM file with the key and its certificates";
-            return Err(self.key_error(SECURE_PORT, "no private key is configured", hint));
+        let Some(key_store) = self.key_store("ssl")? else {
+            let hint = "set ssl.keyStore.location to a file with the key and its certificates";
+            return Err(self.key_error(enabled_by, "no private key is configured", hint));
         };
-        let trust_store = self.text("ssl.trustStore.location").map(PathBuf::from);
+        let trust = self.trust("ssl")?;
         let asked = self.get_or("ssl.clientAuth", String::new());
         let client_auth = match asked.to_ascii_lowercase().as_str() {
             "none" => ClientAuth::None,
@@ -242,17 +265,14 @@ impl Parser {
                 return Err(self.key_error("ssl.clientAuth", &problem, "write none, want or need"));
             }
         };
-        if trust_store.is_none() && client_auth != ClientAuth::None {
+        if trust.is_none() && client_auth != ClientAuth::None {
             let problem = "no trust store is configured for verifying client certificates";
-            let hint = "set ssl.trustStore.location to a PEM file, or set ssl.clientAuth=none";
-            return Err(self.key_error(SECURE_PORT, problem, hint));
+            let hint = "set ssl.trustStore.location, or set ssl.clientAuth=none";
+            return Err(self.key_error(enabled_by, problem, hint));
         }
         Ok(Some(Tls {
-            port,
-            address: address.as_deref().map(values::host),
-            key_prefix: "ssl",
-            key_store: key_store.into(),
-            trust_store,
+            key_store,
+            trust,
             client_auth,
             offered: self.offered("ssl"),
         }))
@@ -275,7 +295,7 @@ impl Parser {
 }
 
 impl Security {
-    /// Returns whether the secure port requests client certificates.
+    /// Returns whether TLS connections request client certificates.
     pub fn asks_certificates(&self) -> bool {
         let tls = self.tls.as_ref();
         tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)

@@ -65,32 +65,26 @@ const KEYS: [&str; 51] = [
     "watcherCleanThreshold",
 ];
 
-/// The keys that are ignored without a warning. For example, host names are verified by clients, a
-/// TLS port never accepts plaintext, and PEM files are always reloaded when they change.
-const HARMLESS_KEYS: [&str; 10] = [
-    "client.portUnification",
+/// The keys that are ignored without a warning. For example, host names are verified by clients,
+/// and key stores are always reloaded when they change.
+const HARMLESS_KEYS: [&str; 9] = [
+    "client.certReload",
     "multiAddress.reachabilityCheckEnabled",
     "multiAddress.reachabilityCheckTimeoutMs",
     "quorum.auth.kerberos.servicePrincipal",
     "quorum.auth.learner.saslLoginContext",
     "quorum.auth.server.saslLoginContext",
     "quorum.cnxn.threads.size",
-    "serverCnxnFactory",
     "ssl.hostnameVerification",
     "sslQuorumReloadCertFiles",
 ];
 
 /// The TLS keys, without their prefix, that are ignored without a warning. The server does no
-/// reverse DNS lookups, and PEM files have no type or password.
-const HARMLESS_TLS_KEYS: [&str; 8] = [
+/// reverse DNS lookups, and has only one implementation of TLS.
+const HARMLESS_TLS_KEYS: [&str; 3] = [
     "allowReverseDnsLookup",
     "handshakeDetectionTimeoutMillis",
-    "keyStore.password",
-    "keyStore.passwordPath",
-    "keyStore.type",
-    "trustStore.password",
-    "trustStore.passwordPath",
-    "trustStore.type",
+    "sslProvider",
 ];
 
 /// The key prefixes of entire ZooKeeper components.

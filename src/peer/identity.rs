@@ -17,7 +17,7 @@ use rustls::crypto::ring::{default_provider, sign::any_eddsa_type};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::{fs, io, path::Path, path::PathBuf, sync::Arc};
-use tls::{PeerVerifier, PeerVerifier::All, TlsError, pem::PemFile};
+use tls::{PeerVerifier, PeerVerifier::All, TlsError};
 use types::ServerId;
 
 /// A shared key.
@@ -31,7 +31,7 @@ pub enum IdentityError {
     /// This key file is unusable. The string continues the message with the cause.
     #[error("ensembleKeyFile {0}{1}; all servers need a file with keys from `keepright keygen`")]
     KeyFile(PathBuf, String),
-    /// A PEM file is invalid, or TLS cannot be set up.
+    /// A store is invalid, or TLS cannot be set up.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
@@ -75,14 +75,13 @@ impl Identity {
             None => of_secrets(&[Secret::default()])?,
             Some(Credentials::Secret(file)) => of_secrets(&secrets(file)?)?,
             Some(Credentials::Certificates(files)) => {
-                let keys = PemFile::new("ssl.quorum.keyStore.location", &files.key_store);
-                let trusted = PemFile::new("ssl.quorum.trustStore.location", &files.trust_store);
-                let own = keys.certified_key(&default_provider())?;
-                let verifier = PeerVerifier::of_certificates(trusted)?;
+                let key = tls::store::keys(&files.key_store)?.remove(0);
+                let own = Arc::unwrap_or_clone(key.certified);
+                let verifier = PeerVerifier::of_certificates(&files.trust)?;
                 let checked = verifier.check_own(&own, host.filter(|_| files.verify_hostnames[1]));
-                checked.map_err(|problem| keys.error(problem))?;
+                checked.map_err(|problem| problem.in_store(&files.key_store))?;
                 verify_hostnames = files.verify_hostnames.map(|is_on| is_on && !accepts_all);
-                (own, verifier, keys.contents()?)
+                (own, verifier, key.secret)
             }
         };
         let valid_until = tls::valid_until(&own.cert);

@@ -15,8 +15,9 @@ use super::handle::{Handle, WriterAction};
 use super::scheduler::{MAX_TOTAL_UNREAD_BYTES, Scheduler};
 use super::stats::LENGTH_PREFIX_BYTES;
 use super::throttle::SessionKind;
+use super::tls_records::RecordPerMessage;
 use super::wrong_protocol::WrongProtocol;
-use super::{ClientPort, ConnectionId};
+use super::{ClientPort, ConnectionId, Port};
 use crate::audit::AuditTrail;
 use bytes::Buf;
 use config::requests;
@@ -31,7 +32,6 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 use znode::{AuthId, SessionId};
 
 /// The size limit of a connect request. A typical one has fewer than 100 bytes.
@@ -55,18 +55,27 @@ const MAX_BATCH_REQUESTS: usize = 128;
 /// read view.
 const YIELD_AFTER_BYTES: usize = 16 << 10;
 
-/// Serves a connection until it closes. Performs a TLS handshake first if `tls` is given.
+/// Serves a connection until it closes. `kind` is the port that accepted it.
 pub(super) async fn serve(
     port: &ClientPort,
     id: ConnectionId,
     stream: TcpStream,
     from: SocketAddr,
-    tls: Option<TlsAcceptor>,
+    kind: Port,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(client = %from, %error, "cannot set TCP_NODELAY");
     }
-    let Some(tls) = tls else {
+    let mut uses_tls = kind == Port::Secure;
+    if !uses_tls && port.config.security.port_unification {
+        let mut first = [0];
+        let Ok(1) = with_sessionless_timeout(port, stream.peek(&mut first)).await else {
+            return;
+        };
+        uses_tls = first == [tls::HANDSHAKE];
+    }
+    let Some(tls) = port.tls.as_ref().filter(|_| uses_tls).map(|it| it.tls()) else {
+        count_plaintext(port, from);
         let (read, write) = stream.into_split();
         return serve_stream(port, id, from, None, read, write).await;
     };
@@ -91,9 +100,18 @@ pub(super) async fn serve(
         }
         None => Vec::new(),
     };
-    let (read, write) = tokio::io::split(stream);
+    let (read, write) = tokio::io::split(RecordPerMessage::new(stream));
     // Boxing keeps the large TLS state out of the futures of plaintext connections.
     Box::pin(serve_stream(port, id, from, Some(auth_ids), read, write)).await;
+}
+
+fn count_plaintext(port: &ClientPort, from: SocketAddr) {
+    let connects = &mut port.stats.lock().connects;
+    if from.ip().is_loopback() {
+        connects.plaintext_local += 1;
+    } else {
+        connects.plaintext_remote += 1;
+    }
 }
 
 /// Returns the identities that a certificate subject grants.
@@ -119,7 +137,7 @@ async fn serve_stream(
     let Ok(first) = with_sessionless_timeout(port, frames.peek()).await else {
         return;
     };
-    let secure_port = port.config.security.tls.as_ref().map(|tls| tls.port);
+    let secure_port = port.config.security.secure_port;
     if let Some(word) = four_letter::word(first) {
         if word == "stmk" && four_letter::is_allowed(port, word) {
             match timeout(port.config.service.sessionless_timeout, frames.take(8)).await {

@@ -177,7 +177,7 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
          dataLogDir={}\ndataLogSize={log_size}\ntickTime={}\nmaxClientCnxns={}\n\
          minSessionTimeout={}\nmaxSessionTimeout={}\nclientPortListenBacklog=-1\nserverId={}\n",
         shown(config.client_port),
-        shown(config.security.tls.as_ref().map(|tls| tls.port)),
+        shown(config.security.secure_port),
         config.data_dir.join("version-2").display(),
         config.data_log_dir.join("version-2").display(),
         config.tick_time.as_millis(),

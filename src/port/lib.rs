@@ -45,6 +45,7 @@ mod stats;
 mod status;
 mod threads;
 mod throttle;
+mod tls_records;
 mod trace_mask;
 mod view_slot;
 mod wrong_protocol;
@@ -122,7 +123,7 @@ pub type StatusRequest = oneshot::Sender<Status>;
 /// The client port of one server.
 pub struct ClientPort {
     config: Config,
-    /// The TLS acceptor of the secure port, if one is configured.
+    /// The TLS acceptor, if a port accepts TLS.
     tls: Option<Arc<ReloadingAcceptor>>,
     /// Sends status requests to the event loop.
     status_requests: mpsc::UnboundedSender<StatusRequest>,
@@ -165,7 +166,8 @@ pub struct ClientPort {
     endpoint: Mutex<Option<Endpoint>>,
 }
 
-/// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`).
+/// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`). With
+/// `client.portUnification`, the plaintext port also accepts TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Port {
     Plain,
@@ -247,18 +249,21 @@ impl ClientPort {
         if let Some(port) = self.config.client_port {
             listeners.push(bind(Port::Plain, port, self.config.client_address.as_deref()).await?);
         }
-        if let Some(tls) = &self.config.security.tls {
-            listeners.push(bind(Port::Secure, tls.port, tls.address.as_deref()).await?);
+        let security = &self.config.security;
+        if let Some(port) = security.secure_port {
+            listeners.push(bind(Port::Secure, port, security.secure_address.as_deref()).await?);
         }
         Ok(listeners)
+    }
+
+    /// Starts reloading the key stores when they change. Must be called within a `LocalSet`.
+    pub fn watch_certificates(&self) {
+        self.tls.iter().for_each(ReloadingAcceptor::watch_files);
     }
 
     /// Starts accepting connections. Must be called within a `LocalSet`.
     pub fn open(self: &Arc<Self>, bound: Listener) {
         let is_plain = bound.port == Port::Plain;
-        if let Some(tls) = self.tls.as_ref().filter(|_| !is_plain) {
-            tls.watch_files();
-        }
         let accept_task = tokio::task::spawn_local(Arc::clone(self).listen(bound));
         if is_plain && let Some(former) = self.accept_task.lock().replace(accept_task) {
             former.abort();
@@ -332,21 +337,11 @@ impl ClientPort {
             return warn_limited!(self, from, "rejected" => %reason, "rejected connection");
         }
         let id = ConnectionId(self.next.fetch_add(1, Relaxed));
-        if port == Port::Plain {
-            let connects = &mut self.stats.lock().connects;
-            if from.ip().is_loopback() {
-                connects.plaintext_local += 1;
-            } else {
-                connects.plaintext_remote += 1;
-            }
-        }
         self.sessionless.lock().insert(id, from);
-        let tls = self.tls.as_ref().filter(|_| port == Port::Secure);
-        let tls = tls.map(|acceptor| acceptor.tls());
         let own = Arc::clone(self);
         self.dispatcher.spawn(stream, async move |stream| {
             match stream {
-                Ok(stream) => connection::serve(&own, id, stream, from, tls).await,
+                Ok(stream) => connection::serve(&own, id, stream, from, port).await,
                 Err(error) => warn_limited!(own, from, "accept" => %error, "cannot assign the connection to a thread"),
             }
             own.forget(id, source);

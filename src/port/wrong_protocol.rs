@@ -44,7 +44,7 @@ impl WrongProtocol {
         } else if first.starts_with(&[0x16, 0x03]) {
             let problem = match secure {
                 Some(port) => format!("received TLS; use port {port}"),
-                None => "received TLS on a plaintext port; set secureClientPort".to_owned(),
+                None => "received TLS; set secureClientPort or client.portUnification".to_owned(),
             };
             ("TLS", problem, String::new())
         } else if first.iter().all(|byte| (b' '..=b'~').contains(byte)) {

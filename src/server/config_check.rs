@@ -58,11 +58,17 @@ pub fn listeners(config: &Config) -> Vec<String> {
         });
         lines.push(format!("{purpose}: {protocol}, {at}"));
     };
+    let security = &config.security;
     if let Some(port) = config.client_port {
-        put("clients", "TCP", config.client_address.as_deref(), port);
+        let protocol = if security.port_unification {
+            "TCP and TLS"
+        } else {
+            "TCP"
+        };
+        put("clients", protocol, config.client_address.as_deref(), port);
     }
-    if let Some(tls) = &config.security.tls {
-        put("clients", "TLS", tls.address.as_deref(), tls.port);
+    if let Some(port) = security.secure_port {
+        put("clients", "TLS", security.secure_address.as_deref(), port);
     }
     let members = config.members.as_ref();
     let own = members.and_then(|members| members.servers().get(&config.my_id));

@@ -176,6 +176,7 @@ async fn serve(
     };
     let (_threads, dispatcher) = Threads::start(threads)?;
     let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
+    let admin_tls = admin::acceptor(&config.monitoring)?;
     let listeners = port.bind().await?;
     log_start(&config, &dir, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
@@ -228,11 +229,16 @@ async fn serve(
     let seed = u64::from_ne_bytes(random()?);
     let mut server = Server::start(replica, journal, storage, link_layer, seed, machine);
     server.set_recovered_state(end);
+    port.watch_certificates();
     for listener in listeners {
         port.open(listener);
     }
     // This runs in its own task, because resolving the host name may be slow.
-    spawn_local(admin::open(Arc::clone(&port), config.monitoring.clone()));
+    spawn_local(admin::open(
+        Arc::clone(&port),
+        config.monitoring.clone(),
+        admin_tls,
+    ));
     spawn_local(systemd::notify_periodically(Arc::clone(&port)));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.

@@ -4,12 +4,12 @@
 
 use super::certificate::{ClientVerifier, valid_until};
 use super::error::TlsError;
-use super::pem::PemFile;
+use super::store;
 use config::{ClientAuth, Tls, TlsProtocols};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::server::NoClientAuth;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::sign::SingleCertAndKey;
+use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls::{ProtocolVersion, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
@@ -21,29 +21,39 @@ pub struct Acceptor {
     pub valid_until: Option<i64>,
 }
 
-/// Builds an acceptor from the configuration and the current content of its PEM files.
+/// Builds an acceptor from the configuration and the current content of its files.
 pub fn acceptor(tls: &Tls) -> Result<Acceptor, TlsError> {
     let (provider, versions) = offered(&tls.offered)?;
     let provider = Arc::new(provider);
-    let verifier: Arc<dyn ClientCertVerifier> = match (&tls.trust_store, tls.client_auth) {
+    let verifier: Arc<dyn ClientCertVerifier> = match (&tls.trust, tls.client_auth) {
         (_, ClientAuth::None) | (None, _) => Arc::new(NoClientAuth),
-        (Some(path), asked) => {
-            let option = format!("{}.trustStore.location", tls.key_prefix);
-            let trust_store = PemFile::new(&option, path);
-            Arc::new(ClientVerifier::load(trust_store, &provider, asked)?)
-        }
+        (Some(trust), asked) => Arc::new(ClientVerifier::load(trust, &provider, asked)?),
     };
-    let option = format!("{}.keyStore.location", tls.key_prefix);
-    let key = PemFile::new(&option, &tls.key_store).certified_key(&provider)?;
-    let valid_until = valid_until(&key.cert);
+    let keys = store::keys(&tls.key_store)?.into_iter();
+    let keys = Keys(keys.map(|key| key.certified).collect());
+    let valid_until = valid_until(&keys.0[0].cert);
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)?
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        .with_cert_resolver(Arc::new(keys));
     Ok(Acceptor {
         tls: TlsAcceptor::from(Arc::new(config)),
         valid_until,
     })
+}
+
+/// The keys of a server, in the order of preference. The list is not empty.
+#[derive(Debug)]
+struct Keys(Vec<Arc<CertifiedKey>>);
+
+impl ResolvesServerCert for Keys {
+    /// Selects the first key whose signatures the client can verify.
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let schemes = hello.signature_schemes();
+        let mut keys = self.0.iter();
+        let usable = keys.find(|it| it.key.choose_scheme(schemes).is_some());
+        usable.or(self.0.first()).cloned()
+    }
 }
 
 /// Returns a provider with the enabled cipher suites, and the enabled protocol versions.
@@ -79,81 +89,6 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
-    use std::path::Path;
-
-    /// Returns the error for a configuration with this key store, or an empty string.
-    fn problem(key_store: &Path) -> String {
-        let tls = Tls {
-            port: 1,
-            address: None,
-            key_prefix: "ssl",
-            key_store: key_store.into(),
-            trust_store: None,
-            client_auth: ClientAuth::None,
-            offered: TlsProtocols::default(),
-        };
-        acceptor(&tls)
-            .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default()
-    }
-
-    fn file(name: &str) -> std::path::PathBuf {
-        [env!("CARGO_MANIFEST_DIR"), "../../tests/tls", name]
-            .iter()
-            .collect()
-    }
-
-    #[test]
-    fn error_for_a_non_pem_or_encrypted_file_has_the_conversion_command() {
-        assert_eq!(problem(&file("server.pem")), "");
-        for (name, command) in [
-            ("store.jks", "keytool -importkeystore -srckeystore "),
-            ("store.p12", "store.p12 -nodes -out "),
-            ("encrypted.pem", "openssl pkey -in "),
-            ("ca.pem", "contains no private key"),
-            ("none.pem", "cannot be read"),
-        ] {
-            let message = problem(&file(name));
-            assert!(message.contains(command), "{name}: {message}");
-        }
-    }
-
-    #[test]
-    fn key_that_does_not_match_the_certificate_is_rejected() {
-        let dir = tempfile::tempdir().unwrap();
-        let mixed = dir.path().join("mixed.pem");
-        let mut text = fs::read_to_string(file("ca.pem")).unwrap();
-        text += &fs::read_to_string(file("server.pem")).unwrap();
-        fs::write(&mixed, text).unwrap();
-        assert!(problem(&mixed).contains("does not match the private key"));
-        fs::write(&mixed, "nothing").unwrap();
-        assert!(problem(&mixed).contains("contains no certificate"));
-    }
-
-    #[test]
-    fn trust_store_must_contain_pem_certificates() {
-        for (name, message) in [
-            ("store.jks", "-nokeys"),
-            ("make.sh", "contains no certificate"),
-        ] {
-            let tls = Tls {
-                port: 1,
-                address: None,
-                key_prefix: "ssl",
-                key_store: file("server.pem"),
-                trust_store: Some(file(name)),
-                client_auth: ClientAuth::Want,
-                offered: TlsProtocols::default(),
-            };
-            let problem = acceptor(&tls).err().unwrap().to_string();
-            assert!(
-                problem.contains(message) && problem.contains("trustStore"),
-                "{problem}"
-            );
-        }
-    }
 
     #[test]
     fn only_configured_versions_and_suites_are_offered() {

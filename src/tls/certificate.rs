@@ -1,15 +1,16 @@
 //! Verifies client certificates and extracts their subjects.
 //!
-//! A certificate is trusted only if it is in the trust store or chains to it. rustls verifies all
-//! signatures. It rejects a certificate that may sign others, such as one from `openssl req -x509`,
-//! as the certificate of a client. As in Java, such a certificate is accepted if the trust store
-//! contains exactly that certificate.
+//! A certificate is trusted only if it is in the trust store or chains to it. rustls rejects a
+//! certificate that may sign others, such as one from `openssl req -x509`, as the certificate of a
+//! client. As in Java, such a certificate is accepted if the trust store contains exactly that
+//! certificate. `version1.rs` handles version 1 certificates.
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
-use super::error::{PemProblem, TlsError};
-use super::pem::PemFile;
-use config::ClientAuth;
+use super::error::{StoreProblem, TlsError};
+use super::store;
+use super::version1::Version1;
+use config::{ClientAuth, Trust};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
@@ -22,31 +23,41 @@ use std::sync::Arc;
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
+/// The size limit of a certificate, which is also that of a TLS handshake message in rustls.
+pub(crate) const MAX_BYTES: usize = 64 << 10;
+
 /// Verifies client certificates, including those that are themselves in the trust store.
 #[derive(Debug)]
 pub struct ClientVerifier {
     /// The standard verifier of rustls.
     strict: Arc<dyn ClientCertVerifier>,
     authorities: Vec<CertificateDer<'static>>,
+    checks_revocation: bool,
 }
 
 impl ClientVerifier {
-    /// Creates a verifier that trusts the authorities in a file. Unless `asked` is
+    /// Creates a verifier that trusts the authorities in a store. Unless `asked` is
     /// [`ClientAuth::Need`], it also accepts a client without a certificate.
     pub(super) fn load(
-        trust_store: PemFile<'_>,
+        trust: &Trust,
         provider: &Arc<CryptoProvider>,
         asked: ClientAuth,
     ) -> Result<Self, TlsError> {
-        let (authorities, roots) = trust_store.authorities()?;
-        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let (authorities, roots) = store::authorities(&trust.store)?;
+        let lists = trust.revocation_lists.as_ref();
+        // With lists, a certificate is also rejected if its issuer has no current list, as in Java.
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
+            .with_crls(lists.map_or(Ok(Vec::new()), store::revocation_lists)?)
+            .enforce_revocation_expiration();
         let strict = match asked {
             ClientAuth::Need => builder.build(),
             ClientAuth::None | ClientAuth::Want => builder.allow_unauthenticated().build(),
         };
+        let fail = |error| StoreProblem::Verifier(error).in_store(lists.unwrap_or(&trust.store));
         Ok(Self {
-            strict: strict.map_err(|error| trust_store.error(PemProblem::Verifier(error)))?,
+            strict: strict.map_err(fail)?,
             authorities,
+            checks_revocation: lists.is_some(),
         })
     }
 }
@@ -73,8 +84,14 @@ impl ClientCertVerifier for ClientVerifier {
         if self.authorities.contains(presented)
             && let Some(parsed) = parse(presented)
         {
-            ParsedCertificate::try_from(presented)?; // This rejects version 1.
             check_time(&parsed, now)?;
+        } else if let Some(certificate) = Version1::parse(presented) {
+            certificate.verify_issuer(&self.authorities)?;
+            check_time(&certificate.parsed, now)?;
+            // Only rustls checks the lists, and it cannot parse this certificate.
+            if self.checks_revocation {
+                return Err(CertificateError::UnknownRevocationStatus.into());
+            }
         } else {
             self.strict
                 .verify_client_cert(presented, intermediates, now)?;
@@ -88,6 +105,9 @@ impl ClientCertVerifier for ClientVerifier {
         presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if let Some(certificate) = Version1::parse(presented) {
+            return certificate.verify_tls12_signature(message, signed);
+        }
         self.strict
             .verify_tls12_signature(message, presented, signed)
     }
@@ -98,6 +118,9 @@ impl ClientCertVerifier for ClientVerifier {
         presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if let Some(certificate) = Version1::parse(presented) {
+            return certificate.verify_tls13_signature(message, signed);
+        }
         self.strict
             .verify_tls13_signature(message, presented, signed)
     }
@@ -136,7 +159,7 @@ pub fn verify_host(chain: &[CertificateDer<'_>], host: &str) -> Result<(), Error
     verify_server_name(&ParsedCertificate::try_from(presented)?, &name)
 }
 
-fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+pub(crate) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let (rest, parsed) = X509Certificate::from_der(certificate).ok()?;
     rest.is_empty().then_some(parsed)
 }
@@ -224,7 +247,7 @@ fn escape(text: &str) -> String {
 mod tests {
     use super::super::acceptor::acceptor;
     use super::*;
-    use config::Tls;
+    use config::{Store, Tls};
     use proptest::prelude::*;
     use rustls::crypto::ring;
     use rustls::pki_types::PrivateKeyDer;
@@ -243,26 +266,41 @@ mod tests {
         CertificateDer::from_pem_file(file(name)).unwrap()
     }
 
-    fn tls(client_auth: ClientAuth) -> Tls {
-        Tls {
-            port: 1,
-            address: None,
-            key_prefix: "ssl",
-            key_store: file("server.pem"),
-            trust_store: Some(file("ca.pem")),
-            client_auth,
-            offered: Default::default(),
+    fn trust(store: &str, lists: Option<&str>) -> Trust {
+        Trust {
+            store: Store::new("trust", file(store)),
+            revocation_lists: lists.map(|name| Store::new("lists", file(name))),
         }
     }
 
-    /// Runs a handshake in which the client presents the certificate in this file. Returns the
-    /// subject that the server sees.
+    fn verifier(store: &str, lists: Option<&str>) -> Result<ClientVerifier, TlsError> {
+        let provider = ring::default_provider().into();
+        ClientVerifier::load(&trust(store, lists), &provider, ClientAuth::Need)
+    }
+
+    fn verify(verifier: &ClientVerifier, name: &str, seconds: u64) -> Result<(), Error> {
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
+        let verified = verifier.verify_client_cert(&certificate(name), &[], now);
+        verified.map(|_| ())
+    }
+
+    /// A time at which all test certificates are valid.
+    const NOW: u64 = 3_000_000_000;
+
+    /// Runs a handshake in which the client presents the certificate in the first file, and signs
+    /// with the key in the second. Returns the subject that the server sees.
     fn handshake(
         client_auth: ClientAuth,
-        presented: Option<&str>,
+        presented: Option<[&str; 2]>,
         version: &'static SupportedProtocolVersion,
     ) -> Result<Option<String>, Error> {
-        let acceptor = acceptor(&tls(client_auth)).unwrap();
+        let tls = Tls {
+            key_store: Store::new("key", file("server.pem")),
+            trust: Some(trust("ca.pem", None)),
+            client_auth,
+            offered: Default::default(),
+        };
+        let acceptor = acceptor(&tls).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate("ca.pem")).unwrap();
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -271,8 +309,8 @@ mod tests {
             .with_root_certificates(roots);
         let config = match presented {
             None => builder.with_no_client_auth(),
-            Some(name) => {
-                let key = PrivateKeyDer::from_pem_file(file(name)).unwrap();
+            Some([name, key]) => {
+                let key = PrivateKeyDer::from_pem_file(file(key)).unwrap();
                 let key = ring::default_provider().key_provider.load_private_key(key);
                 let own = rustls::sign::CertifiedKey::new(vec![certificate(name)], key.unwrap());
                 builder
@@ -311,10 +349,15 @@ mod tests {
     fn client_is_identified_by_the_subject_of_a_trusted_certificate() {
         for version in [&version::TLS12, &version::TLS13] {
             for asked in [ClientAuth::Need, ClientAuth::Want] {
-                let shows = |name| handshake(asked, Some(name), version);
+                let shows = |name| handshake(asked, Some([name; 2]), version);
                 let ann = "CN=ann,OU=a\\+b,O=Acme\\, Inc.,C=DE";
                 assert_eq!(shows("client.pem"), Ok(Some(ann.into())));
-                for untrusted in ["untrusted.pem", "client-v1.pem"] {
+                assert_eq!(shows("client-v1.pem"), Ok(Some("CN=old".into())));
+                for name in ["client.pem", "client-v1.pem"] {
+                    let stolen = handshake(asked, Some([name, "server.pem"]), version);
+                    assert_eq!(stolen, Err(CertificateError::BadSignature.into()));
+                }
+                for untrusted in ["untrusted.pem", "untrusted-v1.pem"] {
                     let error = shows(untrusted).unwrap_err();
                     assert!(matches!(error, Error::InvalidCertificate(_)), "{error:?}");
                 }
@@ -322,32 +365,48 @@ mod tests {
             let nothing = |asked| handshake(asked, None, version);
             assert!(nothing(ClientAuth::Need).is_err());
             assert_eq!(nothing(ClientAuth::Want), Ok(None));
-            let shows = handshake(ClientAuth::None, Some("client.pem"), version);
+            let shows = handshake(ClientAuth::None, Some(["client.pem"; 2]), version);
             assert_eq!(shows, Ok(None), "no certificate was requested");
         }
     }
 
     #[test]
     fn certificate_in_the_trust_store_is_accepted_while_it_is_valid() {
-        let (provider, ca) = (Arc::new(ring::default_provider()), file("ca.pem"));
-        let trust_store = PemFile::new("ssl.trustStore.location", &ca);
-        let verifier = ClientVerifier::load(trust_store, &provider, ClientAuth::Need).unwrap();
-        let verify = |name, seconds| {
-            let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
-            verifier
-                .verify_client_cert(&certificate(name), &[], now)
-                .map(|_| ())
-        };
-        assert_eq!(verify("ca.pem", 1_800_000_000), Ok(()));
-        assert_eq!(
-            verify("ca.pem", 0),
-            Err(CertificateError::NotValidYet.into())
-        );
-        assert_eq!(
-            verify("ca.pem", 10_000_000_000),
-            Err(CertificateError::Expired.into())
-        );
-        assert!(verify("other-ca.pem", 1_800_000_000).is_err());
+        let verifier = verifier("ca.pem", None).unwrap();
+        for name in ["ca.pem", "client-v1.pem"] {
+            assert_eq!(verify(&verifier, name, NOW), Ok(()));
+            let early = verify(&verifier, name, 0);
+            assert_eq!(early, Err(CertificateError::NotValidYet.into()));
+            let late = verify(&verifier, name, 10_000_000_000);
+            assert_eq!(late, Err(CertificateError::Expired.into()));
+        }
+        assert!(verify(&verifier, "other-ca.pem", NOW).is_err());
+    }
+
+    #[test]
+    fn version_1_certificate_cannot_bypass_name_constraints() {
+        // This authority has the same name and key as the one that signed the certificate.
+        let verifier = verifier("constrained-ca.pem", None).unwrap();
+        assert!(verify(&verifier, "client-v1.pem", NOW).is_err());
+    }
+
+    #[test]
+    fn certificate_needs_a_current_revocation_list_that_does_not_contain_it() {
+        let check = |lists, name| verify(&verifier("ca.pem", Some(lists)).unwrap(), name, NOW);
+        for lists in ["revoked.crl", "revoked.der"] {
+            assert_eq!(check(lists, "server.pem"), Ok(()));
+            let revoked = check(lists, "client.pem");
+            assert_eq!(revoked, Err(CertificateError::Revoked.into()));
+            let unknown = CertificateError::UnknownRevocationStatus;
+            assert_eq!(check(lists, "client-v1.pem"), Err(unknown.into()));
+        }
+        let expired = format!("{:?}", check("expired.crl", "server.pem"));
+        assert!(expired.contains("ExpiredRevocationList"), "{expired}");
+        assert!(check("other-ca.crl", "server.pem").is_err());
+        for invalid in ["ca.pem", "store.p12"] {
+            let error = verifier("ca.pem", Some(invalid)).unwrap_err().to_string();
+            assert!(error.starts_with("lists "), "{error}");
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The errors of loading TLS credentials. Each message names the file, the cause and the next step.
 
+use super::store::{MAX_ITERATIONS, MAX_KEYS};
+use config::Store;
 use rustls::pki_types::pem;
 use rustls::server::VerifierBuilderError;
 use std::io;
@@ -8,7 +10,7 @@ use std::path::PathBuf;
 /// The reason why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A PEM file cannot be used.
+    /// A key store, a trust store or a revocation list cannot be used.
     #[error("{option} {}{}", path.display(), problem.describe(option, &path.display().to_string()))]
     File {
         /// The configuration key or flag that specifies the file.
@@ -16,7 +18,7 @@ pub enum TlsError {
         /// The path of the file.
         path: PathBuf,
         /// The reason why the file cannot be used.
-        problem: PemProblem,
+        problem: StoreProblem,
     },
     /// The configuration excludes every supported version or cipher suite.
     #[error(
@@ -33,23 +35,39 @@ pub enum TlsError {
     Setup(#[from] rustls::Error),
 }
 
-/// The reason why a PEM file cannot be used.
+/// The reason why a store cannot be used.
 #[derive(Debug)]
-pub enum PemProblem {
+pub enum StoreProblem {
     /// The file cannot be read.
     Unreadable(io::Error),
-    /// The file is a JKS or JCEKS store. The string is the `openssl pkcs12` flag for converting it.
-    JavaKeyStore(&'static str),
-    /// The file is a PKCS #12 store. The string is the `openssl pkcs12` flag for converting it.
-    Pkcs12(&'static str),
-    /// The private key is protected by a password.
-    Encrypted,
+    /// This file with the password cannot be read.
+    NoPasswordFile(PathBuf, io::Error),
+    /// The password is wrong, or the file is corrupt.
+    WrongPassword,
+    /// A private key in a JKS file has another password than the file.
+    OtherKeyPassword,
+    /// The file has Java's format JCEKS.
+    Jceks,
+    /// The file is ASN.1 data, but not a DER-encoded PKCS #12 store.
+    NotPkcs12(der::Error),
+    /// A PEM key is encrypted in OpenSSL's format that preceded PKCS #8.
+    TraditionalEncryption,
+    /// The file is protected with this unsupported algorithm.
+    UnsupportedAlgorithm(der::oid::ObjectIdentifier),
+    /// Deriving keys from the password would take too long.
+    TooManyIterations,
+    /// The file contains too many private keys.
+    TooManyKeys,
+    /// The file contains no revocation list.
+    NoRevocationList,
+    /// A JKS or PKCS #12 file contains no entry that is marked as trusted.
+    NoTrustedCertificate,
     /// The file contains no certificate.
     NoCertificate,
     /// The file contains no private key.
     NoKey,
-    /// The PEM syntax is invalid.
-    Syntax(pem::Error),
+    /// The file violates its format. The string describes how.
+    Malformed(String),
     /// A CA certificate is invalid.
     InvalidCertificate(rustls::Error),
     /// The private key is invalid or has an unsupported type.
@@ -60,53 +78,114 @@ pub enum PemProblem {
     Untrusted(rustls::Error),
     /// This server's certificate is not for this host, which is the one in its server line.
     WrongHost(String),
-    /// No verifier can be built from the CA certificates.
+    /// No verifier can be built from the CA certificates or the revocation lists.
     Verifier(VerifierBuilderError),
 }
 
-impl PemProblem {
+impl From<der::Error> for StoreProblem {
+    fn from(error: der::Error) -> Self {
+        Self::malformed(error)
+    }
+}
+
+impl From<pem::Error> for StoreProblem {
+    fn from(error: pem::Error) -> Self {
+        Self::malformed(error)
+    }
+}
+
+impl StoreProblem {
+    /// Returns the error for this problem with `store`.
+    pub fn in_store(self, store: &Store) -> TlsError {
+        TlsError::File {
+            option: store.option.clone(),
+            path: store.path.clone(),
+            problem: self,
+        }
+    }
+
+    pub(crate) fn malformed(cause: impl ToString) -> Self {
+        Self::Malformed(cause.to_string())
+    }
+
     /// Returns the part of the error message that follows the option and the path.
     fn describe(&self, option: &str, path: &str) -> String {
         match self {
-            Self::Unreadable(error) => format!(" cannot be read: {error}; specify a PEM file"),
-            Self::JavaKeyStore(flag) => format!(
-                " is a Java key store; convert it with `keytool -importkeystore -srckeystore {path} \
-                 -destkeystore {path}.p12 -deststoretype PKCS12` and then `openssl pkcs12 -in \
-                 {path}.p12 {flag} -out {path}.pem`, and set {option}={path}.pem"
+            Self::Unreadable(error) => {
+                format!(" cannot be read: {error}; specify a PEM, JKS or PKCS #12 file")
+            }
+            Self::NoPasswordFile(file, error) => format!(
+                ": the password file {} cannot be read: {error}; correct passwordPath",
+                file.display()
             ),
-            Self::Pkcs12(flag) => format!(
-                " is a PKCS #12 key store; convert it with `openssl pkcs12 -in {path} {flag} -out \
-                 {path}.pem`, and set {option}={path}.pem"
+            Self::WrongPassword => match option.strip_suffix(".location") {
+                Some(store) => format!(
+                    ": the password is wrong, or the file is corrupt; check {store}.password, or \
+                     {store}.passwordPath, which takes precedence"
+                ),
+                None => " needs a password; specify a PEM file without one".to_owned(),
+            },
+            Self::OtherKeyPassword => format!(
+                ": the private key has another password than the store; change it with `keytool \
+                 -keypasswd -keystore {path} -alias ALIAS`"
             ),
-            Self::Encrypted => format!(
-                " contains a password-protected private key; remove the password with `openssl \
-                 pkey -in {path} -out KEY.pem`, and specify a file with KEY.pem and the certificates"
+            Self::Jceks => format!(
+                " has the unsupported format JCEKS; convert it with `keytool -importkeystore \
+                 -srckeystore {path} -destkeystore NEW.p12`"
             ),
-            Self::NoCertificate => " contains no certificate; append it in PEM format".to_owned(),
-            Self::NoKey => format!(" contains no private key; append it: cat KEY.pem >> {path}"),
-            Self::Syntax(error) => {
-                format!(" cannot be parsed: {error}; check that it is a PEM file")
+            Self::NotPkcs12(error) => format!(
+                " is not a PKCS #12 file in DER encoding: {error}; convert a key store with \
+                 `keytool -importkeystore`, or a single certificate with `openssl x509`"
+            ),
+            Self::TraditionalEncryption => format!(
+                " contains a private key in OpenSSL's traditional encrypted format; convert it \
+                 with `openssl pkcs8 -topk8 -in {path} -out KEY.pem`, and append the certificates"
+            ),
+            Self::UnsupportedAlgorithm(id) => format!(
+                " is protected with the unsupported algorithm {id}; create it again with the \
+                 default settings of keytool or OpenSSL"
+            ),
+            Self::TooManyIterations => format!(
+                " needs more than {MAX_ITERATIONS} iterations of key derivation in total; create \
+                 it again with a lower iteration count"
+            ),
+            Self::TooManyKeys => {
+                format!(" contains more than {MAX_KEYS} private keys; remove the unused ones")
+            }
+            Self::NoRevocationList => {
+                " contains no revocation list; specify lists in PEM format, or one in DER format"
+                    .to_owned()
+            }
+            Self::NoTrustedCertificate => format!(
+                " contains no trusted certificate; add one with `keytool -importcert -keystore \
+                 {path} -file CA.pem`"
+            ),
+            Self::NoCertificate => " contains no certificate; add it to the file".to_owned(),
+            Self::NoKey => " contains no private key; add it to the file".to_owned(),
+            Self::Malformed(cause) => {
+                format!(" cannot be parsed: {cause}; specify an intact PEM, JKS or PKCS #12 file")
             }
             Self::InvalidCertificate(error) => {
                 format!(": a certificate is invalid: {error}; replace or remove it")
             }
             Self::InvalidKey(error) => format!(
-                ": the private key is invalid: {error}; use an RSA or ECDSA (P-256, P-384) key"
+                ": the private key is invalid or unsupported: {error}; use RSA with 2048 to 4096 \
+                 bits, ECDSA on P-256 or P-384 (not P-521), or Ed25519"
             ),
             Self::KeyMismatch => ": the first certificate does not match the private key; put the \
                                   server's own certificate first"
                 .to_owned(),
             Self::Untrusted(error) => format!(
-                ": peers would reject this certificate: {error}; use a current X.509 version 3 \
-                 certificate that allows client authentication, and add it or its CA to \
-                 ssl.quorum.trustStore.location"
+                ": peers would reject this certificate: {error}; use a current certificate that \
+                 allows client authentication, add it or its CA to \
+                 ssl.quorum.trustStore.location, and keep any revocation lists current"
             ),
             Self::WrongHost(host) => format!(
                 ": peers would reject this certificate, because it is not for {host}, the host in \
                  this server's line; add that host as a subject alternative name, or set \
                  ssl.quorum.hostnameVerification=false"
             ),
-            Self::Verifier(error) => format!(": {error}; add CA certificates to the file"),
+            Self::Verifier(error) => format!(": {error}; replace the file"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! TLS for clients and peers: loads PEM files and verifies certificates.
+//! TLS for clients and peers: loads key stores and verifies certificates.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -6,10 +6,16 @@ mod acceptor;
 mod certificate;
 mod error;
 mod peers;
-pub mod pem;
 mod reload;
+pub mod store;
+mod version1;
 
 pub use certificate::{subject, valid_until, verify_host};
-pub use error::{PemProblem, TlsError};
+pub use config::Store;
+pub use error::{StoreProblem, TlsError};
 pub use peers::PeerVerifier;
 pub use reload::{ReloadingAcceptor, reload_on_change};
+
+/// The first byte of a TLS handshake. No HTTP request, four-letter command or connect request
+/// starts with it, so one port can accept both TLS and plaintext.
+pub const HANDSHAKE: u8 = 0x16;

@@ -5,9 +5,9 @@
 //! Spec: `spec/6-server.md`.
 
 use super::certificate::{ClientVerifier, verify_host};
-use super::error::{PemProblem, TlsError};
-use super::pem::PemFile;
-use config::ClientAuth;
+use super::error::{StoreProblem, TlsError};
+use super::version1::Version1;
+use config::{ClientAuth, Trust};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -31,10 +31,10 @@ impl PeerVerifier {
     /// Creates a verifier that accepts certificates from the authorities in a trust store.
     ///
     /// # Errors
-    /// Fails if the file is unreadable or invalid.
-    pub fn of_certificates(file: PemFile) -> Result<Self, TlsError> {
+    /// Fails if a file is unreadable or invalid.
+    pub fn of_certificates(trust: &Trust) -> Result<Self, TlsError> {
         let provider = ring::default_provider().into();
-        ClientVerifier::load(file, &provider, ClientAuth::Need).map(Self::Certificates)
+        ClientVerifier::load(trust, &provider, ClientAuth::Need).map(Self::Certificates)
     }
 
     /// Checks this server's own certificate chain as a peer would, including its `host`
@@ -42,12 +42,12 @@ impl PeerVerifier {
     ///
     /// # Errors
     /// Fails if the certificate is not trusted, is not valid now, or is not for the host.
-    pub fn check_own(&self, own: &CertifiedKey, host: Option<&str>) -> Result<(), PemProblem> {
-        let (first, intermediates) = own.cert.split_first().ok_or(PemProblem::NoCertificate)?;
+    pub fn check_own(&self, own: &CertifiedKey, host: Option<&str>) -> Result<(), StoreProblem> {
+        let (first, intermediates) = own.cert.split_first().ok_or(StoreProblem::NoCertificate)?;
         let verified = self.verify_client_cert(first, intermediates, UnixTime::now());
-        verified.map_err(PemProblem::Untrusted)?;
+        verified.map_err(StoreProblem::Untrusted)?;
         let wrong = host.filter(|host| verify_host(&own.cert, host).is_err());
-        wrong.map_or(Ok(()), |host| Err(PemProblem::WrongHost(host.to_owned())))
+        wrong.map_or(Ok(()), |host| Err(StoreProblem::WrongHost(host.to_owned())))
     }
 }
 
@@ -76,6 +76,9 @@ macro_rules! signatures {
             presented: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
+            if let Some(certificate) = Version1::parse(presented) {
+                return certificate.verify_tls13_signature(message, signed);
+            }
             // The extension for raw public keys (RFC 7250) is not used, because rustls then accepts
             // no certificates. A server must accept both while certificates are being rolled out.
             if ParsedCertificate::try_from(presented).is_ok() {

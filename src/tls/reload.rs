@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 /// The interval at which the files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The TLS acceptor of a port, which can reload its PEM files.
+/// The TLS acceptor of a port, which can reload its files.
 pub struct ReloadingAcceptor {
     tls: Tls,
     current: Mutex<Acceptor>,
@@ -48,12 +48,12 @@ impl ReloadingAcceptor {
     /// `LocalSet` and ends with it.
     pub fn watch_files(self: &Arc<Self>) {
         let (own, tls) = (Arc::clone(self), self.tls.clone());
-        let files = [&tls.key_store].into_iter().chain(&tls.trust_store);
+        let files = tls.files();
         let apply = move |new| {
             *own.current.lock() = new;
-            tracing::info!(port = own.tls.port, "loaded new certificate");
+            tracing::info!(key = %own.tls.key_store.option, "loaded new certificate");
         };
-        reload_on_change(files.cloned().collect(), move || acceptor(&tls), apply);
+        reload_on_change(files, move || acceptor(&tls), apply);
     }
 }
 

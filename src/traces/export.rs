@@ -10,11 +10,10 @@ use opentelemetry_otlp::{SpanExporter, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{BatchSpanProcessor, SpanProcessor};
 use rustls::crypto::ring;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tls::pem::PemFile;
+use tls::{Store, store};
 use types::ServerId;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -77,7 +76,7 @@ impl Client {
     fn new() -> Result<Self, ExportError> {
         let roots = match std::env::var(CERTIFICATE_VARIABLE) {
             Ok(path) => {
-                let file = PemFile::new(CERTIFICATE_VARIABLE, Path::new(&path)).certificates()?;
+                let file = store::certificates(&Store::new(CERTIFICATE_VARIABLE, path))?;
                 let certificates = file.iter().map(|der| Certificate::from_der(der).to_owned());
                 RootCerts::from(certificates)
             }

@@ -10,8 +10,10 @@ fn secure_port_needs_a_key_store_and_a_trust_store() {
                 ssl.keyStore.password=x\nX509AuthenticationProvider.superUser=CN=a\n";
     let config = load(text, None).unwrap();
     assert_eq!((config.client_port, &config.warnings[..]), (None, &[][..]));
+    assert_eq!(config.security.secure_port, Some(2281));
+    assert_eq!(config.security.secure_address.as_deref(), Some("::1"));
     let tls = config.security.tls.unwrap();
-    assert_eq!((tls.port, tls.address.as_deref()), (2281, Some("::1")));
+    assert_eq!(tls.key_store.password.0, "x");
     assert_eq!(tls.client_auth, ClientAuth::Need);
     assert_eq!(config.security.super_subject.as_deref(), Some("CN=a"));
     let secure = "secureClientPort=2281\n";
@@ -21,7 +23,18 @@ fn secure_port_needs_a_key_store_and_a_trust_store() {
     assert_eq!(problem(&format!("{key}ssl.clientAuth=none\n")), "");
     assert!(problem(&format!("{key}ssl.clientAuth=no\n")).contains("none, want or need"));
     let revoked = format!("{key}ssl.clientAuth=none\nssl.crl=true\n");
-    assert!(problem(&revoked).contains("revocation"));
+    assert!(problem(&revoked).contains("set ssl.crl.location=FILE"));
+    assert_eq!(problem(&format!("{revoked}ssl.crl.location=/c\n")), "");
+    assert!(problem("ssl.crl.location=/c\n").contains("ssl.crl=true"));
+    let typed = |kind| {
+        problem(&format!(
+            "{key}ssl.clientAuth=none\nssl.keyStore.type={kind}\n"
+        ))
+    };
+    assert_eq!([typed("pkcs12"), typed("JKS"), typed("")], ["", "", ""]);
+    assert!(typed("BCFKS").contains("ssl.keyStore.type: `BCFKS` is not supported"));
+    let unified = problem("client.portUnification=true\n");
+    assert!(unified.contains("client.portUnification: no private key"));
     assert!(problem("secureClientPort=x\n").contains("is not a port"));
     assert!(problem("secureClientPort=0\n").contains("ssl.keyStore.location"));
 }

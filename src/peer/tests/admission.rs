@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::identity::IdentityError;
-use config::Certificates;
+use config::{Certificates, Store, Trust};
 use proptest::prelude::*;
 use std::path::Path;
 use zab::EnsembleId;
@@ -11,12 +11,15 @@ use zab::EnsembleId;
 fn certified(file: &str, host: Option<&str>, accepts_all: bool) -> Result<Identity, IdentityError> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/tls");
     let files = Certificates {
-        key_store: folder.join(file),
-        trust_store: folder.join("ca.pem"),
+        key_store: Store::new("key", folder.join(file)),
+        trust: Trust {
+            store: Store::new("trust", folder.join("ca.pem")),
+            revocation_lists: None,
+        },
         verify_hostnames: [true; 2],
     };
     let peers = Peers {
-        credentials: Some(Credentials::Certificates(files)),
+        credentials: Some(Credentials::Certificates(files.into())),
         allow_unauthenticated: accepts_all,
         ..Peers::default()
     };

@@ -1,12 +1,11 @@
 //! Fuzz targets for operator input: configuration, membership lists, JAAS files and PEM files.
 
-use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
+use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces, stores};
 use ::config::Config;
-use ::config::{ClientAuth, Tls, TlsProtocols, jaas};
+use ::config::{ClientAuth, Store, Tls, TlsProtocols, Trust, jaas};
 use members::Members;
 use rustls::pki_types::CertificateDer;
 use std::fs;
-use std::path::Path;
 use tempfile::TempDir;
 
 /// The placeholder in an input for the path of the temporary directory.
@@ -115,16 +114,14 @@ pub const JAAS: Target = Target {
     memory_limit: (BASE_BYTES, 4 * BYTES_PER_INPUT_BYTE),
 };
 
-/// Parses a PEM key store and trust store, and a client's DER certificate.
+/// Parses a PEM key store, trust store and revocation list, and a client's DER certificate.
 pub const PEM: Target = Target {
     name: "pem",
     seeds: || {
-        let files = ["server.pem", "client-v1.pem", "ca.pem"].map(|name| {
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls");
-            fs::read(folder.join(name)).expect("a file of the tests")
-        });
+        let files = ["server.pem", "client-v1.pem", "ca.pem"].map(stores::test_file);
         let [server, client, authority] = &files;
-        let pem = [server, client].map(|key| pieces::join([key, authority]));
+        let lists = stores::test_file("revoked.crl");
+        let pem = [server, client].map(|key| pieces::join([key, authority, &lists]));
         let shown = files.iter().filter_map(|file| {
             use rustls::pki_types::pem::PemObject;
             CertificateDer::from_pem_slice(file).ok()
@@ -135,13 +132,13 @@ pub const PEM: Target = Target {
     },
     run: |bytes| {
         let _ = tls::subject(&CertificateDer::from(bytes));
-        let dir = unpack(bytes, &["key", "trust"]);
+        let dir = unpack(bytes, &["key", "trust", "lists"]);
         let tls = Tls {
-            port: 0,
-            address: None,
-            key_prefix: "ssl",
-            key_store: dir.path().join("key"),
-            trust_store: Some(dir.path().join("trust")),
+            key_store: Store::new("key", dir.path().join("key")),
+            trust: Some(Trust {
+                store: Store::new("trust", dir.path().join("trust")),
+                revocation_lists: Some(Store::new("lists", dir.path().join("lists"))),
+            }),
             client_auth: ClientAuth::Need,
             offered: TlsProtocols::default(),
         };

@@ -13,6 +13,7 @@ mod journal;
 mod mutation;
 mod peers;
 mod pieces;
+mod stores;
 
 /// A fuzz target.
 pub struct Target {
@@ -31,7 +32,7 @@ const BASE_BYTES: usize = 256 << 10;
 const BYTES_PER_INPUT_BYTE: usize = 64;
 
 /// All fuzz targets.
-pub const ALL: [Target; 13] = [
+pub const ALL: [Target; 16] = [
     client::REQUESTS,
     client::FRAMES,
     peers::HANDSHAKES,
@@ -44,6 +45,9 @@ pub const ALL: [Target; 13] = [
     config::MEMBERS,
     config::JAAS,
     config::PEM,
+    stores::JKS,
+    stores::PKCS12,
+    stores::ENCRYPTED_KEYS,
     journal::JOURNALS,
 ];
 
