@@ -9,6 +9,8 @@
 mod addresses;
 #[path = "server/client.rs"]
 mod client;
+#[path = "server/cluster.rs"]
+mod cluster;
 #[path = "server/deploy.rs"]
 mod deploy;
 #[path = "server/diagnostics.rs"]
@@ -19,6 +21,8 @@ mod ensemble;
 mod failover;
 #[path = "server/http.rs"]
 mod http;
+#[path = "server/kerberos.rs"]
+mod kerberos;
 #[path = "server/move_leader.rs"]
 mod move_leader;
 #[path = "server/operators.rs"]
