@@ -11,6 +11,8 @@ mod addresses;
 mod client;
 #[path = "server/cluster.rs"]
 mod cluster;
+#[path = "server/containers.rs"]
+mod containers;
 #[path = "server/deploy.rs"]
 mod deploy;
 #[path = "server/diagnostics.rs"]
