@@ -33,6 +33,8 @@ mod operators;
 mod peer_auth;
 #[path = "server/recovery.rs"]
 mod recovery;
+#[path = "server/secure_port.rs"]
+mod secure_port;
 #[path = "server/supervisor.rs"]
 mod supervisor;
 #[path = "server/threads.rs"]

@@ -72,7 +72,12 @@ pub async fn open(
         let pages = Pages::Admin(admin, StatusPage::start(&port));
         let port = Arc::clone(&port);
         let backups = Some(Backups::new(port.config().clone()));
-let site = Site { port, pages, backups, tls };
+        let site = Site {
+            port,
+            pages,
+            backups,
+            tls,
+        };
         site.start("AdminServer", protocol, &address).await;
     }
     if let Some(metrics) = monitoring.metrics {

@@ -44,7 +44,9 @@ impl TlsOptions {
         }
         if let Some(path) = &self.tls_cert {
             let own = store::keys(&Store::new("--tls-cert", path))?.remove(0);
-            let chain = own.certified.cert
+            let chain = own
+                .certified
+                .cert
                 .iter()
                 .map(|der| Certificate::from_der(der).to_owned());
             let key = PrivateKey::from_pem(&std::fs::read(path)?)?;

@@ -100,7 +100,7 @@ def certificates(plain, secure):
     check(other.sync("/big") and other.get("/big")[0] == big, "large data go through TLS")
     anonymous = connect(plain)
     raises(NoAuthError, lambda: anonymous.get("/x509"), "a client without a certificate is rejected")
-    for name in ["untrusted.pem", "client-v1.pem", None]:
+    for name in ["untrusted.pem", "untrusted-v1.pem", None]:
         refused = lambda shown=name: with_certificate(secure, shown, wait=3)  # noqa: E731
         raises(KazooTimeoutError, refused, f"TLS ends where the certificate is {name}")
     raises(KazooTimeoutError, lambda: KazooClient(hosts=secure).start(timeout=3), "the secure port accepts only TLS")

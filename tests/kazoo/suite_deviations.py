@@ -6,7 +6,6 @@ Each reason names an entry of spec/deviations.toml. The suite fails if such a te
 import pytest
 
 DEVIATIONS = {
-    "TestSSLClient::test_create": "D43: the test uses X.509 version 1 certificates",
     "TestReconfig::test_add_remove_observer": "D126: the test adds an observer at 0.0.0.0",
 }
 

@@ -1,0 +1,122 @@
+//! Tests TLS on the client ports: key stores, port unification and record boundaries.
+
+use super::*;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use tls::{Store, store};
+
+fn file(name: &str) -> PathBuf {
+    support::root().join("tests/tls").join(name)
+}
+
+/// Returns the lines that configure a store with the password of the test files.
+fn lines(key: &str, path: &std::path::Path) -> String {
+    format!("{key}.location={}\n{key}.password=secret\n", path.display())
+}
+
+/// Connects with TLS and the certificate of the test client.
+fn connect(server: &Server) -> StreamOwned<ClientConnection, TcpStream> {
+    let (_, roots) = store::authorities(&Store::new("", file("ca.pem"))).unwrap();
+    let own = store::keys(&Store::new("", file("client.pem")))
+        .unwrap()
+        .remove(0);
+    let own = rustls::sign::SingleCertAndKey::from(own.certified);
+    let config =
+        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = config.with_safe_default_protocol_versions().unwrap();
+    let config = config.with_root_certificates(roots);
+    let config = config.with_client_cert_resolver(std::sync::Arc::new(own));
+    let connection = ClientConnection::new(config.into(), "localhost".try_into().unwrap());
+    StreamOwned::new(connection.unwrap(), server.connect().unwrap())
+}
+
+fn ruok(server: &Server) -> io::Result<String> {
+    let (mut stream, mut response) = (connect(server), String::new());
+    stream.write_all(b"ruok")?;
+    stream.read_to_string(&mut response).map(|_| response)
+}
+
+/// Starts a server whose client port also accepts TLS.
+fn start(key_store: &std::path::Path, more: &str) -> Server {
+    let keys = lines("ssl.keyStore", key_store) + &lines("ssl.trustStore", &file("trust.jks"));
+    let mut server = Server::start(&format!("client.portUnification=true\n{keys}{more}"));
+    drop(server.client());
+    server
+}
+
+#[test]
+fn a_unified_port_accepts_both_protocols_and_reloads_its_key_store() {
+    let own = tempfile::NamedTempFile::new().unwrap();
+    fs::copy(file("several.p12"), &own).unwrap();
+    let mut server = start(own.path(), "");
+    assert_eq!(server.word("ruok"), "imok");
+    assert!(ruok(&server).is_err(), "the certificate is self-signed");
+    fs::copy(file("store.jks"), &own).unwrap();
+    server.wait_until(|server| ruok(server).is_ok_and(|response| response == "imok"));
+}
+
+#[test]
+fn a_revoked_client_is_rejected() {
+    let lists = file("revoked.crl");
+    let more = format!("ssl.crl=true\nssl.crl.location={}\n", lists.display());
+    let mut server = start(&file("legacy.p12"), &more);
+    assert!(ruok(&server).is_err());
+    server.wait_until(|server| server.log().contains("Revoked"));
+}
+
+#[test]
+fn each_message_has_its_own_record() {
+    let server = start(&file("legacy.p12"), "");
+    let mut stream = connect(&server);
+    // The last two responses fill the server's TLS buffer and span several records.
+    let mut requests = vec![create("/small", b""), create("/large", &[7; 100_000])];
+    requests.extend(std::iter::repeat_n(get("/small", false), 50));
+    requests.extend([get("/large", false), get("/large", false)]);
+    let mut bytes = encode_connect(&new_session()).to_vec();
+    for (xid, request) in (1..).zip(&requests) {
+        bytes.extend(encode_request(xid, request));
+    }
+    stream.write_all(&bytes).unwrap();
+    for _ in 0..=requests.len() {
+        // `fill_buf` returns the plaintext of one record.
+        let prefix = stream.fill_buf().unwrap().first_chunk().copied();
+        let mut remaining = 4 + u32::from_be_bytes(prefix.unwrap()) as usize;
+        while remaining > 0 {
+            let record = stream.fill_buf().unwrap().len();
+            assert!((1..=remaining).contains(&record), "{record} {remaining}");
+            stream.consume(record);
+            remaining -= record;
+        }
+    }
+}
+
+#[test]
+fn a_wrong_password_prevents_the_start() {
+    for (switch, key) in [
+        ("client.portUnification", "ssl.keyStore"),
+        ("admin.forceHttps", "ssl.quorum.keyStore"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = lines(key, &file("store.jks")).replace("=secret", "=wrong");
+        let text = format!(
+            "dataDir={}\nclientPort={}\nssl.clientAuth=none\n{switch}=true\n{store}",
+            dir.path().display(),
+            free_port()
+        );
+        fs::write(dir.path().join("zoo.cfg"), text).unwrap();
+        let process = spawn(Command::new(PROGRAM), &dir);
+        let (mut server, start) = (
+            Server {
+                dir,
+                port: 0,
+                process,
+            },
+            Instant::now(),
+        );
+        while server.process.try_wait().unwrap().is_none() {
+            assert!(start.elapsed() < LIMIT, "{}", server.log());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let log = server.log();
+        assert!(log.contains(&format!("check {key}.password")), "{log}");
+    }
+}
