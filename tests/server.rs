@@ -35,6 +35,8 @@ mod operators;
 mod peer_auth;
 #[path = "server/recovery.rs"]
 mod recovery;
+#[path = "server/secure_port.rs"]
+mod secure_port;
 #[path = "server/shell.rs"]
 mod shell;
 #[path = "server/supervisor.rs"]

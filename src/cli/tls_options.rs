@@ -4,7 +4,7 @@ use anyhow::bail;
 use client::{Connector, TlsError};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tls::pem::PemFile;
+use tls::{Store, store};
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
 #[derive(clap::Args)]
@@ -36,19 +36,20 @@ impl TlsOptions {
             if !is_https {
                 bail!("--tls-ca needs a URL that starts with https://");
             }
-            let roots = PemFile::new("--tls-ca", ca).certificates()?;
+            let roots = store::certificates(&Store::new("--tls-ca", ca))?;
             let roots = roots
                 .iter()
                 .map(|der| Certificate::from_der(der).to_owned());
             config = config.root_certs(RootCerts::from(roots));
         }
         if let Some(path) = &self.tls_cert {
-            let file = PemFile::new("--tls-cert", path);
-            let chain = file.certified_key(&provider)?.cert;
-            let chain = chain
+            let own = store::keys(&Store::new("--tls-cert", path))?.remove(0);
+            let chain = own
+                .certified
+                .cert
                 .iter()
                 .map(|der| Certificate::from_der(der).to_owned());
-            let key = PrivateKey::from_pem(&file.contents()?)?;
+            let key = PrivateKey::from_pem(&std::fs::read(path)?)?;
             config = config.client_cert(Some(ClientCert::new_with_certs(
                 &Vec::from_iter(chain),
                 key,

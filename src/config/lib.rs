@@ -21,6 +21,7 @@ mod restrictions;
 mod rewrite;
 mod sasl;
 mod security;
+mod stores;
 mod throttling;
 mod values;
 mod without_effect;
@@ -36,6 +37,7 @@ pub use requests::ServiceOptions;
 pub use rewrite::{ConfigFile, replace_file};
 pub use sasl::Mechanism;
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
+pub use stores::{Store, Trust};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
 pub use storage::{Compression, Purge};

@@ -211,6 +211,7 @@ pub(crate) async fn start(
     };
     let (_threads, dispatcher) = Threads::start(threads)?;
     let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
+    let admin_tls = admin::acceptor(&config.monitoring)?;
     let client_socket = client_socket.map(Listener::plaintext).transpose()?;
     let listeners = port.bind(client_socket).await?;
     log_start(&config, &storage, &listeners);
@@ -256,11 +257,16 @@ pub(crate) async fn start(
     let seed = u64::from_ne_bytes(random()?);
     let mut server = Server::start(replica, journal, storage, link_layer, seed, machine);
     server.set_recovered_state(end);
+    port.watch_certificates();
     for listener in listeners {
         port.open(listener);
     }
     // This runs in its own task, because resolving the host name may be slow.
-    spawn_local(admin::open(Arc::clone(&port), config.monitoring.clone()));
+    spawn_local(admin::open(
+        Arc::clone(&port),
+        config.monitoring.clone(),
+        admin_tls,
+    ));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.
     let loop_task = spawn_local(run_loop(config, server, log_events, events));

@@ -14,6 +14,7 @@ mod kerberos;
 mod mutation;
 mod peers;
 mod pieces;
+mod stores;
 
 /// A fuzz target.
 pub struct Target {
@@ -32,7 +33,7 @@ const BASE_BYTES: usize = 256 << 10;
 const BYTES_PER_INPUT_BYTE: usize = 64;
 
 /// All fuzz targets.
-pub const ALL: [Target; 17] = [
+pub const ALL: [Target; 20] = [
     client::REQUESTS,
     client::FRAMES,
     kerberos::TOKENS,
@@ -49,6 +50,9 @@ pub const ALL: [Target; 17] = [
     config::MEMBERS,
     config::JAAS,
     config::PEM,
+    stores::JKS,
+    stores::PKCS12,
+    stores::ENCRYPTED_KEYS,
     journal::JOURNALS,
 ];
 
