@@ -69,8 +69,8 @@ fn each_message_has_its_own_record() {
     let mut stream = connect(&server);
     // The last two responses fill the server's TLS buffer and span several records.
     let mut requests = vec![create("/small", b""), create("/large", &[7; 100_000])];
-    requests.extend(std::iter::repeat_n(get("/small", false), 50));
-    requests.extend([get("/large", false), get("/large", false)]);
+    requests.extend(std::iter::repeat_n(get("/small"), 50));
+    requests.extend([get("/large"), get("/large")]);
     let mut bytes = encode_connect(&new_session()).to_vec();
     for (xid, request) in (1..).zip(&requests) {
         bytes.extend(encode_request(xid, request));
