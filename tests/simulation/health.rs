@@ -200,6 +200,7 @@ impl World {
         let is_healthy = |machine: &&Machine| {
             machine.defect(self.now).is_none()
                 && !self.network.narrow.contains_key(&machine.sid)
+                && !self.synchronizes_over_narrow_links(machine)
                 && !self.routes.is_moving(machine.sid)
         };
         let healthy = self.machines.values().filter(is_healthy);
@@ -232,6 +233,16 @@ impl World {
         }
         let mut subsets = (1..=everyone).rev().map(subset);
         subsets.find(|servers| is_connected(servers) && suffices(servers))
+    }
+
+    /// Returns whether a learner is receiving the history of a leader whose links are narrow. It
+    /// keeps that leader as long as the transfer makes progress.
+    fn synchronizes_over_narrow_links(&self, machine: &Machine) -> bool {
+        machine.process.as_ref().is_some_and(|process| {
+            let zab = process.event_loop.state().zab();
+            let is_narrow = |leader: ServerId| self.network.narrow.contains_key(&leader.0);
+            !zab.serving() && zab.following().is_some_and(is_narrow)
+        })
     }
 
     /// Describes the current faults and the latest injected one, for failure messages.
