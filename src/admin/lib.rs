@@ -72,7 +72,7 @@ pub async fn open(
     if let Some(admin) = monitoring.admin {
         tls.iter().for_each(ReloadingAcceptor::watch_files);
         let (address, protocol) = (admin.address.clone(), admin.protocol());
-        let pages = Pages::Admin(admin, StatusPage::start(&port));
+        let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
         let port = Arc::clone(&port);
         let backups = Some(Backups::new(port.config().clone()));
         let site = Site {

@@ -19,7 +19,7 @@ const NOT_READY: &str = "this server does not serve clients, or its disk is stal
 
 /// The set of pages that a port serves.
 pub(super) enum Pages {
-    Admin(AdminServer, Rc<StatusPage>),
+    Admin(Box<AdminServer>, Rc<StatusPage>),
     Metrics(MetricsServer),
 }
 

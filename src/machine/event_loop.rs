@@ -27,10 +27,13 @@ const MAX_CALLS: usize = 256;
 /// A request from a [`Node`](crate::Node).
 pub enum Call {
     Submit(Bytes, Response),
-    Read(Box<dyn FnOnce(&dyn Machine) + Send>),
+    Read(Query),
     Leader(Sender<Option<u8>>),
     Stop,
 }
+
+/// A function that reads the state machine on the event loop.
+type Query = Box<dyn FnOnce(&dyn Machine) + Send>;
 
 /// The queue of calls. Each caller blocks, so it has at most one call per thread.
 pub type Calls = UnboundedSender<Call>;

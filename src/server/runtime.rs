@@ -284,8 +284,11 @@ pub(crate) enum Event {
     Stop,
     /// Runs a function between two iterations. If it breaks, the loop ends without notifying the
     /// peers. Only [`crate::embedded`] sends this event.
-    Call(Box<dyn FnOnce(&mut Server) -> ControlFlow<()> + Send>),
+    Call(Task),
 }
+
+/// A function that runs on the event loop.
+type Task = Box<dyn FnOnce(&mut Server) -> ControlFlow<()> + Send>;
 
 /// Runs the event loop until the server stops.
 async fn run_loop(
