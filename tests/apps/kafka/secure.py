@@ -1,7 +1,6 @@
 """Runs the scenario of `brokers.py` with Kerberos, ACLs and TLS.
 
-The configuration contains only ZooKeeper's settings. The brokers use Java key stores, and the
-servers use PEM files.
+The configuration contains only ZooKeeper's settings. The brokers and servers use Java key stores.
 """
 
 import sys
@@ -25,11 +24,7 @@ class Secure:
         self.trust_store = f"{realm.dir}/trust.jks"
         self.broker_store = self.create_key_store("kafka", "JKS", "jks")
         store = self.create_key_store("zookeeper", "PKCS12", "p12")
-        self.server_stores = {it: f"{realm.dir}/{it}.pem" for it in ["keyStore", "trustStore"]}
-        convert = ["openssl", "pkcs12", "-nodes", "-in", store, "-passin", f"pass:{PASSWORD}"]
-        run(*convert, "-out", self.server_stores["keyStore"])
-        with open(self.server_stores["trustStore"], "w") as file:
-            file.write(run("cat", f"{realm.dir}/kafka.crt", f"{realm.dir}/zookeeper.crt"))
+        self.server_stores = {"keyStore": store, "trustStore": self.trust_store}
         # As in ZooKeeper's guide, the same file has the sections for SASL between servers.
         self.server_options = realm.java_options("Server", SERVICE)
         jaas = self.server_options[0].partition("=")[2]
@@ -53,9 +48,10 @@ class Secure:
 
     def zoo_cfg(self, sid):
         stores = [
-            f"{prefix}.{store}.location={path}"
+            f"{prefix}.{store}.{setting}"
             for prefix in ["ssl", "ssl.quorum"]
             for store, path in self.server_stores.items()
+            for setting in [f"location={path}", f"password={PASSWORD}"]
         ]
         return [
             "4lw.commands.whitelist=srvr,cons",
