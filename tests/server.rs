@@ -7,8 +7,14 @@
 
 #[path = "server/addresses.rs"]
 mod addresses;
+#[path = "server/browser.rs"]
+mod browser;
 #[path = "server/client.rs"]
 mod client;
+#[path = "server/cluster.rs"]
+mod cluster;
+#[path = "server/containers.rs"]
+mod containers;
 #[path = "server/deploy.rs"]
 mod deploy;
 #[path = "server/diagnostics.rs"]
@@ -19,6 +25,8 @@ mod ensemble;
 mod failover;
 #[path = "server/http.rs"]
 mod http;
+#[path = "server/kerberos.rs"]
+mod kerberos;
 #[path = "server/move_leader.rs"]
 mod move_leader;
 #[path = "server/operators.rs"]
@@ -27,6 +35,10 @@ mod operators;
 mod peer_auth;
 #[path = "server/recovery.rs"]
 mod recovery;
+#[path = "server/secure_port.rs"]
+mod secure_port;
+#[path = "server/shell.rs"]
+mod shell;
 #[path = "server/supervisor.rs"]
 mod supervisor;
 #[path = "server/threads.rs"]

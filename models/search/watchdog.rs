@@ -8,7 +8,6 @@
 //! distributed search thus causes no alarm. Neither does the engine's own work, such as growing the
 //! visited set, because no call is running then.
 
-use crate::clock::cpu_time;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -65,6 +64,22 @@ impl Watchdog {
             }
         }
     }
+}
+
+/// Returns the CPU time that all threads of this process have used, or `None` if it is unknown.
+#[cfg(unix)]
+fn cpu_time() -> Option<Duration> {
+    use nix::sys::resource::{UsageWho, getrusage};
+    use nix::sys::time::TimeValLike;
+    let usage = getrusage(UsageWho::RUSAGE_SELF).ok()?;
+    let micros = (usage.user_time() + usage.system_time()).num_microseconds();
+    Some(Duration::from_micros(micros.try_into().ok()?))
+}
+
+/// Returns `None`, because this platform does not report the CPU time.
+#[cfg(not(unix))]
+fn cpu_time() -> Option<Duration> {
+    None
 }
 
 #[cfg(test)]

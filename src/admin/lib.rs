@@ -1,20 +1,26 @@
 //! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
 //!
 //! Both are read-only. They run on the event loop's thread and request its status as four-letter
-//! commands do. Their connections are limited in number and duration, and a failure to start them
-//! does not affect clients.
+//! commands do. Their connections are limited in number and duration, and a failure to bind their
+//! ports does not affect clients.
 //!
 //! Spec: `spec/6-server.md`.
 
+mod backup;
+mod browser;
+mod connections;
+mod html;
 mod pages;
 mod rates;
 mod status_page;
 mod template;
 
+use backup::{AnyResponse, Backups, Requester};
 use config::{HttpAddress, Monitoring};
-use http_body_util::Full;
+use connections::{Connections, Lease};
+use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
@@ -23,24 +29,17 @@ use pages::Pages;
 use port::{ClientPort, listen};
 use status_page::StatusPage;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::ReloadingAcceptor;
+use tls::{ReloadingAcceptor, TlsError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-/// The maximum number of concurrent connections per port. Further connections are closed.
-const MAX_CONNECTIONS: usize = 32;
-/// The maximum lifetime of a connection, which serves a single request.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for reading the request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The first byte of a TLS handshake. A plaintext request starts with a letter.
-const HANDSHAKE: u8 = 0x16;
 
 type Response = hyper::Response<Full<Bytes>>;
 
@@ -48,31 +47,50 @@ type Response = hyper::Response<Full<Bytes>>;
 struct Site {
     port: Arc<ClientPort>,
     pages: Pages,
+    /// The backup endpoint, which only the AdminServer has.
+    backups: Option<Backups>,
     /// The TLS acceptor, if TLS is configured.
     tls: Option<Arc<ReloadingAcceptor>>,
 }
 
-/// Starts the configured HTTP servers. A server that cannot start is logged and skipped. Must be
-/// called within a `LocalSet`.
-pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
+/// Loads the key stores of the AdminServer. Returns `None` if it does not use TLS.
+///
+/// # Errors
+/// Fails if a file cannot be used.
+pub fn acceptor(monitoring: &Monitoring) -> Result<Option<Arc<ReloadingAcceptor>>, TlsError> {
+    let tls = monitoring.admin.as_ref().and_then(|it| it.tls.as_ref());
+    tls.map(ReloadingAcceptor::new).transpose()
+}
+
+/// Starts the configured HTTP servers. `tls` is the result of [`acceptor`]. A server that cannot
+/// bind its port is logged and skipped. Must be called within a `LocalSet`.
+pub async fn open(
+    port: Arc<ClientPort>,
+    monitoring: Monitoring,
+    tls: Option<Arc<ReloadingAcceptor>>,
+) {
     if let Some(admin) = monitoring.admin {
-        match admin.tls.as_ref().map(ReloadingAcceptor::new).transpose() {
-            Ok(tls) => {
-                tls.iter().for_each(ReloadingAcceptor::watch_files);
-                let (address, protocol) = (admin.address.clone(), admin.protocol());
-                let pages = Pages::Admin(admin, StatusPage::start(&port));
-                let port = Arc::clone(&port);
-                let site = Site { port, pages, tls };
-                site.start("AdminServer", protocol, &address).await;
-            }
-            Err(error) => {
-                tracing::error!(server = %"AdminServer", %error, "cannot start HTTP server")
-            }
-        }
+        tls.iter().for_each(ReloadingAcceptor::watch_files);
+        let (address, protocol) = (admin.address.clone(), admin.protocol());
+        let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
+        let port = Arc::clone(&port);
+        let backups = Some(Backups::new(port.config().clone()));
+        let site = Site {
+            port,
+            pages,
+            backups,
+            tls,
+        };
+        site.start("AdminServer", protocol, &address).await;
     }
     if let Some(metrics) = monitoring.metrics {
         let (address, pages, tls) = (metrics.address.clone(), Pages::Metrics(metrics), None);
-        let site = Site { port, pages, tls };
+        let site = Site {
+            port,
+            pages,
+            backups: None,
+            tls,
+        };
         site.start("Prometheus", "HTTP", &address).await;
     }
 }
@@ -100,7 +118,7 @@ impl Site {
     }
 
     async fn accept(self: Rc<Self>, listener: TcpListener) {
-        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let mut connections = Connections::default();
         loop {
             let stream = match listener.accept().await {
                 Ok((stream, _)) => stream,
@@ -110,38 +128,45 @@ impl Site {
                     continue;
                 }
             };
-            let (site, permits) = (Rc::clone(&self), Arc::clone(&permits));
-            tokio::task::spawn_local(async move {
-                if let Ok(_permit) = permits.try_acquire() {
-                    // A timeout affects only this client, so it is not logged.
-                    let _ = timeout(CONNECTION_TIMEOUT, site.serve_connection(stream)).await;
-                }
-            });
+            let site = Rc::clone(&self);
+            let serve = |lease| async move { site.serve_connection(stream, &lease).await };
+            connections.add(serve).await;
         }
     }
 
     /// Serves one connection, with TLS if it is configured.
-    async fn serve_connection(&self, stream: TcpStream) {
+    async fn serve_connection(&self, stream: TcpStream, lease: &Lease) {
+        let Ok(address) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
+            return;
+        };
+        let requester = |uses_tls| Requester { address, uses_tls };
         let Some(acceptor) = &self.tls else {
-            return self.serve(stream).await;
+            return self.serve(stream, requester(false), lease).await;
         };
         let mut first = [0];
         match stream.peek(&mut first).await {
-            Ok(1) if first == [HANDSHAKE] => match acceptor.tls().accept(stream).await {
-                Ok(stream) => self.serve(stream).await,
+            Ok(1) if first == [tls::HANDSHAKE] => match acceptor.tls().accept(stream).await {
+                Ok(stream) => self.serve(stream, requester(true), lease).await,
                 Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
             },
             Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
                 self.port.on_plaintext_admin();
-                self.serve(stream).await;
+                self.serve(stream, requester(false), lease).await;
             }
             _ => {}
         }
     }
 
     /// Serves a single HTTP request on an established stream.
-    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let service = service_fn(async |request| Ok::<_, Infallible>(self.respond(request).await));
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        requester: Requester,
+        lease: &Lease,
+    ) {
+        let service = service_fn(async |request| {
+            Ok::<_, Infallible>(self.route(request, requester, lease).await)
+        });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
@@ -152,7 +177,27 @@ impl Site {
         }
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> Response {
+    async fn route(
+        &self,
+        request: Request<Incoming>,
+        requester: Requester,
+        lease: &Lease,
+    ) -> AnyResponse {
+        lease.on_request();
+        match &self.backups {
+            Some(backups)
+                if request.method() == Method::GET && request.uri().path() == backup::PATH =>
+            {
+                backups.get(request.headers(), requester, lease).await
+            }
+            _ => self
+                .respond(request, requester.address)
+                .await
+                .map(Either::Left),
+        }
+    }
+
+    async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let problem = "this server is read-only: use GET\n";
             let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
@@ -160,7 +205,7 @@ impl Site {
             response.headers_mut().insert(ALLOW, allowed);
             return response;
         }
-        let page = self.pages.get(&self.port, request.uri().path()).await;
+        let page = self.pages.get(&self.port, &request, peer).await;
         page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
     }
 }
@@ -174,5 +219,7 @@ fn page(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Respo
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    // A stored response could show a stopped server as healthy, or keep znode data on a disk.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }

@@ -35,6 +35,8 @@ const PORT: Kind = Number(0, 65_535);
 pub(crate) const DYNAMIC_FILE: &str = "dynamicConfigFile";
 /// The prefix of the keys that enable authentication providers.
 pub(crate) const AUTH_PROVIDER: &str = "authProvider.";
+/// The prefix of the keys that name SASL superusers in addition to `superUser`.
+pub(crate) const MORE_SUPER_USERS: &str = "superUser.";
 
 /// Each key, without the optional prefix `zookeeper.`, and the values that it accepts.
 pub(crate) const KEYS: &[(&str, Kind)] = &[
@@ -96,29 +98,43 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("connection_throttle_global_session_weight", POSITIVE),
     ("connection_throttle_renew_session_weight", POSITIVE),
     ("connection_throttle_local_session_weight", POSITIVE),
-    // Client authentication and TLS (security.rs).
+    // Client authentication and TLS (security.rs and sasl.rs).
     ("DigestAuthenticationProvider.superDigest", Text),
     ("DigestAuthenticationProvider.digestAlg", Text),
     ("DigestAuthenticationProvider.enabled", Text),
+    ("superDigestAuthFile", Text),
     ("ensembleAuthName", Text),
     ("X509AuthenticationProvider.superUser", Text),
     ("superUser", Text),
     ("SASLAuthenticationProvider.superPassword", Text),
     ("java.security.auth.login.config", Text),
     ("sasl.serverconfig", Text),
+    ("java.security.krb5.conf", Text),
+    ("java.security.krb5.realm", Text),
+    ("security.auth_to_local", Text),
+    ("kerberos.removeHostFromPrincipal", Text),
+    ("kerberos.removeRealmFromPrincipal", Text),
     ("allowSaslFailedClients", Text),
     ("sessionRequireClientSASLAuth", Text),
     ("enforce.auth.enabled", Text),
     ("enforce.auth.schemes", Text),
     ("secureClientPort", Text),
     ("secureClientPortAddress", Text),
+    ("client.portUnification", Text),
     ("ssl.keyStore.location", Text),
+    ("ssl.keyStore.password", Text),
+    ("ssl.keyStore.passwordPath", Text),
+    ("ssl.keyStore.type", Text),
     ("ssl.trustStore.location", Text),
+    ("ssl.trustStore.password", Text),
+    ("ssl.trustStore.passwordPath", Text),
+    ("ssl.trustStore.type", Text),
     ("ssl.clientAuth", Text),
     ("ssl.enabledProtocols", Text),
     ("ssl.protocol", Text),
     ("ssl.ciphersuites", Text),
     ("ssl.crl", Text),
+    ("ssl.crl.location", Text),
     ("ssl.ocsp", Text),
     // Monitoring (monitoring.rs).
     ("admin.enableServer", Switch),
@@ -126,8 +142,11 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("admin.serverPort", PORT),
     ("admin.commandURL", Other),
     ("admin.forceHttps", Switch),
+    ("admin.snapshot.enabled", Switch),
+    ("admin.rateLimiterIntervalInMS", NOT_NEGATIVE),
     ("admin.portUnification", Switch),
     ("admin.needClientAuth", Switch),
+    ("admin.znodeBrowser", Other),
     ("logLevel", Other),
     ("metricsProvider.className", Other),
     ("metricsProvider.httpHost", Host),
@@ -141,13 +160,20 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("sslQuorum", Text),
     ("portUnification", Text),
     ("ssl.quorum.keyStore.location", Text),
+    ("ssl.quorum.keyStore.password", Text),
+    ("ssl.quorum.keyStore.passwordPath", Text),
+    ("ssl.quorum.keyStore.type", Text),
     ("ssl.quorum.trustStore.location", Text),
+    ("ssl.quorum.trustStore.password", Text),
+    ("ssl.quorum.trustStore.passwordPath", Text),
+    ("ssl.quorum.trustStore.type", Text),
     ("ssl.quorum.hostnameVerification", Text),
     ("ssl.quorum.clientHostnameVerification", Text),
     ("quorum.auth.enableSasl", Text),
     ("quorum.auth.learnerRequireSasl", Text),
     ("quorum.auth.serverRequireSasl", Text),
     ("ssl.quorum.crl", Text),
+    ("ssl.quorum.crl.location", Text),
     ("ssl.quorum.ocsp", Text),
     ("ssl.quorum.protocol", Text),
     ("ssl.quorum.enabledProtocols", Text),
@@ -159,7 +185,9 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
 pub(crate) fn kind(key: &str) -> Option<Kind> {
     match KEYS.iter().find(|(name, _)| *name == key) {
         Some((_, kind)) => Some(*kind),
-        None => key.starts_with(AUTH_PROVIDER).then_some(Text),
+        None => {
+            (key.starts_with(AUTH_PROVIDER) || key.starts_with(MORE_SUPER_USERS)).then_some(Text)
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D48 in `spec/deviations.toml`.
 
 mod ensemble;
+mod environment;
 mod error;
 mod four_letter;
 pub mod jaas;
@@ -18,20 +19,25 @@ pub mod properties;
 pub mod requests;
 mod restrictions;
 mod rewrite;
+mod sasl;
 mod security;
+mod stores;
 mod throttling;
 mod values;
 mod without_effect;
 
+pub use environment::Environment;
 pub use error::{ConfigError, ConfigErrors};
 pub use four_letter::{
     DEFAULT_COMMANDS, LISTING_COMMANDS, RESET_COMMANDS, TRACE_MASK_COMMANDS, all_commands,
 };
-pub use monitoring::{AdminServer, HttpAddress, MetricsServer, Monitoring};
+pub use monitoring::{AdminServer, BrowserAccess, HttpAddress, MetricsServer, Monitoring};
 pub use peers::{Certificates, Credentials, Peers};
 pub use requests::ServiceOptions;
 pub use rewrite::{ConfigFile, replace_file};
+pub use sasl::Mechanism;
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
+pub use stores::{Store, Trust};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
 pub use storage::{Compression, Purge};

@@ -37,6 +37,17 @@ impl Config {
         Self::examine(file, options).map_err(|faults| *faults.first)
     }
 
+    /// Builds a configuration from `key=value` options alone, without a configuration file.
+    ///
+    /// # Errors
+    /// Fails if a value is invalid, or if a required key is missing.
+    pub fn from_options(options: &[String]) -> Result<Self, ConfigError> {
+        let mut parser = Parser::default();
+        parser.read_options(options);
+        let first = std::mem::take(&mut parser.errors).into_iter().next();
+        first.map_or_else(|| parser.build(), Err)
+    }
+
     /// Like [`Self::load_with`], but continues after an error in order to find further errors.
     ///
     /// # Errors
@@ -58,7 +69,7 @@ impl Config {
 
 impl Parser {
     /// Reads the files and the command-line options.
-    fn read_all(&mut self, file: &Path, options: &[String]) {
+    pub(crate) fn read_all(&mut self, file: &Path, options: &[String]) {
         let Some(mut properties) = self.read_file(file, "specify the path of a zoo.cfg") else {
             return;
         };
@@ -78,16 +89,20 @@ impl Parser {
         if let Some(dynamic) = dynamic {
             self.read_dynamic(Path::new(&dynamic.value));
         }
+        self.read_options(options);
+        self.origin = Origin::file(file);
+    }
+
+    fn read_options(&mut self, options: &[String]) {
         self.origin = Origin::file("the command line");
         for option in options {
             let (key, value) = option.split_once('=').unwrap_or((option, "true"));
             self.read_key(key, value);
         }
-        self.origin = Origin::file(file);
     }
 
     /// Reads the dynamic configuration file, which may contain only membership keys.
-    fn read_dynamic(&mut self, file: &Path) {
+    pub(crate) fn read_dynamic(&mut self, file: &Path) {
         let properties = self.read_file(file, "correct or remove dynamicConfigFile");
         for Property { line, key, value } in properties.unwrap_or_default() {
             self.origin.line = Some(line);
@@ -122,7 +137,7 @@ impl Parser {
     }
 
     /// Records the value of a key, or the error in it.
-    fn read_key(&mut self, key: &str, value: &str) {
+    pub(crate) fn read_key(&mut self, key: &str, value: &str) {
         if let Err(error) = self.on_key(keys::canonical(key), value) {
             self.errors.push(error);
         }
@@ -165,7 +180,7 @@ impl Parser {
     }
 
     /// Builds the configuration, and adds spelling suggestions to an error.
-    fn build(&mut self) -> Result<Config, ConfigError> {
+    pub(crate) fn build(&mut self) -> Result<Config, ConfigError> {
         self.finish().map_err(|mut error| {
             // A key that seems to be missing may just be misspelled.
             for warning in self.misspelled.iter().filter(|_| error.line.is_none()) {
@@ -198,7 +213,7 @@ impl Parser {
             }
         }
         let client_port = self.get("clientPort");
-        if client_port.is_none() && security.tls.is_none() {
+        if client_port.is_none() && security.secure_port.is_none() {
             let hint =
                 "add a line clientPort=2181, or append ;2181 to this server's own server line";
             return Err(self.error("there is no port for clients", hint));
@@ -253,7 +268,7 @@ impl Parser {
 }
 
 /// Reads a configuration file. `hint` is the advice if that fails.
-fn read_text(file: &Path, hint: &str) -> Result<String, ConfigError> {
+pub(crate) fn read_text(file: &Path, hint: &str) -> Result<String, ConfigError> {
     let error = |problem: &str| Origin::file(file).error(problem, hint);
     let mut bytes = Vec::new();
     let read = File::open(file)

@@ -10,7 +10,7 @@ use crate::parser::Parser;
 use crate::peers::{KEY_STORE, TRUST_STORE};
 use crate::security::{ClientAuth, Tls};
 use crate::values::{PROMETHEUS, is_same_host};
-use std::path::PathBuf;
+use std::time::Duration;
 
 /// The HTTP endpoints and the log level.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +19,9 @@ pub struct Monitoring {
     pub admin: Option<AdminServer>,
     /// The Prometheus endpoint, if it is enabled.
     pub metrics: Option<MetricsServer>,
+    /// The shortest interval between two backups over HTTP (`admin.rateLimiterIntervalInMS`).
+    /// `None` if they are disabled (`admin.snapshot.enabled`).
+    pub backup_interval: Option<Duration>,
     /// The log filter (`logLevel`). It overrides `RUST_LOG`.
     pub log_level: Option<String>,
 }
@@ -34,6 +37,19 @@ pub struct AdminServer {
     pub tls: Option<Tls>,
     /// Whether the port accepts plaintext HTTP even if TLS is enabled.
     pub allow_plaintext: bool,
+    /// The clients that may use the znode browser, if `admin.znodeBrowser` is set.
+    pub znode_browser: Option<BrowserAccess>,
+}
+
+/// The HTTP clients that may use the znode browser. ACLs apply to all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrowserAccess {
+    /// The browser is disabled.
+    Off,
+    /// Only clients on the server's machine.
+    Local,
+    /// Every client that reaches the AdminServer.
+    All,
 }
 
 impl AdminServer {
@@ -82,6 +98,8 @@ impl Parser {
         Ok(Monitoring {
             admin: has_admin.then(|| self.admin_server()).transpose()?,
             metrics: (provider.as_deref() == Some(PROMETHEUS)).then(metrics),
+            backup_interval: (self.get_or("admin.snapshot.enabled", true))
+                .then(|| Duration::from_millis(self.get_or("admin.rateLimiterIntervalInMS", 0))),
             log_level: self.get("logLevel"),
         })
     }
@@ -98,8 +116,14 @@ impl Parser {
             ));
         }
         let has_tls = tls_only || self.get_or("admin.portUnification", false);
-        let tls = has_tls.then(|| self.admin_tls(&address, needs_certificates));
+        let tls = has_tls.then(|| self.admin_tls(needs_certificates));
+        let znode_browser = self.text("admin.znodeBrowser").map(|text| match &*text {
+            "all" => BrowserAccess::All,
+            "local" => BrowserAccess::Local,
+            _ => BrowserAccess::Off,
+        });
         Ok(AdminServer {
+            znode_browser,
             tls: tls.transpose()?,
             allow_plaintext: !tls_only,
             address,
@@ -109,26 +133,25 @@ impl Parser {
 
     /// Returns the AdminServer's TLS settings. As in ZooKeeper, it uses the `ssl.quorum`
     /// certificate.
-    fn admin_tls(&self, at: &HttpAddress, needs_certificates: bool) -> Result<Tls, ConfigError> {
-        let file = |key: &str, what: &str| {
-            self.text(key).map(PathBuf::from).ok_or_else(|| {
-                let problem = format!("TLS is enabled for the AdminServer, but {key} is not set");
-                self.error(&problem, &format!("specify a PEM file with {what}"))
-            })
+    fn admin_tls(&self, needs_certificates: bool) -> Result<Tls, ConfigError> {
+        let missing = |key: &str, what: &str| {
+            let problem = format!("TLS is enabled for the AdminServer, but {key} is not set");
+            self.error(&problem, &format!("specify a file with {what}"))
         };
-        let key_store = file(KEY_STORE, "a private key and its certificates")?;
-        let (trust_store, client_auth) = if needs_certificates {
-            let trust_store = file(TRUST_STORE, "the CA certificates for verifying clients")?;
-            (Some(trust_store), ClientAuth::Need)
+        let Some(key_store) = self.key_store("ssl.quorum")? else {
+            return Err(missing(KEY_STORE, "a private key and its certificates"));
+        };
+        let (trust, client_auth) = if needs_certificates {
+            let Some(trust) = self.trust("ssl.quorum")? else {
+                return Err(missing(TRUST_STORE, "the CA certificates of the clients"));
+            };
+            (Some(trust), ClientAuth::Need)
         } else {
             (None, ClientAuth::None)
         };
         Ok(Tls {
-            port: at.port,
-            address: at.host.clone(),
-            key_prefix: "ssl.quorum",
             key_store,
-            trust_store,
+            trust,
             client_auth,
             offered: self.offered("ssl.quorum"),
         })

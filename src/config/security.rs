@@ -5,12 +5,12 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::error::{ConfigError, Origin};
-use crate::jaas::{self, Users};
 use crate::keys::AUTH_PROVIDER;
 use crate::parser::Parser;
+use crate::sasl::Mechanism;
+use crate::stores::{Store, Trust};
 use crate::values;
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::PathBuf;
 
 /// The authentication and TLS settings for clients.
@@ -20,10 +20,10 @@ pub struct Security {
     pub super_digest: Option<String>,
     /// The certificate subject of the superuser.
     pub super_subject: Option<String>,
-    /// The SASL user name of the superuser.
-    pub super_user: Option<String>,
-    /// The users who can authenticate with SASL. Empty if SASL authentication is not configured.
-    pub sasl_users: Users,
+    /// The SASL user names of the superusers.
+    pub super_users: BTreeSet<String>,
+    /// The mechanism with which clients can authenticate, if SASL is configured.
+    pub mechanism: Option<Mechanism>,
     /// Whether ACLs may use the scheme `sasl`.
     pub sasl: bool,
     /// Whether the scheme `digest` is disabled.
@@ -37,27 +37,35 @@ pub struct Security {
     /// A client must authenticate with one of these schemes. If the set is empty, authentication is
     /// optional.
     pub enforced: BTreeSet<String>,
-    /// The secure client port, if there is one.
+    /// The port that accepts only TLS (`secureClientPort`), if there is one.
+    pub secure_port: Option<u16>,
+    /// The address of the secure port. `None` means all addresses.
+    pub secure_address: Option<String>,
+    /// Whether `clientPort` accepts TLS as well as plaintext (`client.portUnification`).
+    pub port_unification: bool,
+    /// The TLS settings, if a client port accepts TLS.
     pub tls: Option<Tls>,
 }
 
-/// The settings of a TLS port: the secure client port or the AdminServer.
+/// The TLS settings of the client ports or the AdminServer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// The TCP port.
-    pub port: u16,
-    /// The address to bind to. `None` means all addresses.
-    pub address: Option<String>,
-    /// The prefix of the configuration keys for this port, `ssl` or `ssl.quorum`. Used in errors.
-    pub key_prefix: &'static str,
-    /// The PEM file with the private key and the certificate chain.
-    pub key_store: PathBuf,
-    /// The PEM file with the CA certificates for verifying clients.
-    pub trust_store: Option<PathBuf>,
+    /// The private key and the certificate chain.
+    pub key_store: Store,
+    /// The files for verifying clients.
+    pub trust: Option<Trust>,
     /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
     /// The enabled protocol versions and cipher suites.
     pub offered: TlsProtocols,
+}
+
+impl Tls {
+    /// Returns the paths of all files.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let trust = self.trust.iter().flat_map(Trust::files);
+        trust.chain(self.key_store.files()).collect()
+    }
 }
 
 /// The enabled TLS versions and cipher suites, by their Java names.
@@ -81,9 +89,12 @@ pub enum ClientAuth {
 }
 
 const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
-const JAAS_FILE: &str = "java.security.auth.login.config";
+const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
+const SUPER_FILE: &str = "superDigestAuthFile";
 const REQUIRE_SASL: &str = "sessionRequireClientSASLAuth";
 const SECURE_PORT: &str = "secureClientPort";
+const SECURE_ADDRESS: &str = "secureClientPortAddress";
+const PORT_UNIFICATION: &str = "client.portUnification";
 
 const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 const ENSEMBLE_PROVIDER: &str = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
@@ -97,21 +108,24 @@ const BUILT_IN: [&str; 3] = [
 impl Parser {
     /// Builds and validates the client security settings.
     pub(crate) fn security(&self) -> Result<Security, ConfigError> {
-        self.reject_revocation("ssl")?;
+        self.revocation_lists("ssl")?;
         // Setting a name enables the check of the ensemble's name even without the provider.
         let has_name = self.text("ensembleAuthName").is_some();
         let checks_name = has_name || self.has_provider(ENSEMBLE_PROVIDER);
-        let sasl_users = self.sasl_users()?;
+        let mechanism = self.sasl_mechanism()?;
         let mut security = Security {
-            super_digest: self.text("DigestAuthenticationProvider.superDigest"),
+            super_digest: self.super_digest()?,
             super_subject: self.text("X509AuthenticationProvider.superUser"),
-            super_user: self.text("superUser"),
-            sasl: self.has_provider(SASL_PROVIDER) || !sasl_users.is_empty(),
-            sasl_users,
+            super_users: self.super_users(),
+            sasl: self.has_provider(SASL_PROVIDER) || mechanism.is_some(),
+            mechanism,
             no_digest: !self.flag_or_true("DigestAuthenticationProvider.enabled")?,
             ensemble: checks_name.then(|| BTreeSet::from_iter(self.list("ensembleAuthName"))),
             allow_sasl_failed: self.flag("allowSaslFailedClients")?,
             enforced: BTreeSet::new(),
+            secure_port: self.secure_port()?,
+            secure_address: self.text(SECURE_ADDRESS).as_deref().map(values::host),
+            port_unification: self.flag(PORT_UNIFICATION)?,
             tls: self.tls()?,
         };
         let algorithm = self.get_or(DIGEST_ALGORITHM, "SHA1".to_owned());
@@ -134,6 +148,25 @@ impl Parser {
         }
         security.enforced = self.enforced(&security)?;
         Ok(security)
+    }
+
+    /// Returns the digest id of the superuser, from the configuration or from a credentials file.
+    fn super_digest(&self) -> Result<Option<String>, ConfigError> {
+        let Some(file) = self.text(SUPER_FILE) else {
+            return Ok(self.text(SUPER_DIGEST));
+        };
+        if self.text(SUPER_DIGEST).is_some() {
+            let problem = format!("cannot be combined with {SUPER_DIGEST}");
+            return Err(self.key_error(SUPER_FILE, &problem, "remove one of them"));
+        }
+        let hint = "specify a file with one line such as `digest super:secret`";
+        let text = crate::load::read_text(file.as_ref(), hint)?;
+        let credentials = text.trim().strip_prefix("digest ").map(str::trim);
+        let has_password = |text: &&str| text.split_once(':').is_some_and(|it| !it.1.is_empty());
+        match credentials.filter(has_password) {
+            Some(credentials) => Ok(Some(znode::acl::digest_id(credentials))),
+            None => Err(Origin::file(file).error("contains no digest credentials", hint)),
+        }
     }
 
     /// Iterates over the `authProvider` keys and the classes that they name.
@@ -164,8 +197,10 @@ impl Parser {
                 "ip" => continue,
                 "digest" if !security.no_digest => continue,
                 "digest" => "do not disable it with DigestAuthenticationProvider.enabled",
-                "sasl" if !security.sasl_users.is_empty() => continue,
-                "sasl" => "set java.security.auth.login.config to a file with users",
+                "sasl" if security.mechanism.is_some() => continue,
+                "sasl" => {
+                    "set java.security.auth.login.config to a JAAS file with a server section"
+                }
                 "x509" if security.asks_certificates() => continue,
                 "x509" => "set secureClientPort, and ssl.clientAuth to want or need",
                 _ => "choose from digest, ip, sasl and x509",
@@ -176,62 +211,34 @@ impl Parser {
         Ok(schemes)
     }
 
-    fn sasl_users(&self) -> Result<Users, ConfigError> {
-        let Some(file) = self.text(JAAS_FILE) else {
-            return Ok(Users::new());
-        };
-        let text = fs::read_to_string(&file).map_err(|error| {
-            let problem = format!("{file} cannot be read: {error}");
-            self.key_error(JAAS_FILE, &problem, "specify a readable file")
-        })?;
-        let section = self.text("sasl.serverconfig").unwrap_or("Server".into());
-        let users = jaas::users(&text, &section).map_err(|error| {
-            let hint = format!(
-                "write {section} {{ org.apache.zookeeper.server.auth.DigestLoginModule required \
-                 user_NAME=\"password\"; }};"
-            );
-            let line = Some(error.line);
-            ConfigError {
-                line,
-                ..Origin::file(&file).error(error.problem, &hint)
-            }
-        })?;
-        // As in ZooKeeper, SASL is disabled if the file has no server section.
-        let Some(mut users) = users else {
-            return Ok(Users::new());
-        };
-        if users.is_empty() {
-            let problem = format!("section {section} of {file} has no user_NAME=\"password\"");
-            let hint = "use DigestLoginModule; Kerberos is not supported";
-            return Err(self.key_error(JAAS_FILE, &problem, hint));
-        }
-        if let Some(password) = self.text("SASLAuthenticationProvider.superPassword")
-            && let Some(user) = users.get_mut("super")
-        {
-            user.0 = password;
-        }
-        Ok(users)
-    }
-
-    fn tls(&self) -> Result<Option<Tls>, ConfigError> {
-        let address = self.text("secureClientPortAddress");
+    fn secure_port(&self) -> Result<Option<u16>, ConfigError> {
         let Some(port) = self.get::<String>(SECURE_PORT) else {
-            if address.is_some() {
+            if self.text(SECURE_ADDRESS).is_some() {
                 let problem = "the secure client port has an address but no port number";
                 let hint = "add a line secureClientPort=2281, or remove this one";
-                return Err(self.key_error("secureClientPortAddress", problem, hint));
+                return Err(self.key_error(SECURE_ADDRESS, problem, hint));
             }
             return Ok(None);
         };
-        let Ok(port) = port.parse() else {
+        port.parse().map(Some).map_err(|_| {
             let problem = format!("`{port}` is not a port");
-            return Err(self.key_error(SECURE_PORT, &problem, "write a number from 1 to 65535"));
+            self.key_error(SECURE_PORT, &problem, "write a number from 1 to 65535")
+        })
+    }
+
+    fn tls(&self) -> Result<Option<Tls>, ConfigError> {
+        let enabled_by = if self.secure_port()?.is_some() {
+            SECURE_PORT
+        } else if self.flag(PORT_UNIFICATION)? {
+            PORT_UNIFICATION
+        } else {
+            return Ok(None);
         };
-        let Some(key_store) = self.text("ssl.keyStore.location") else {
-            let hint = "set ssl.keyStore.location to a PEM file with the key and its certificates";
-            return Err(self.key_error(SECURE_PORT, "no private key is configured", hint));
+        let Some(key_store) = self.key_store("ssl")? else {
+            let hint = "set ssl.keyStore.location to a file with the key and its certificates";
+            return Err(self.key_error(enabled_by, "no private key is configured", hint));
         };
-        let trust_store = self.text("ssl.trustStore.location").map(PathBuf::from);
+        let trust = self.trust("ssl")?;
         let asked = self.get_or("ssl.clientAuth", String::new());
         let client_auth = match asked.to_ascii_lowercase().as_str() {
             "none" => ClientAuth::None,
@@ -242,17 +249,14 @@ impl Parser {
                 return Err(self.key_error("ssl.clientAuth", &problem, "write none, want or need"));
             }
         };
-        if trust_store.is_none() && client_auth != ClientAuth::None {
+        if trust.is_none() && client_auth != ClientAuth::None {
             let problem = "no trust store is configured for verifying client certificates";
-            let hint = "set ssl.trustStore.location to a PEM file, or set ssl.clientAuth=none";
-            return Err(self.key_error(SECURE_PORT, problem, hint));
+            let hint = "set ssl.trustStore.location, or set ssl.clientAuth=none";
+            return Err(self.key_error(enabled_by, problem, hint));
         }
         Ok(Some(Tls {
-            port,
-            address: address.as_deref().map(values::host),
-            key_prefix: "ssl",
-            key_store: key_store.into(),
-            trust_store,
+            key_store,
+            trust,
             client_auth,
             offered: self.offered("ssl"),
         }))
@@ -275,7 +279,7 @@ impl Parser {
 }
 
 impl Security {
-    /// Returns whether the secure port requests client certificates.
+    /// Returns whether TLS connections request client certificates.
     pub fn asks_certificates(&self) -> bool {
         let tls = self.tls.as_ref();
         tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)

@@ -45,12 +45,13 @@ mod stats;
 mod status;
 mod threads;
 mod throttle;
+mod tls_records;
 mod trace_mask;
 mod view_slot;
 mod wrong_protocol;
 
 pub use exchange::OutputBuffer;
-pub use overview::{Overview, RequestCounts};
+pub use overview::{Overview, RequestCounts, SessionConnection};
 use stats::Stats;
 pub use status::{StartupTimes, Status};
 pub use threads::Threads;
@@ -122,8 +123,10 @@ pub type StatusRequest = oneshot::Sender<Status>;
 /// The client port of one server.
 pub struct ClientPort {
     config: Config,
-    /// The TLS acceptor of the secure port, if one is configured.
+    /// The TLS acceptor, if a port accepts TLS.
     tls: Option<Arc<ReloadingAcceptor>>,
+    /// The keys and the replay cache for Kerberos logins, if they are configured.
+    kerberos: Option<kerberos::Acceptor>,
     /// Sends status requests to the event loop.
     status_requests: mpsc::UnboundedSender<StatusRequest>,
     /// The tracer, if tracing is enabled.
@@ -165,7 +168,8 @@ pub struct ClientPort {
     endpoint: Mutex<Option<Endpoint>>,
 }
 
-/// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`).
+/// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`). With
+/// `client.portUnification`, the plaintext port also accepts TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Port {
     Plain,
@@ -178,6 +182,21 @@ pub struct Listener {
     listener: TcpListener,
     /// The bound address. The operating system may have chosen the port number.
     address: SocketAddr,
+}
+
+impl Listener {
+    /// Uses a listener that is already bound as the plaintext port.
+    ///
+    /// # Errors
+    /// Fails if the socket cannot be registered with the current runtime.
+    pub fn plaintext(listener: std::net::TcpListener) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        Ok(Self {
+            port: Port::Plain,
+            address: listener.local_addr()?,
+            listener: TcpListener::from_std(listener)?,
+        })
+    }
 }
 
 impl fmt::Display for Listener {
@@ -211,6 +230,7 @@ impl ClientPort {
             traces,
             dispatcher,
             view_slot: ViewSlot::new(),
+            kerberos: auth::kerberos_acceptor(&config.security),
             next: AtomicU64::new(ConnectionId::FIRST.0),
             created_at: Instant::now(),
             connections: Mutex::default(),
@@ -238,27 +258,30 @@ impl ClientPort {
         }))
     }
 
-    /// Binds the configured addresses.
+    /// Binds the configured addresses. If `plaintext` is given, it replaces the plaintext port.
     ///
     /// # Errors
     /// Fails if an address cannot be resolved or bound.
-    pub async fn bind(&self) -> Result<Vec<Listener>, BindError> {
-        let mut listeners = Vec::new();
-        if let Some(port) = self.config.client_port {
+    pub async fn bind(&self, plaintext: Option<Listener>) -> Result<Vec<Listener>, BindError> {
+        let mut listeners = Vec::from_iter(plaintext);
+        if let Some(port) = self.config.client_port.filter(|_| listeners.is_empty()) {
             listeners.push(bind(Port::Plain, port, self.config.client_address.as_deref()).await?);
         }
-        if let Some(tls) = &self.config.security.tls {
-            listeners.push(bind(Port::Secure, tls.port, tls.address.as_deref()).await?);
+        let security = &self.config.security;
+        if let Some(port) = security.secure_port {
+            listeners.push(bind(Port::Secure, port, security.secure_address.as_deref()).await?);
         }
         Ok(listeners)
+    }
+
+    /// Starts reloading the key stores when they change. Must be called within a `LocalSet`.
+    pub fn watch_certificates(&self) {
+        self.tls.iter().for_each(ReloadingAcceptor::watch_files);
     }
 
     /// Starts accepting connections. Must be called within a `LocalSet`.
     pub fn open(self: &Arc<Self>, bound: Listener) {
         let is_plain = bound.port == Port::Plain;
-        if let Some(tls) = self.tls.as_ref().filter(|_| !is_plain) {
-            tls.watch_files();
-        }
         let accept_task = tokio::task::spawn_local(Arc::clone(self).listen(bound));
         if is_plain && let Some(former) = self.accept_task.lock().replace(accept_task) {
             former.abort();
@@ -332,21 +355,11 @@ impl ClientPort {
             return warn_limited!(self, from, "rejected" => %reason, "rejected connection");
         }
         let id = ConnectionId(self.next.fetch_add(1, Relaxed));
-        if port == Port::Plain {
-            let connects = &mut self.stats.lock().connects;
-            if from.ip().is_loopback() {
-                connects.plaintext_local += 1;
-            } else {
-                connects.plaintext_remote += 1;
-            }
-        }
         self.sessionless.lock().insert(id, from);
-        let tls = self.tls.as_ref().filter(|_| port == Port::Secure);
-        let tls = tls.map(|acceptor| acceptor.tls());
         let own = Arc::clone(self);
         self.dispatcher.spawn(stream, async move |stream| {
             match stream {
-                Ok(stream) => connection::serve(&own, id, stream, from, tls).await,
+                Ok(stream) => connection::serve(&own, id, stream, from, port).await,
                 Err(error) => warn_limited!(own, from, "accept" => %error, "cannot assign the connection to a thread"),
             }
             own.forget(id, source);
@@ -429,6 +442,11 @@ impl ClientPort {
         Some((is_ready, mode.name()))
     }
 
+    /// Returns the configuration of the server.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
     /// Counts a plaintext request to an AdminServer that also offers TLS.
     pub fn on_plaintext_admin(&self) {
         self.stats.lock().connects.plaintext_admin += 1;
@@ -468,7 +486,7 @@ impl ClientPort {
     }
 
     /// Requests the server's status from the event loop. Returns `None` during shutdown.
-    async fn status(&self) -> Option<Status> {
+    pub async fn status(&self) -> Option<Status> {
         let (sender, status) = oneshot::channel();
         // Sending fails only during shutdown.
         let _ = self.status_requests.send(sender);

@@ -32,16 +32,16 @@ TUTORIAL = ROOT / "docs/src/operators/tour.md"
 # The commands that this test does not run, with the reason.
 SKIPPED = {
     r"^(cargo|benches/|deploy/|models/|tests/)": "needs a build",
-    r"^(apt|install)\b|systemctl": "changes the system",
+    r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
-    r"^docker\b": "needs Docker; see tests/deploy/image.sh",
-    r"^(kubectl|set_keys)\b": "needs a cluster; see tests/deploy/kubernetes.sh",
+    r"^docker\b": "needs Docker; see tests/deploy/release.sh",
+    r"^(helm|kubectl|set_keys)\b": "needs a cluster; see tests/deploy/kubernetes.sh",
 }
 # A command that needs one of these programs is skipped if the program is missing.
 OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
 
 # The commands that run until they are stopped.
-SERVER = r"keepright (server|cluster)|check (explore|replay .*--explore)"
+SERVER = r"keepright (server|cluster|shell \S+ watch)|check (explore|replay .*--explore)"
 # The commands that may take minutes.
 SLOW = r"^(check|keepright bench)\b"
 # The exceptions, which must finish because they write or read files, or cooperate with a process.

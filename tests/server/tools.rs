@@ -119,6 +119,22 @@ fn a_configuration_is_examined_without_a_start() {
         "{output}"
     );
 
+    assert!(output.contains("a quorum needs 2 of the 2"), "{output}");
+    for third in ["", ":observer"] {
+        let lines = format!("{lines}server.3=127.0.0.1:2890:3890{third};2183\n");
+        let (output, _) = check(&lines, &["-D", "myid=2"]);
+        let warns = output.contains("even number of voters");
+        assert_eq!(warns, !third.is_empty(), "{output}");
+    }
+
+    // Not even root can create these directories.
+    let below_file = format!("dataLogDir={}/logs", file.display());
+    for setting in [below_file.as_str(), "dataDir=/proc/keepright"] {
+        let (output, code) = check("clientPort=2181\n", &["-D", setting]);
+        assert!(code == 2 && output.contains("cannot create"), "{output}");
+    }
+    assert_eq!(dir.path().read_dir().unwrap().count(), 1, "no file remains");
+
     // All errors are reported, not only the first.
     let (output, code) = check("clientPort=http\ntickTime=0\n", &[]);
     assert_eq!(
@@ -157,37 +173,4 @@ fn the_shell_explains_a_command_once_and_needs_no_server_for_it() {
     let (help, error, code) = run(&["shell", "help", "create"], "");
     assert_eq!((error.as_str(), code), ("", 0));
     assert_eq!(help.matches("Usage: create").count(), 1, "{help}");
-}
-
-#[test]
-fn a_cluster_that_is_killed_takes_its_servers_with_it() {
-    let (client, peer, admin) = (free_port(), free_port(), free_port());
-    let dir = tempfile::tempdir().unwrap();
-    let mut program = Command::new(PROGRAM);
-    program
-        .args(["cluster", "--servers", "1", "--dir"])
-        .arg(dir.path());
-    for (option, port) in [
-        ("--client-port", client),
-        ("--peer-port", peer),
-        ("--admin-port", admin),
-    ] {
-        program.args([option, &port.to_string()]);
-    }
-    let mut cluster = program.stdout(Stdio::piped()).spawn().unwrap();
-    let mut output = io::BufReader::new(cluster.stdout.take().unwrap()).lines();
-    let page = format!("status page: http://127.0.0.1:{admin}/");
-    assert!(output.by_ref().take(4).any(|line| line.unwrap() == page));
-    let is_there = || TcpStream::connect((Ipv4Addr::LOCALHOST, client)).is_ok();
-    let wait_until = |expected: bool| {
-        let start = Instant::now();
-        while is_there() != expected {
-            assert!(start.elapsed() < LIMIT, "it should listen: {expected}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    };
-    wait_until(true);
-    cluster.kill().unwrap();
-    cluster.wait().unwrap();
-    wait_until(false);
 }

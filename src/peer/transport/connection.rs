@@ -4,7 +4,7 @@
 
 use super::links::{HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS};
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
-use crate::encoding::{Decoder, Received};
+use crate::encoding::{Decoder, Received, Wire};
 use crate::status::{Path, Problem};
 use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig};
 use quinn_proto::{Connection as Quic, Dir, ReadError, StreamId, Transmit};
@@ -28,12 +28,13 @@ pub(super) enum Close {
     Rejected(Heartbeat, Problem),
 }
 
-/// Returns the QUIC parameters for a connection with `remote`.
-pub(super) fn parameters(remote: SocketAddr) -> Arc<TransportConfig> {
+/// Returns the QUIC parameters for a connection with `remote`. See
+/// [`Transport::large_loopback_packets`](super::Transport::large_loopback_packets).
+pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<TransportConfig> {
     let mut discovery = MtuDiscoveryConfig::default();
     // Ordinary loss is sometimes mistaken for a black hole, so try larger packets again soon.
     discovery.black_hole_cooldown(Duration::from_secs(5));
-    if remote.ip().is_loopback() {
+    if large_packets && remote.ip().is_loopback() {
         discovery.upper_bound(MAX_LOOPBACK_PAYLOAD_BYTES);
     }
     // Most packets get a response within this delay, which then carries the acknowledgement.
@@ -156,7 +157,7 @@ impl Connection {
 
     /// Passes the messages that have arrived to `deliver`. Returns whether a part of a long message
     /// has arrived.
-    pub(crate) fn read(&mut self, mut deliver: impl FnMut(Received)) -> bool {
+    pub(crate) fn read<M: Wire>(&mut self, mut deliver: impl FnMut(Received<M>)) -> bool {
         (self.is_readable, self.is_dirty) = (false, true);
         while let Some(id) = self.quic.streams().accept(Dir::Uni) {
             self.incoming.push((id, Decoder::default()));

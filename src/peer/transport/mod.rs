@@ -62,6 +62,21 @@ pub enum Socket {
     Dialed(u64),
 }
 
+impl Socket {
+    /// Returns the socket of the connection attempt with this number to `peer`.
+    fn dialed(peer: ServerId, attempt: usize) -> Self {
+        Self::Dialed((attempt as u64) << 8 | u64::from(peer.0))
+    }
+
+    /// Returns the server to which a dialed socket leads.
+    pub(crate) fn peer(self) -> Option<ServerId> {
+        match self {
+            Self::Listening(_) => None,
+            Self::Dialed(number) => Some(ServerId(number as u8)),
+        }
+    }
+}
+
 /// One or more datagrams between the same two sockets, in either direction.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagrams<'a> {
@@ -91,6 +106,9 @@ pub struct Counters {
 pub struct Transport {
     /// The numbers of datagrams and messages discarded so far.
     pub counters: Counters,
+    /// Whether new connections on loopback search for an MTU above Ethernet's. The probes of that
+    /// search cost more processor time than the handshake, so a short-lived server omits them.
+    pub large_loopback_packets: bool,
     settings: Settings,
     /// The current credentials. Replace them with [`Self::set_identity`].
     pub identity: Identity,
@@ -151,6 +169,7 @@ impl Transport {
         (own.from, own.incarnation) = (settings.id, settings.incarnation);
         Self {
             counters: Counters::default(),
+            large_loopback_packets: true,
             endpoint: Endpoint::new(config.into(), server, true, Some(settings.seed)),
             own,
             settings,

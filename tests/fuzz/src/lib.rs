@@ -9,10 +9,12 @@ mod config;
 mod ensemble;
 mod files;
 mod journal;
+mod kerberos;
 #[cfg(test)]
 mod mutation;
 mod peers;
 mod pieces;
+mod stores;
 
 /// A fuzz target.
 pub struct Target {
@@ -31,9 +33,13 @@ const BASE_BYTES: usize = 256 << 10;
 const BYTES_PER_INPUT_BYTE: usize = 64;
 
 /// All fuzz targets.
-pub const ALL: [Target; 13] = [
+pub const ALL: [Target; 20] = [
     client::REQUESTS,
     client::FRAMES,
+    kerberos::TOKENS,
+    kerberos::PLAINTEXTS,
+    kerberos::KEYTABS,
+    kerberos::RULES,
     peers::HANDSHAKES,
     peers::STREAMS,
     peers::MESSAGES,
@@ -44,6 +50,9 @@ pub const ALL: [Target; 13] = [
     config::MEMBERS,
     config::JAAS,
     config::PEM,
+    stores::JKS,
+    stores::PKCS12,
+    stores::ENCRYPTED_KEYS,
     journal::JOURNALS,
 ];
 
