@@ -79,7 +79,7 @@ pub enum Message {
     Forward(Forward),
 }
 
-/// A request on its way to the leader.
+/// A request in flight to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Forward {
     /// The only epoch in which the request may be proposed.

@@ -1,4 +1,4 @@
-//! Turns the entries of a key store into signing keys, and orders them by preference.
+//! Converts the entries of a key store into signing keys, and orders them by preference.
 
 use super::Entry;
 use crate::certificate;
