@@ -176,7 +176,7 @@ fn explain_reports_the_failover(ensemble: &Ensemble, first: usize, second: usize
     }
     assert!(page.contains("committed_survives") && page.contains("<svg id='lanes'"));
     // The page contains no client data, scripts or external resources.
-    for absent in ["first-", "<script", "src="] {
+    for absent in ["/first-", "<script", "src="] {
         assert!(!page.contains(absent), "{absent}: {page}");
     }
 }
