@@ -288,7 +288,7 @@ impl<'a> Reader<'a> {
     /// Reads one entry of an access control list.
     pub(super) fn acl_entry(&mut self) -> Result<Acl, DecodeError> {
         let perms = Perms(self.i32()?);
-        let who = AuthId::new(self.string()?, self.string()?);
+        let who = AuthId::new(self.string()?, text_with_surrogates(self.slice()?));
         Ok(Acl { perms, who })
     }
 
@@ -503,6 +503,41 @@ impl Writer {
 /// is much faster than a lossy conversion.
 pub fn text(bytes: &[u8]) -> Cow<'_, str> {
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
+}
+
+/// Like [`text`], but also accepts Java's jute encoding of a character above U+FFFF: two UTF-16
+/// surrogates of three bytes each (CESU-8). ZooKeeper cannot read this form back (D188).
+fn text_with_surrogates(bytes: &[u8]) -> String {
+    let mut converted = Vec::with_capacity(bytes.len());
+    let mut rest = bytes;
+    while let [byte, others @ ..] = rest {
+        if let Some((pair, after)) = rest.split_first_chunk()
+            && let Some(character) = surrogate_pair(*pair)
+        {
+            converted.extend(character.encode_utf8(&mut [0; 4]).as_bytes());
+            rest = after;
+        } else {
+            converted.push(*byte);
+            rest = others;
+        }
+    }
+    String::from_utf8(converted).unwrap_or_else(|error| text(error.as_bytes()).into_owned())
+}
+
+/// Decodes a high surrogate that is followed by a low surrogate. Each contributes ten bits.
+fn surrogate_pair(bytes: [u8; 6]) -> Option<char> {
+    let bits = |upper: u8, lower: u8| u32::from(upper & 0x0f) << 6 | u32::from(lower & 0x3f);
+    match bytes {
+        [
+            0xed,
+            a @ 0xa0..=0xaf,
+            b @ 0x80..=0xbf,
+            0xed,
+            c @ 0xb0..=0xbf,
+            d @ 0x80..=0xbf,
+        ] => char::from_u32(0x1_0000 + (bits(a, b) << 10 | bits(c, d))),
+        _ => None,
+    }
 }
 
 /// Converts a length for the wire. The server limits requests to a few megabytes, so records stay

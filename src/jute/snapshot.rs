@@ -32,9 +32,7 @@ use znode::{AclList, BuildError, DataRef, Metadata, Node, Tree, TreeBuilder, acl
 
 const MAGIC: i32 = i32::from_be_bytes(*b"ZKSN");
 const VERSION: i32 = 2;
-/// The database id that ZooKeeper writes.
-const DATABASE: i64 = -1;
-/// The database id in a keepright snapshot that has a digest. ZooKeeper ignores this field.
+/// The database id in keepright's snapshots. ZooKeeper writes -1, and ignores this field.
 const OWN_DATABASE: i64 = 0;
 /// The ACL number of `OPEN_ACL_UNSAFE`, which does not appear in the list of ACLs.
 const OPEN_ACL: i64 = -1;
@@ -135,8 +133,7 @@ pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Re
         writer,
         checksum,
     };
-    let database = if with_digest { OWN_DATABASE } else { DATABASE };
-    stream.writer.i32(MAGIC).i32(VERSION).i64(database);
+    stream.writer.i32(MAGIC).i32(VERSION).i64(OWN_DATABASE);
 
     stream.writer.length(tree.sessions().len());
     for (session, timeout_ms) in tree.sessions() {
@@ -252,7 +249,7 @@ pub fn read_snapshot_by(
     }
     tree.add_config();
     // Each ZooKeeper server counts quota usage on its own, so the stored usage may be wrong.
-    if !appendix.is_empty() && !is_own {
+    if !is_own {
         tree.recount_quotas();
     }
     Ok(tree)

@@ -55,8 +55,17 @@ fn tree() -> Tree {
 const PATHS: [&str; 7] = ["/a", "/a/a", "/a/b", "/a/a/a", "/b", "/b/a", "/ab"];
 
 fn file() -> Vec<u8> {
+    zookeeper_file(&tree())
+}
+
+/// Returns a snapshot without an appendix, and with ZooKeeper's database id.
+fn zookeeper_file(tree: &Tree) -> Vec<u8> {
     let mut file = Vec::new();
-    write_snapshot(&tree(), false, &mut file).unwrap();
+    write_snapshot(tree, false, &mut file).unwrap();
+    file[8..16].fill(0xff);
+    // Replace the trailer.
+    file.truncate(file.len() - 13);
+    append(&mut file, 0);
     file
 }
 
@@ -296,9 +305,12 @@ fn quotas_are_recounted_only_in_zookeeper_snapshots() {
         write_snapshot(&written, with_digest, &mut file).unwrap();
         assert_eq!(read_snapshot(&file[..], Zxid(1)).unwrap(), written);
     }
+    let mut file = zookeeper_file(&written);
+    let without_appendix = read_snapshot(&file[..], Zxid(1)).unwrap();
     append(&mut file, 20);
     let mut read = read_snapshot(&file[..], Zxid(1)).unwrap();
     assert_eq!(&read.node(stats).unwrap().data[..], b"count=2,bytes=5");
+    assert_eq!(without_appendix, read);
     let txn = Txn {
         session: SessionId(1),
         cxid: 1,
@@ -311,6 +323,22 @@ fn quotas_are_recounted_only_in_zookeeper_snapshots() {
     assert!(read.apply(Zxid(2), &txn).outcome.is_ok());
     let after = read.node(stats).unwrap();
     assert_eq!(&after.data[..], b"count=1,bytes=2", "counting continues");
+}
+
+#[test]
+fn an_acl_id_may_contain_pairs_of_surrogates() {
+    let id_of = |bytes: &[u8]| {
+        let mut writer = Writer::new();
+        writer.length(1).i32(1).string("digest").buffer(bytes);
+        let acl = Reader::new(writer.as_bytes()).acl().unwrap();
+        acl[0].who.id.to_string()
+    };
+    assert_eq!(id_of(b"\xed\xa0\x80\xed\xb0\x80"), "\u{10000}");
+    assert_eq!(id_of(b"\xed\xaf\xbf\xed\xbf\xbf"), "\u{10ffff}");
+    assert_eq!(id_of("\u{1f600}".as_bytes()), "\u{1f600}");
+    for unpaired in [&b"\xed\xa0\x80abc"[..], b"\xed\xb0\x80\xed\xa0\x80"] {
+        assert_eq!(id_of(unpaired), String::from_utf8_lossy(unpaired));
+    }
 }
 
 /// Appends filler bytes and a trailer, as ZooKeeper does for an appendix.
@@ -480,8 +508,7 @@ fn an_older_snapshot_under_a_later_name_is_refused() {
 
 #[test]
 fn the_first_snapshot_of_zookeeper_has_no_digest_yet() {
-    let mut first = Vec::new();
-    write_snapshot(&Tree::default(), false, &mut first).unwrap();
+    let mut first = zookeeper_file(&Tree::default());
     append_digest(&mut first, Zxid::ZERO, 0);
     let read = read_snapshot(&first[..], Zxid::ZERO).unwrap();
     assert_eq!(read, Tree::default());

@@ -185,6 +185,17 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     };
     let attempts = if in_use { MAX_ATTEMPTS_IN_USE } else { 1 };
     let start = (1..attempts).fold(attempt(), |start, _| start.or_else(|_| attempt()));
+    // Only recovery checks the order of the records, because it depends on the other files.
+    if let Err(StorageError::Corrupt {
+        file,
+        offset,
+        problem,
+    }) = &start
+        && layout.list_logs()?.iter().any(|(_, log)| log == file)
+        && let Some(finding) = findings.iter_mut().find(|finding| finding.file == *file)
+    {
+        finding.state = corrupt_log(file, *offset, problem);
+    }
     Ok(Report {
         findings,
         in_use,
@@ -242,8 +253,9 @@ fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
         Err(error) => return corrupt(None, error, "check the disk and the permissions"),
     };
     let (end, count) = (log.scan.end as u64, log.entries.len());
-    let [first, last] = [log.entries.first(), log.entries.last()]
-        .map(|entry| entry.map_or(0, |(_, entry)| entry.zxid.0));
+    // The last record may repeat an earlier one.
+    let zxids = || log.entries.iter().map(|(_, entry)| entry.zxid.0);
+    let (first, last) = (zxids().next().unwrap_or(0), zxids().max().unwrap_or(0));
     match log.scan.tail {
         Tail::Clean => FileState::Valid(format!("{count} transactions, {first:#x} to {last:#x}")),
         Tail::Torn(problem) => FileState::Repairable(format!(

@@ -304,10 +304,17 @@ fn read_logs<P: Payload, C: Codec<P>>(
     let mut entries = Vec::new();
     for (index, (_, path)) in files.iter().enumerate() {
         let read = read_log(path, codec, flushed)?;
+        let mut has_new_entry = false;
         for (offset, entry) in read.entries {
             if is_unparsed_request(codec, entries.last(), &entry) {
                 continue;
             }
+            // A file must not start with a repeat. Truncation and purging assume that the earlier
+            // files contain no zxid at or above the one in its name.
+            if has_new_entry && is_repeat(&entries, &entry, base) {
+                continue;
+            }
+            has_new_entry = true;
             if !stored && entries.is_empty() && !FIRST_ZXIDS.contains(&entry.zxid) {
                 return Err(StorageError::MissingPrefix {
                     file: path.clone(),
@@ -364,6 +371,20 @@ fn is_unparsed_request<P: Payload, C: Codec<P>>(
 ) -> bool {
     codec.changes_nothing(&entry.txn)
         && (entry.zxid.counter() == 0 || last.is_some_and(|last| last.zxid == entry.zxid))
+}
+
+/// Returns whether `entry` repeats a transaction that the history already contains. ZooKeeper 3.8.0
+/// has been seen to log a run of transactions twice.
+///
+/// A repeat must equal the original, unless only the snapshot at `base` still covers that.
+fn is_repeat<T: PartialEq>(entries: &[Entry<T>], entry: &Entry<T>, base: Zxid) -> bool {
+    if entries.last().is_none_or(|last| last.zxid < entry.zxid) {
+        return false;
+    }
+    match entries.binary_search_by_key(&entry.zxid, |entry| entry.zxid) {
+        Ok(index) => entries[index].txn == entry.txn,
+        Err(index) => index == 0 && entry.zxid <= base,
+    }
 }
 
 /// Appends `entry` to `entries`. Fails unless it continues them or the snapshot at `base`.

@@ -72,10 +72,11 @@ fn only_the_last_log_is_rewritten_without_its_torn_tail() {
 #[test]
 fn error_has_the_offset_of_the_first_invalid_record() {
     let (_dir, layout) = directory(0, &[]);
-    let mut bytes = log(&[1, 1, 2]);
+    // The second record is out of order, and no snapshot covers it.
+    let mut bytes = log(&[0x1_0000_0001, 1, 0x1_0000_0002]);
     *bytes.last_mut().unwrap() = 7;
-    fs::write(layout.log(Zxid(1)), bytes).unwrap();
-    let second = log(&[1]).len() as u64;
+    fs::write(layout.log(Zxid(0x1_0000_0001)), bytes).unwrap();
+    let second = log(&[0x1_0000_0001]).len() as u64;
     assert!(
         matches!(recovery_error(&layout), StorageError::Corrupt { offset, .. } if offset == second)
     );

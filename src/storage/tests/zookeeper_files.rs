@@ -324,6 +324,124 @@ fn repeated_zxid_is_skipped_for_a_failure_and_corrupt_for_a_change() {
     }
 }
 
+/// Returns the log that our own writer produces for creates with these zxids.
+fn own_log(zxids: &[u64]) -> Vec<u8> {
+    let codec = ZooKeeperCodec::default();
+    let mut log = crate::format::HEADER.to_vec();
+    for zxid in zxids {
+        let entry = codec.decode_entry(&create(*zxid, &format!("/{zxid}")));
+        let entry = entry.unwrap();
+        crate::format::append_record(&mut log, |bytes| codec.encode_entry(&entry, bytes));
+    }
+    log
+}
+
+#[test]
+fn exact_repeats_of_earlier_transactions_are_skipped() {
+    let start = || ("snapshot.5", snapshot(&[], &[], &[]));
+    let expected = tree(&[start(), ("log.6", own_log(&[6, 7, 8, 9]))]).unwrap();
+    let cases = [
+        vec![("log.6", own_log(&[6, 7, 8, 7, 8, 9]))],
+        vec![("log.6", own_log(&[6, 6, 7, 8, 9, 7, 8]))],
+        // The originals are in an earlier file, or only in the snapshot.
+        vec![
+            ("log.6", own_log(&[6, 7])),
+            ("log.8", own_log(&[8, 7, 8, 9])),
+        ],
+        vec![("log.6", own_log(&[6, 4, 5, 6, 7, 8, 9]))],
+    ];
+    for mut files in cases {
+        files.push(start());
+        assert_eq!(tree(&files).unwrap(), expected);
+        let (_dir, layout) = directory(&files);
+        let report = fsck(&layout).unwrap();
+        assert!(report.is_valid(), "{report:?}");
+        assert!(format!("{report:?}").contains(" to 0x9"), "{report:?}");
+    }
+}
+
+#[test]
+fn truncation_also_removes_the_repeats_of_a_transaction() {
+    let whole = own_log(&[6, 7, 8, 7, 8, 9]);
+    let (_dir, layout) = directory(&[("log.6", whole)]);
+    let (file, codec) = (layout.log(Zxid(6)), ZooKeeperCodec::default());
+    for (to, kept) in [(7, &[6, 7][..]), (8, &[6, 7, 8, 7, 8])] {
+        let end = crate::recovery::end_of::<ZooKeeper, _>(&file, &codec, Zxid(to));
+        assert_eq!(end.unwrap(), Some(own_log(kept).len() as u64));
+    }
+}
+
+#[test]
+fn fsck_and_recovery_reject_the_same_record_if_it_is_no_harmless_repeat() {
+    let changed = [own_log(&[6, 7, 8]), record(&create(7, "/other"))].concat();
+    let overlapping = vec![("log.6", own_log(&[6, 7, 8])), ("log.7", own_log(&[7, 8]))];
+    let cases = [
+        (vec![("log.6", changed)], own_log(&[6, 7, 8]).len()),
+        (overlapping, own_log(&[]).len()),
+    ];
+    for (mut files, expected) in cases {
+        let name = files[files.len() - 1].0;
+        files.push(("snapshot.5", snapshot(&[], &[], &[])));
+        let error = tree(&files).unwrap_err();
+        let expected = expected as u64;
+        assert!(
+            matches!(error, StorageError::Corrupt { offset, .. } if offset == expected),
+            "{error}"
+        );
+        let (_dir, layout) = directory(&files);
+        let findings = fsck(&layout).unwrap().findings;
+        let finding = findings.iter().find(|it| it.file.ends_with(name)).unwrap();
+        assert!(
+            matches!(finding.state, FileState::Corrupt { offset, .. } if offset == Some(expected)),
+            "{finding:?}"
+        );
+    }
+}
+
+#[test]
+fn quota_usage_is_recomputed_for_a_snapshot_without_a_digest() {
+    let stats = "/zookeeper/quota/a/zookeeper_stats";
+    let paths = [
+        "/a",
+        "/a/b",
+        "/zookeeper/quota/a",
+        "/zookeeper/quota/a/zookeeper_limits",
+        stats,
+    ];
+    let nodes = paths.map(|path| node(path, 3, -1, 0));
+    // The snapshot is fuzzy: it already contains the first of the two creates.
+    let files = [
+        ("snapshot.5", snapshot(&nodes, &[], &[])),
+        ("log.6", log(&[create(6, "/a/b"), create(7, "/a/c")])),
+    ];
+    let tree = tree(&files).unwrap();
+    assert_eq!(&tree.node(stats).unwrap().data[..], b"count=3,bytes=12");
+}
+
+#[test]
+fn acl_id_above_the_basic_multilingual_plane_is_read_from_its_surrogates() {
+    let acl = |id: &str| {
+        let (perms, who) = (Perms::ALL, AuthId::new("digest", id));
+        [Acl { perms, who }]
+    };
+    // ZooKeeper writes U+1F600 as these six bytes.
+    let with_surrogates = |mut bytes: Vec<u8>| {
+        let at = bytes.windows(6).position(|it| it == b"######").unwrap();
+        bytes[at..at + 6].copy_from_slice(b"\xed\xa0\xbd\xed\xb8\x80");
+        bytes
+    };
+    let written = acl("é######힣:hash");
+    let nodes = [node("/listed", 3, 1, 0)];
+    let mut file = with_surrogates(snapshot(&nodes, &[], &[(1, &written)]));
+    file.truncate(file.len() - 13);
+    seal(&mut file);
+    let logged = with_surrogates(create_with(6, "/logged", b"", &written, false));
+    let tree = tree(&[("snapshot.5", file), ("log.6", log(&[logged]))]).unwrap();
+    for path in ["/listed", "/logged"] {
+        assert_eq!(**tree.node(path).unwrap().acl, acl("é\u{1f600}힣:hash"));
+    }
+}
+
 #[test]
 fn unknown_error_code_is_read_as_a_system_error() {
     // A multi is a vector of operation types and buffers.
