@@ -9,7 +9,6 @@ use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use std::io::{self, ErrorKind};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Store, TlsError, store};
@@ -36,23 +35,23 @@ pub struct Connector {
 impl Connector {
     /// Creates a connector that uses TLS.
     ///
-    /// The connector accepts only servers whose certificate is signed by an authority in the PEM
-    /// file `ca`. If `cert` is given, it authenticates with the private key and the certificate
-    /// chain in that PEM file.
+    /// The connector accepts only servers whose certificate is signed by an authority in the trust
+    /// store `ca`. If `cert` is given, it authenticates with the private key and the certificate
+    /// chain in that key store.
     ///
     /// # Errors
     ///
-    /// Returns an error if a file is unreadable or invalid.
-    pub fn with_tls(ca: &Path, cert: Option<&Path>) -> Result<Self, TlsError> {
+    /// Returns an error if a file is unreadable or invalid, or if its password is wrong.
+    pub fn with_tls(ca: &Store, cert: Option<&Store>) -> Result<Self, TlsError> {
         let provider = Arc::new(ring::default_provider());
-        let (_, roots) = store::authorities(&Store::new("--tls-ca", ca))?;
+        let (_, roots) = store::authorities(ca)?;
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         let config = match cert {
             None => config.with_no_client_auth(),
-            Some(path) => {
-                let key = store::keys(&Store::new("--tls-cert", path))?.remove(0);
+            Some(cert) => {
+                let key = store::keys(cert)?.remove(0);
                 config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified)))
             }
         };

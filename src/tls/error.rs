@@ -114,14 +114,23 @@ impl StoreProblem {
             Self::Unreadable(error) => {
                 format!(" cannot be read: {error}; specify a PEM, JKS or PKCS #12 file")
             }
-            Self::NoPasswordFile(file, error) => format!(
-                ": the password file {} cannot be read: {error}; correct passwordPath",
-                file.display()
-            ),
+            Self::NoPasswordFile(file, error) => {
+                let setting = if option.starts_with("--") {
+                    format!("{option}-password-file")
+                } else {
+                    "passwordPath".to_owned()
+                };
+                let file = file.display();
+                format!(": the password file {file} cannot be read: {error}; correct {setting}")
+            }
             Self::WrongPassword => match option.strip_suffix(".location") {
                 Some(store) => format!(
                     ": the password is wrong, or the file is corrupt; check {store}.password, or \
                      {store}.passwordPath, which takes precedence"
+                ),
+                None if option.starts_with("--") => format!(
+                    ": the password is missing or wrong, or the file is corrupt; specify a file \
+                     with the password in {option}-password-file"
                 ),
                 None => " needs a password; specify a PEM file without one".to_owned(),
             },

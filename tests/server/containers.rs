@@ -165,6 +165,13 @@ fn restrictions_apply_to_backups_over_the_network() {
     let (_, error, code) = run(&arguments, "");
     assert_eq!(code, 0, "{error}");
     assert!(run(&arguments, "").1.contains("429"));
+    // Only a client that passes the handshake receives this status.
+    let password = format!("{auth}.password");
+    fs::write(&password, "secret").unwrap();
+    let store = format!("{}/tests/tls/store.jks", support::root().display());
+    let own = ["--tls-cert", &store, "--tls-cert-password-file", &password];
+    let (_, error, _) = run(&[&arguments[..7], &own].concat(), "");
+    assert!(error.contains("429"), "{error}");
 
     for key in [
         "admin.snapshot.enabled",

@@ -117,6 +117,32 @@ fn self_signed_certificates_with_only_a_common_name_form_an_ensemble() {
     ensemble.all_serve();
 }
 
+#[test]
+fn peers_with_java_key_stores_in_different_formats_form_an_ensemble() {
+    let stores = [
+        ("store.jks", "trust.jks"),
+        ("store.p12", "trust.p12"),
+        ("legacy.p12", "trust.jks"),
+    ];
+    let mut ensemble = Ensemble::start(|id, dir| {
+        let (own, trusted) = stores[id as usize - 1];
+        let [own, trusted] = [own, trusted].map(|it| support::root().join("tests/tls").join(it));
+        let password = dir.join("password");
+        fs::write(&password, "secret\n").unwrap();
+        format!(
+            "sslQuorum=true\nssl.quorum.keyStore.location={}\n\
+             ssl.quorum.keyStore.password=secret\nssl.quorum.trustStore.location={}\n\
+             ssl.quorum.trustStore.passwordPath={}\n",
+            own.display(),
+            trusted.display(),
+            password.display()
+        )
+    });
+    ensemble.all_serve();
+    let mut client = ensemble.servers[0].client();
+    assert!(client.ask(&create("/a", b"x")).result.is_ok());
+}
+
 /// The copy has the id and the member list of server 3, but listens on another port.
 #[test]
 fn a_second_process_with_the_id_of_a_member_is_rejected_and_both_sides_log_it() {

@@ -70,6 +70,20 @@ fn the_tools_use_tls_and_verify_the_server() {
         code == 1 && error.contains("invalid peer certificate"),
         "{error}"
     );
+
+    let password = server.dir.path().join("password").display().to_string();
+    fs::write(&password, "secret\n").unwrap();
+    for (trust, own) in [("trust.jks", "store.p12"), ("trust.p12", "store.jks")] {
+        let (trust, own) = (pem(trust), pem(own));
+        let mut arguments = vec!["status", &host, "--tls-ca", &trust, "--tls-cert", &own];
+        for option in ["--tls-ca-password-file", "--tls-cert-password-file"] {
+            let (_, error, code) = run(&arguments, "");
+            assert!(code != 0 && error.contains(option), "{error}");
+            arguments.extend([option, &password]);
+        }
+        let (table, error, code) = run(&arguments, "");
+        assert_eq!(code, 0, "{table}{error}");
+    }
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub(super) struct KeyEntry {
 pub struct Key {
     /// The key and the chain.
     pub certified: Arc<CertifiedKey>,
+    /// The decrypted private key, for a library that cannot use [`Self::certified`].
+    pub der: PrivateKeyDer<'static>,
     /// A hash of the private key, from which other secrets can be derived. It stays the same when
     /// a start script encrypts the key again.
     pub secret: Vec<u8>,
@@ -53,15 +55,17 @@ fn load(KeyEntry { key, chain }: KeyEntry) -> Result<Key, StoreProblem> {
     let own = certificate::parse(chain.first().ok_or(StoreProblem::NoCertificate)?);
     let own = own.ok_or(StoreProblem::malformed("a certificate is invalid"))?;
     let public = own.public_key();
-    let signer = any_supported_type(&key).or_else(|error| {
+    let with_signer = |der| any_supported_type(&der).map(|signer| (der, signer));
+    let (der, signer) = with_signer(key.clone_key()).or_else(|error| {
         let completed = with_public_key(&key, &public.subject_public_key.data);
-        let signer = completed.and_then(|key| any_supported_type(&key).ok());
-        signer.ok_or(StoreProblem::InvalidKey(error))
+        let completed = completed.and_then(|key| with_signer(key).ok());
+        completed.ok_or(StoreProblem::InvalidKey(error))
     })?;
     if signer.public_key().is_some_and(|it| *it != *public.raw) {
         return Err(StoreProblem::KeyMismatch);
     }
     Ok(Key {
+        der,
         secret: digest(&SHA256, key.secret_der()).as_ref().to_vec(),
         certified: Arc::new(CertifiedKey::new(chain, signer)),
     })
