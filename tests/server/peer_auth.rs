@@ -125,7 +125,7 @@ fn peers_with_java_key_stores_in_different_formats_form_an_ensemble() {
         ("legacy.p12", "trust.jks"),
     ];
     let mut ensemble = Ensemble::start(|id, dir| {
-        let (own, trusted) = stores[id as usize - 1];
+        let (own, trusted) = stores[id - 1];
         let [own, trusted] = [own, trusted].map(|it| support::root().join("tests/tls").join(it));
         let password = dir.join("password");
         fs::write(&password, "secret\n").unwrap();
