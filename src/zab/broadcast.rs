@@ -314,6 +314,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Departs from ZooKeeper: D02, D16 in `spec/deviations.toml`.
     pub(crate) fn on_commit(&mut self, peer: ServerId, commit: Commit) -> StepOutcome {
         if !self.is_synchronized(peer, commit.epoch) {
+            self.notify_former_leader(peer, commit.epoch);
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         self.set_timer(Timer::Peer(peer));

@@ -67,6 +67,7 @@ impl<P: Payload> Display for Message<P> {
 impl Display for Notice {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match *self {
+            Self::Superseded(epoch) => write!(f, "has accepted an epoch after {epoch}"),
             Self::NotLeading(None) => f.write_str("does not lead"),
             Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),
             Self::Leading { round, established } => {

@@ -99,6 +99,8 @@ pub enum Notice {
         /// Whether a quorum has synchronized with the sender.
         established: bool,
     },
+    /// The sender has accepted a later epoch than this one, which the receiver leads.
+    Superseded(Epoch),
 }
 
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
@@ -293,7 +295,8 @@ impl<P: Payload> Message<P> {
             Self::Notification(_)
             | Self::FollowerInfo(_)
             | Self::Notice(Notice::Leading { .. }) => None,
-            Self::NewEpoch(NewEpoch { epoch, .. })
+            Self::Notice(Notice::Superseded(epoch))
+            | Self::NewEpoch(NewEpoch { epoch, .. })
             | Self::AckEpoch(AckEpoch { epoch, .. })
             | Self::Reject(Rejection { epoch, .. })
             | Self::Sync(SyncStep { epoch, .. })

@@ -323,6 +323,31 @@ fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() 
 }
 
 #[test]
+fn former_followers_end_the_epoch_of_a_replaced_leader() {
+    let mut cluster = established();
+    let commit = |epoch| {
+        let (zxid, counts) = (types::Zxid::ZERO, true);
+        Message::Commit(zab::Commit {
+            epoch,
+            zxid,
+            counts,
+        })
+    };
+    let superseded = |epoch| Message::Notice(Notice::Superseded(epoch));
+    let responses =
+        |effects: Effects| Vec::from_iter(effects.sent.into_iter().map(|it| it.message));
+    // Server 1 has accepted epoch 1, and follows server 3.
+    let stale = send(&mut cluster, 2, 1, commit(Epoch(0)));
+    assert_eq!(responses(stale), [superseded(Epoch(0))]);
+    assert_eq!(responses(send(&mut cluster, 2, 1, commit(Epoch(1)))), []);
+    assert_eq!(responses(send(&mut cluster, 3, 1, commit(Epoch(0)))), []);
+    for (epoch, expires) in [(Epoch(0), false), (Epoch(1), true)] {
+        let effects = send(&mut cluster, 1, 3, superseded(epoch));
+        assert_eq!(starts(&effects, Timer::Peer(s(1))), expires);
+    }
+}
+
+#[test]
 fn voter_of_a_later_round_can_join_a_leader_that_is_transferring() {
     let mut cluster = established();
     for id in cluster.ids() {

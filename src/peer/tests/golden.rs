@@ -209,6 +209,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
     });
     let others = [
         Message::Notice(zab::Notice::NotLeading(Some(EPOCH))),
+        Message::Notice(zab::Notice::Superseded(EPOCH)),
         Message::Notice(zab::Notice::Leading {
             round,
             established: true,

@@ -14,10 +14,13 @@
 //! includes both servers. If two such leaders cannot reach each other, their learners respond for
 //! them. An established leader gives way to a prospective one if its own followers have stalled.
 //!
+//! A leader may also be replaced during an outage that it does not notice. Its former learners
+//! respond to its heartbeats with [`Notice::Superseded`], and it stops waiting for them.
+//!
 //! A server never leaves its role in the step that handles such a message. It starts
-//! [`Timer::Abandon`], which fires at once and has the same effect as any other timeout. Safety
-//! therefore does not depend on these rules, and a model's budget for timeouts also limits the
-//! elections that a duplicated message can cause.
+//! [`Timer::Abandon`] or [`Timer::Peer`] with a duration of zero, which has the same effect as any
+//! other timeout. Safety therefore does not depend on these rules, and a model's budget for
+//! timeouts also limits the elections that a duplicated message can cause.
 //!
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
@@ -30,8 +33,9 @@ use crate::state::Role;
 use crate::step::Step;
 use crate::vote::{Notification, PeerState};
 use history::Payload;
+use std::time::Duration;
 use types::quorum::ServerSet;
-use types::{Round, ServerId};
+use types::{Epoch, Round, ServerId};
 
 impl<P: Payload> Step<'_, '_, P> {
     /// Sends [`Notice::NotLeading`] if `message` shows that `peer` wrongly follows this server.
@@ -52,6 +56,14 @@ impl<P: Payload> Step<'_, '_, P> {
             _ => return,
         };
         self.send(peer, Message::Notice(Notice::NotLeading(epoch)));
+    }
+
+    /// Sends [`Notice::Superseded`] if `peer` still leads an `epoch` that this server has left for a
+    /// later one.
+    pub(crate) fn notify_former_leader(&mut self, peer: ServerId, epoch: Epoch) {
+        if epoch < self.state.storage.accepted_epoch && self.state.following() != Some(peer) {
+            self.send(peer, Message::Notice(Notice::Superseded(epoch)));
+        }
     }
 
     /// Prospective leader: sends [`Notice::Leading`] to the voters that have not joined it. One of
@@ -76,6 +88,12 @@ impl<P: Payload> Step<'_, '_, P> {
                 if follower.leader == peer && follower.epoch == epoch =>
             {
                 self.set_timer(Timer::Abandon);
+            }
+            (Role::Leading(leader), Notice::Superseded(epoch))
+                if leader.epoch() == Some(epoch) && leader.active.contains(peer) =>
+            {
+                let now = Duration::ZERO..Duration::ZERO;
+                self.out.set_timer(Timer::Peer(peer), now);
             }
             // Two prospective leaders may have split the voters, and may have no link to each other.
             (Role::Following(follower), Notice::Leading { .. })

@@ -82,6 +82,23 @@ fn dead_leader_is_replaced_within_a_third_of_a_second() {
     assert!(ensemble.can_commit(ensemble.leader()));
 }
 
+/// The leader may not notice such a short outage. It must not serve stale data until `syncLimit`.
+#[test]
+fn leader_that_was_replaced_during_a_short_partition_joins_its_successor() {
+    for seed in 0..4 {
+        let mut ensemble = Ensemble::with_client(NETWORK, seed);
+        ensemble.run_ms(1_000 + 37 * seed);
+        let old = ensemble.leader();
+        let epoch = ensemble.state(old).zab().epoch();
+        for sid in ensemble.learners() {
+            ensemble.world.network.cut.extend([(old, sid), (sid, old)]);
+        }
+        ensemble.time_to_replace(old, epoch);
+        ensemble.world.network.cut.clear();
+        ensemble.assert_all_serve_within(1_000);
+    }
+}
+
 #[test]
 fn short_pauses_and_one_bad_path_cause_no_election() {
     let mut ensemble = Ensemble::with_client(NETWORK, 15);
