@@ -431,9 +431,7 @@ impl World {
             };
             self.now = self.now.max(next);
             match waker {
-                Some((at, sid)) if event.is_none_or(|event| at < event) => {
-                    self.iterate(sid, EventLoop::on_timers);
-                }
+                Some((at, sid)) if event.is_none_or(|event| at < event) => self.on_wake(sid),
                 _ => {
                     if let Some(event) = self.events.take() {
                         self.dispatch(event);
@@ -442,6 +440,14 @@ impl World {
             }
         }
         self.now = self.now.max(end);
+    }
+
+    /// Lets a server process the datagrams that have arrived and the timers that are due.
+    fn on_wake(&mut self, sid: u8) {
+        if let Some(process) = &mut self.machine(sid).process {
+            process.receives_at = None;
+        }
+        self.iterate(sid, EventLoop::on_timers);
     }
 
     fn dispatch(&mut self, event: Event) {
@@ -535,7 +541,7 @@ impl World {
             let EventLoop { io, link_layer, .. } = &process.event_loop;
             io.sockets
                 .receive(now, &mut link_layer.transport(), route, &bytes);
-            process.wake = process.wake.min(now + WAKE_UP);
+            process.receives_at.get_or_insert(now + WAKE_UP);
         }
     }
 
@@ -687,10 +693,13 @@ fn wall(elapsed: Duration, skew_ms: i64) -> Duration {
 }
 
 impl Machine {
-    /// Returns the time of the process's next timer, with its server id.
+    /// Returns the time at which a timer or a datagram next wakes the process, with its server id.
     fn wakes(&self) -> Option<(Instant, u8)> {
         let process = self.process.as_ref()?;
-        Some((process.wake.max(self.paused_until), self.sid))
+        let at = process
+            .wake
+            .min(process.receives_at.unwrap_or(process.wake));
+        Some((at.max(self.paused_until), self.sid))
     }
 
     fn serves(&self) -> bool {

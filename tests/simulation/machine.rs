@@ -271,6 +271,8 @@ pub struct Process {
     writing: usize,
     /// The time of the next timer.
     pub wake: Instant,
+    /// The time at which the event loop processes the datagrams that have arrived, if any have.
+    pub receives_at: Option<Instant>,
 }
 
 /// A machine, which may be running a server process.
@@ -465,6 +467,7 @@ impl Machine {
             queue: VecDeque::new(),
             writing: 0,
             wake: now,
+            receives_at: None,
         });
         Ok(())
     }

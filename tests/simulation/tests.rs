@@ -205,10 +205,7 @@ fn one_fault_costs_the_others_no_more_than_a_second() {
     let cases = SINGLE_FAULTS
         .into_iter()
         .flat_map(|kind| [(kind, false), (kind, true)]);
-    // The tail latency beside a greedy client depends on the seed. Of seeds 20 to 25, seed 20 exceeds
-    // the limit.
-    let seeds = (0..20).chain([22, 21]);
-    for (seed, (kind, hits_leader)) in seeds.zip(cases) {
+    for (seed, (kind, hits_leader)) in (0..).zip(cases) {
         let slowdown = one_fault(seed, kind, hits_leader).expect("the run passes");
         assert!(slowdown.is_acceptable(), "{kind:?}: {slowdown:?}");
     }
