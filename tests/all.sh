@@ -10,6 +10,8 @@ cd "$(dirname "$0")/.."
 
 check() { cargo run --quiet --locked --release --bin check -- "$@"; }
 simulate() { cargo run --quiet --locked --release -p keepright-simulation -- "$@"; }
+# The report of the README's first command must fit on one screen.
+quick() { check > target/all/quick.txt && test "$(wc -l < target/all/quick.txt)" -le 60; }
 mutate() {
     cargo mutants --version || cargo install --locked --root target/tools cargo-mutants || return
     cargo run --locked --manifest-path tests/mutation/Cargo.toml -- --unlisted "$@"
@@ -19,7 +21,9 @@ export PATH="$PATH:$PWD/target/tools/bin"
 # The parts and their descriptions, fastest first.
 parts=(
     "tests: cargo test --locked"
+    "quick: quick"
     "models: check --all"
+    "slow-tests: cargo test --locked -- --ignored --skip playground"
     "coverage: cargo run --locked --manifest-path tests/coverage/Cargo.toml"
     "bugs: check bugs"
     "mutants: check mutants"

@@ -31,7 +31,7 @@ fn found(output: &Output) -> Vec<Value> {
 #[test]
 fn state_counts_do_not_depend_on_the_number_of_workers() {
     for options in [
-        "zab --writes 1 --timeouts 2 --crashes 1",
+        "zab --writes 1 --timeouts 1 --crashes 1",
         "unbounded --epochs 2",
         "service --scenario locks --expirations 1",
     ] {

@@ -75,6 +75,7 @@ fn lemmas_are_inductive_with_snapshots() {
 
 /// The induction is sound only if it enumerates every state that satisfies the lemmas.
 #[test]
+#[ignore = "slow; tests/all.sh runs it"]
 fn enumeration_contains_the_result_of_every_step() {
     let of_two = Universe {
         epochs: 1,

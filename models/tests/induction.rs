@@ -68,6 +68,7 @@ fn stage(server: &Server) -> (&'static str, bool) {
 }
 
 #[test]
+#[ignore = "slow; tests/all.sh runs it"]
 fn induction_enumerates_every_state_of_random_runs() {
     let universe = Universe {
         epochs: 2,

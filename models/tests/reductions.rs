@@ -335,6 +335,7 @@ fn por_hides_no_mutant_or_bug() {
 }
 
 #[test]
+#[ignore = "slow; tests/all.sh runs it"]
 fn reductions_preserve_counterexample_lengths() {
     let cases: Vec<_> = cases::all().collect();
     let mut compared = 0;
