@@ -194,6 +194,10 @@ impl StoreProblem {
                  this server's line; add that host as a subject alternative name, or set \
                  ssl.quorum.hostnameVerification=false"
             ),
+            Self::Verifier(error @ VerifierBuilderError::InvalidCrl(_)) => format!(
+                ": {error}; use a valid revocation list of version 2, which OpenSSL writes if its \
+                 configuration sets crlnumber"
+            ),
             Self::Verifier(error) => format!(": {error}; replace the file"),
         }
     }

@@ -3,7 +3,7 @@
 //! Current tools use PBES2 (RFC 8018). Java 8 and OpenSSL 1 use the older schemes of RFC 7292,
 //! appendix C. This module only selects the algorithms, which libraries implement.
 
-use super::{MAX_ITERATIONS, utf16};
+use super::{MAX_ITERATIONS, decode, utf16};
 use crate::error::StoreProblem;
 use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
@@ -101,7 +101,7 @@ impl<'a> Decryptor<'a> {
         &mut self,
         der: &[u8],
     ) -> Result<PrivateKeyDer<'static>, StoreProblem> {
-        let info = EncryptedPrivateKeyInfo::from_der(der)?;
+        let info: EncryptedPrivateKeyInfo = decode(der)?;
         let key = self.decrypt(&info.encryption_algorithm, info.encrypted_data.as_bytes())?;
         Ok(PrivateKeyDer::Pkcs8(key.into()))
     }

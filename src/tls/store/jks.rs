@@ -4,9 +4,8 @@
 //! An entry is a trusted certificate, or an encrypted private key with its certificate chain.
 //! Numbers are big-endian. No length or count from the file is used to allocate memory.
 
-use super::{Entry, KeyEntry, MAX_KEYS, utf16};
+use super::{Entry, KeyEntry, MAX_KEYS, decode, utf16};
 use crate::error::StoreProblem;
-use der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha1::{Digest, Sha1};
@@ -67,7 +66,7 @@ impl Jks<'_> {
 /// Decrypts a key, which consists of a salt, the ciphertext and a hash of the plaintext. Each block
 /// of the key stream is the hash of the password and the previous block, starting with the salt.
 fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, StoreProblem> {
-    let info = EncryptedPrivateKeyInfo::from_der(encrypted)?;
+    let info: EncryptedPrivateKeyInfo = decode(encrypted)?;
     let data = info.encrypted_data.as_bytes();
     let (salt, rest) = data.split_first_chunk().ok_or_else(truncated)?;
     let (ciphertext, expected) = rest.split_last_chunk().ok_or_else(truncated)?;

@@ -18,6 +18,8 @@ pub use key::Key;
 
 use super::error::{StoreProblem, TlsError};
 use config::Store;
+use der::asn1::AnyRef;
+use der::{Decode, Reader, SliceReader, Tagged};
 use key::KeyEntry;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
@@ -134,6 +136,20 @@ impl<'a> Format<'a> {
 /// Returns whether a file starts with a long ASN.1 sequence, which a text file never does.
 fn is_der(bytes: &[u8]) -> bool {
     matches!(bytes, [0x30, 0x80..=0x84, ..])
+}
+
+/// Decodes a DER value whose type copies its fields. The crate `der` allocates the declared length
+/// of such a field before it reads it, so this function first checks all lengths.
+fn decode<'a, T: Decode<'a>>(bytes: &'a [u8]) -> der::Result<T> {
+    let mut unchecked = vec![bytes];
+    while let Some(values) = unchecked.pop() {
+        let mut reader = SliceReader::new(values)?;
+        while !reader.is_finished() {
+            let value: AnyRef = reader.decode()?;
+            unchecked.extend(value.tag().is_constructed().then(|| value.value()));
+        }
+    }
+    T::from_der(bytes)
 }
 
 fn non_empty<T>(items: Vec<T>, problem: StoreProblem) -> Result<Vec<T>, StoreProblem> {

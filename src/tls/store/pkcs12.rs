@@ -4,7 +4,7 @@
 //! private key. Both a whole list and a single key can be encrypted.
 
 use super::encryption::Decryptor;
-use super::{Entry, KeyEntry, MAX_KEYS};
+use super::{Entry, KeyEntry, MAX_KEYS, decode};
 use crate::certificate;
 use crate::error::StoreProblem;
 use cms::content_info::ContentInfo;
@@ -67,7 +67,7 @@ struct EncryptedData {
 
 /// Verifies the MAC of a file, and decrypts its lists of bags.
 pub(super) fn parse<'a>(bytes: &[u8], password: &'a str) -> Result<Pkcs12<'a>, StoreProblem> {
-    let pfx = Pfx::from_der(bytes).map_err(StoreProblem::NotPkcs12)?;
+    let pfx: Pfx = decode(bytes).map_err(StoreProblem::NotPkcs12)?;
     let content = pfx.auth_safe.content.decode_as::<OctetStringRef>()?;
     let mut store = Pkcs12 {
         decryptor: Decryptor::new(password),
@@ -77,7 +77,7 @@ pub(super) fn parse<'a>(bytes: &[u8], password: &'a str) -> Result<Pkcs12<'a>, S
     if let Some(mac) = &pfx.mac_data {
         store.decryptor.verify_mac(mac, content.as_bytes())?;
     }
-    for list in Vec::<ContentInfo>::from_der(content.as_bytes())? {
+    for list in decode::<Vec<ContentInfo>>(content.as_bytes())? {
         let bags = match list.content_type {
             ID_DATA => list.content.value().to_vec(),
             ID_ENCRYPTED_DATA => {
@@ -88,7 +88,7 @@ pub(super) fn parse<'a>(bytes: &[u8], password: &'a str) -> Result<Pkcs12<'a>, S
             }
             other => return Err(StoreProblem::UnsupportedAlgorithm(other)),
         };
-        for bag in Vec::<SafeBag>::from_der(&bags)? {
+        for bag in decode::<Vec<SafeBag>>(&bags)? {
             store.add(&bag)?;
         }
     }

@@ -36,6 +36,13 @@ fn every_format_yields_the_same_key_and_needs_its_password() {
 }
 
 #[test]
+fn nested_lengths_are_checked_before_decoding() {
+    // A sequence in a sequence contains a string of one byte. The second copy lacks that byte.
+    assert!(decode::<AnyRef>(&[0x30, 5, 0x30, 3, 4, 1, 0]).is_ok());
+    assert!(decode::<AnyRef>(&[0x30, 4, 0x30, 2, 4, 1]).is_err());
+}
+
+#[test]
 fn only_trusted_entries_are_trusted() {
     let authority = certificates(&store("ca.pem", "")).unwrap();
     for name in ["trust.jks", "trust.p12", "legacy.p12", "unmarked.p12"] {
