@@ -255,6 +255,7 @@ impl Ensemble {
             traffic.delays.clear();
         }
         traffic.delays.insert(session.map(SessionId), delay);
+        traffic.delay_changed.notify_waiters();
         Ok(())
     }
 
@@ -329,9 +330,10 @@ impl Ensemble {
     /// resulting deletions are visible. The timestamps of znodes and the timers of the replication
     /// protocol are not affected.
     ///
-    /// A session that has a connection stays open, as if its client had sent heartbeats. Any other
-    /// session expires at most `1.5 * tickTime` after its timeout. Znodes are checked at the interval
-    /// `znode.container.checkIntervalMs`, which is one minute by default.
+    /// A session stays open if it has a connection to a server that can reach the leader, as if its
+    /// client had sent heartbeats. Any other session expires at most `1.5 * tickTime` after its
+    /// timeout. Znodes are checked at the interval `znode.container.checkIntervalMs`, which is one
+    /// minute by default.
     ///
     /// # Errors
     /// Fails if local sessions are enabled, if the total exceeds 1,000 years, and in the same cases
@@ -339,12 +341,16 @@ impl Ensemble {
     pub fn advance_clock(&self, time: Duration) -> Result<(), Error> {
         let mut advanced = self.advanced.lock();
         let total = bounded(advanced.saturating_add(time))?;
-        if self.with_running(self.wait_for_leader()?, |it| it.has_local_sessions)? {
+        let leader = self.wait_for_leader()?;
+        if self.with_running(leader, |it| it.has_local_sessions)? {
             let problem =
                 "cannot advance the clock of local sessions; disable localSessionsEnabled";
             return Err(Error::Invalid(problem.to_owned()));
         }
-        let active = Vec::from_iter(self.proxy.traffic.lock().connected().into_keys());
+        let mut connected = self.proxy.traffic.lock().connected();
+        let reachable = self.servers_that_reach(leader);
+        connected.retain(|_, server| reachable.contains(server));
+        let active = Vec::from_iter(connected.into_keys());
         for running in self.members.lock().iter().flat_map(|it| &it.running) {
             (running.server).advance_clock(*advanced, time, active.clone());
         }
@@ -362,6 +368,15 @@ impl Ensemble {
         for error in members.iter_mut().filter_map(|it| it.kill().err()) {
             tracing::error!(%error, "server failed");
         }
+    }
+
+    /// Returns the servers that run, are not paused, and are not partitioned from `leader`.
+    fn servers_that_reach(&self, leader: u8) -> Vec<u8> {
+        let members = self.members.lock();
+        let part = members.iter().find(|it| it.id == leader).map(|it| it.part);
+        let runs = |it: &&Member| it.running.as_ref().is_some_and(|it| !it.server.is_paused());
+        let together = members.iter().filter(|it| Some(it.part) == part);
+        together.filter(runs).map(|it| it.id).collect()
     }
 
     /// Returns the `server.N` lines. A standalone server has none.

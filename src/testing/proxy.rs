@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
 use znode::SessionId;
 
 /// The size of the length that precedes each message.
@@ -64,6 +64,8 @@ pub(crate) struct Traffic {
     pub(crate) blocked: BTreeSet<SessionId>,
     /// The delay of each session's responses. The key `None` applies to all other sessions.
     pub(crate) delays: BTreeMap<Option<SessionId>, Duration>,
+    /// Wakes the connections that hold back a message, when `delays` changes.
+    pub(crate) delay_changed: Arc<Notify>,
     /// Each filter drops the response to one write, and is then removed.
     pub(crate) drops: Vec<WriteFilter>,
 }
@@ -146,8 +148,8 @@ impl Traffic {
         }
     }
 
-    /// Returns the delay of a message from the server, or `None` if the connection must end instead.
-    fn on_response(&mut self, number: u64, message: &[u8]) -> Option<Duration> {
+    /// Returns the session of a message from the server, or `None` if the connection must end.
+    fn on_response(&mut self, number: u64, message: &[u8]) -> Option<SessionId> {
         let connection = self.connections.get_mut(&number)?;
         let session = connection.session;
         if let Some(xid) = message.first_chunk().copied().map(i32::from_be_bytes)
@@ -158,8 +160,13 @@ impl Traffic {
             self.drops.remove(index);
             return None;
         }
+        Some(session)
+    }
+
+    /// Returns the current delay of the messages to a session's client.
+    fn delay(&self, session: SessionId) -> Duration {
         let delay = self.delays.get(&Some(session)).or(self.delays.get(&None));
-        Some(delay.copied().unwrap_or_default())
+        delay.copied().unwrap_or_default()
     }
 }
 
@@ -321,16 +328,20 @@ async fn forward_responses(
         let mut frame = read_frame(&mut server).await.ok()?;
         (traffic.lock()).on_handshake_response(number, &frame[PREFIX_BYTES..]);
         loop {
-            let delay = traffic.lock().on_response(number, &frame[PREFIX_BYTES..])?;
-            let due = (!delay.is_zero()).then(|| Instant::now() + delay);
-            queue.send((due, frame)).await.ok()?;
+            let session = traffic.lock().on_response(number, &frame[PREFIX_BYTES..])?;
+            queue.send((session, Instant::now(), frame)).await.ok()?;
             frame = read_frame(&mut server).await.ok()?;
         }
     };
     let write = async move {
-        while let Some((due, frame)) = delayed.recv().await {
-            if let Some(due) = due {
-                sleep_until(due).await;
+        let delay_changed = Arc::clone(&traffic.lock().delay_changed);
+        while let Some((session, arrived, frame)) = delayed.recv().await {
+            loop {
+                let changed = delay_changed.notified();
+                let due = arrived + traffic.lock().delay(session);
+                if due <= Instant::now() || timeout_at(due, changed).await.is_err() {
+                    break;
+                }
             }
             client.write_all(&frame).await?;
         }

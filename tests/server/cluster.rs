@@ -121,6 +121,9 @@ fn a_delay_holds_back_only_the_responses_of_its_session() {
     slow.send(&create("/early", b""));
     eventually("the write", || has(&mut other, "/early"));
     assert_is_silent(&mut slow);
+    // Ending the delay releases the response.
+    ensemble.delay_responses(session, Duration::ZERO).unwrap();
+    assert_eq!(slow.stream.peek(&mut [0]).unwrap(), 1);
 }
 
 fn assert_is_silent(client: &mut Client) {
@@ -147,6 +150,18 @@ fn advancing_the_clock_expires_ttl_znodes_and_sessions_without_a_connection() {
     assert_eq!(after(303), [false, true, true]);
     assert_eq!(after(86_400), [false, true, false]);
     assert!(ensemble.advance_clock(Duration::MAX).is_err());
+}
+
+#[test]
+fn advancing_the_clock_expires_the_sessions_of_a_paused_server() {
+    let ensemble = start(3, &["minSessionTimeout=300000", "maxSessionTimeout=300000"]);
+    let leader = ensemble.wait_for_leader().unwrap();
+    let follower = leader % 3 + 1;
+    let (mut frozen, mut client) = (connect(&ensemble, follower), connect(&ensemble, leader));
+    make(&mut frozen, "/frozen", CreateMode::Ephemeral);
+    ensemble.pause(follower).unwrap();
+    ensemble.advance_clock(3600 * SECOND).unwrap();
+    assert!(!has(&mut client, "/frozen"));
 }
 
 #[test]
