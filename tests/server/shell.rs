@@ -49,6 +49,26 @@ fn values_come_from_files_and_parents_are_created() {
 }
 
 #[test]
+fn an_import_warns_if_a_sequence_counter_is_too_low() {
+    let (_server, host) = start();
+    let shell = |script: &str| run(&["shell", &host], script);
+    shell("create -p -s /queue/\ncreate -s /queue/\n");
+    for (copy, warns) in [("/whole", false), ("/consumed", true)] {
+        let exported = shell("export /queue").0;
+        let (_, error, code) = run(&["shell", &host, "import", copy], &exported);
+        assert!(code == 0 && error.contains("counter") == warns, "{error}");
+        shell("delete /queue/0000000000");
+    }
+}
+
+#[test]
+fn an_invalid_path_leaves_no_parents_behind() {
+    let (_server, host) = start();
+    assert_eq!(run(&["shell", &host], "create -p /a/b/").2, 1);
+    assert_eq!(run(&["shell", &host], "ls /").0, "[zookeeper]");
+}
+
+#[test]
 fn an_imported_subtree_equals_the_exported_one() {
     let (server, host) = start();
     let file = server.dir.path().join("export");

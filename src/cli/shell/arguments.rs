@@ -188,7 +188,7 @@ pub struct Create {
     pub file: Option<PathBuf>,
     /// Append a sequence number to the name.
     #[arg(short)]
-    sequential: bool,
+    pub sequential: bool,
     /// Create an ephemeral znode, which is deleted when this session ends.
     #[arg(short, conflicts_with_all = ["container", "ttl"])]
     ephemeral: bool,

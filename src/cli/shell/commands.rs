@@ -227,7 +227,12 @@ impl Shell {
         };
         let acl = acl.as_deref().map(output::parse_acl).transpose()?;
         if create.parents {
-            self.create_parents(&self.path(&create.path)?)?;
+            let path = self.path(&create.path)?;
+            // The server rejects an invalid path below, and no parents must remain then.
+            let suffix = if create.sequential { "0" } else { "" };
+            if znode::path::validate(&format!("{path}{suffix}")).is_ok() {
+                self.create_parents(&path)?;
+            }
         }
         let size = data.as_ref().map_or(0, Vec::len);
         let result = self.send(&create.path, false, |path| Request::Create {

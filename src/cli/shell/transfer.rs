@@ -14,7 +14,7 @@ use client::{RequestError, requests};
 use console::errln;
 use jute::{CreateMode, Request, Response};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -138,6 +138,13 @@ impl Shell {
         self.write_all(&existing, |record| {
             requests::set_data(&record.path, record.data.clone())
         })?;
+        for parent in parents_with_low_counters(&new) {
+            errln!(
+                "warning: {} has a new sequence counter that is not above the numbers of its \
+                 children; a sequential create may fail, or sort before them",
+                self.client_path(parent)
+            );
+        }
         let (created, replaced) = (new.len(), existing.len());
         Ok(Output::new(
             format!("Created {} and replaced {replaced}", znodes(created)),
@@ -321,6 +328,22 @@ fn parse_record(line: &[u8], ignores_acls: bool) -> Result<Record> {
     );
     let path = at.to_owned();
     Ok(Record { path, data, acl })
+}
+
+/// Returns the new znodes that have a child with a sequence number which their counter has not
+/// passed. The counter of a new znode equals its number of children, and no request can set it.
+fn parents_with_low_counters<'a>(new: &[&'a Record]) -> Vec<&'a str> {
+    let mut children = BTreeMap::<_, (u64, Option<u64>)>::new();
+    children.extend(new.iter().map(|record| (record.path.as_str(), (0, None))));
+    for Record { path, .. } in new {
+        if let Some((count, highest)) = path::parent(path).and_then(|it| children.get_mut(it)) {
+            let suffix = path.get(path.len().saturating_sub(10)..);
+            *count += 1;
+            *highest = (*highest).max(suffix.and_then(|digits| digits.parse().ok()));
+        }
+    }
+    children.retain(|_, (count, highest)| *highest >= Some(*count));
+    children.into_keys().collect()
 }
 
 #[cfg(test)]
