@@ -77,7 +77,9 @@ impl Environment {
         }
         self.warn_about_unused(&mut parser, file.as_deref());
         for name in JVM_FLAGS {
-            let flags = self.words(name).filter_map(|flag| flag.strip_prefix("-D"));
+            // Compose lists and environment files pass quotes on as a part of the value.
+            let flags = self.words(name).map(|flag| flag.trim_matches(['"', '\'']));
+            let flags = flags.filter_map(|flag| flag.strip_prefix("-D"));
             read(&mut parser, name, flags);
         }
         let id = self.get(SERVER_ID).map(|id| format!("{MY_ID}={id}"));
@@ -205,7 +207,7 @@ mod tests {
             (SERVERS, "server.1=a:1:2;3\n server.2=b:1:2;4"),
             ("ZOO_SYNC_LIMIT", "7"),
             (EXTRA, "maxCnxns=9 audit.enable=true"),
-            ("JVMFLAGS", "-Xmx1g -Dzookeeper.snapCount=77"),
+            ("JVMFLAGS", "\"-Xmx1g -Dzookeeper.snapCount=77\""),
             ("ZOO_SERVER_ID", "5"),
         ]);
         let config = config.unwrap();
