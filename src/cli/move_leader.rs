@@ -36,7 +36,7 @@ pub struct Options {
     /// One or more servers, as HOST or HOST:PORT, separated by commas.
     hosts: ConnectString,
     /// The id of the server that should become the leader.
-    id: Option<u8>,
+    id: Option<u64>,
     /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
     /// input.
     #[arg(long, value_name = "FILE")]
@@ -74,6 +74,15 @@ pub fn run(options: &Options) -> Result<()> {
         outln!("{old_name} is already the leader");
         return Ok(());
     }
+    // The request cannot distinguish all ids above 255, so it must not name another server.
+    let to = options.id.map(ServerId::from_configured);
+    let mut others = before.servers.iter().filter(|it| it.id != options.id);
+    if to.is_some() && others.any(|it| it.id.map(ServerId::from_configured) == to) {
+        return Err(explain(
+            RequestError::Rejected(ErrorCode::BadArguments),
+            options.id,
+        ));
+    }
     let serving = before.servers.iter().filter(|server| server.role.serves());
     let serving: Vec<_> = serving
         .filter_map(|server| server.address.clone())
@@ -84,7 +93,6 @@ pub fn run(options: &Options) -> Result<()> {
     if let Some(Err(error)) = auth.map(|auth| session.call(auth)) {
         return Err(explain(error, options.id));
     }
-    let to = options.id.map(ServerId);
     match session.call(Request::MoveLeader { to }) {
         // The leader may have stepped down even if its reply was lost.
         Ok(_) | Err(RequestError::ConnectionLoss) => {}
@@ -133,7 +141,7 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 /// Explains why the transfer to the server `target` failed.
-fn explain(error: RequestError, target: Option<u8>) -> anyhow::Error {
+fn explain(error: RequestError, target: Option<u64>) -> anyhow::Error {
     let RequestError::Rejected(code) = error else {
         return error.into();
     };

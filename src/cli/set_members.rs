@@ -117,7 +117,7 @@ fn change(
         return Ok(current);
     }
     for (id, address) in client_addresses(&next) {
-        if current.servers().keys().all(|known| known.0 != id) {
+        if current.configured().all(|(known, _)| known != id) {
             ready::check(&address, &QueryOptions::from(REQUEST_TIMEOUT))?;
         }
     }
@@ -143,11 +143,14 @@ fn read(response: Response) -> Result<(Members, i64)> {
 }
 
 fn parse(text: &str) -> Result<Members> {
-    Ok(Members::parse(text)?)
+    let members = Members::parse(text)?;
+    members.ensure_small_ids()?;
+    Ok(members)
 }
 
-fn client_addresses(members: &Members) -> impl Iterator<Item = (u8, Endpoint)> {
-    let located = locate_members(members.servers().clone(), 0).into_iter();
+fn client_addresses(members: &Members) -> impl Iterator<Item = (u64, Endpoint)> {
+    let lines = members.configured().map(|(id, line)| (id, line.clone()));
+    let located = locate_members(lines, 0).into_iter();
     located.map(|member| (member.id, member.address))
 }
 

@@ -5,22 +5,21 @@
 use crate::error::{ConfigError, Origin};
 use crate::parser::Parser;
 use crate::values::is_same_host;
-use members::{Endpoint, Members};
+use members::{Endpoint, MAX_SERVER_ID, Members};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
-use types::ServerId;
 
 /// The command-line key that supplies the server id instead of the `myid` file.
 pub(crate) const MY_ID: &str = "myid";
 
 impl Parser {
-    /// Returns this server's id and the member list, which is `None` for a standalone server. It
-    /// also checks this server's `server.N` line against the other keys.
+    /// Returns this server's configured id and the member list, which is `None` for a standalone
+    /// server. It also checks this server's `server.N` line against the other keys.
     pub(crate) fn ensemble(
         &mut self,
         data_dir: &Path,
-    ) -> Result<(ServerId, Option<Members>), ConfigError> {
+    ) -> Result<(u64, Option<Members>), ConfigError> {
         let has_no_servers = self.members.servers().is_empty();
         if has_no_servers && !self.standalone_enabled() {
             let problem = "standaloneEnabled is false, but there is no server line";
@@ -38,7 +37,7 @@ impl Parser {
         let (alone, servers) = (self.is_standalone(), self.members.servers());
         // A standalone server uses the only line, whatever its id.
         let only = servers.values().next().filter(|_| alone);
-        let Some(own) = servers.get(&my_id).or(only).cloned() else {
+        let Some(own) = self.members.line_of(my_id).or(only).cloned() else {
             let problem =
                 format!("this server has id {my_id} (myid), but there is no server.{my_id}");
             return Err(self.error(&problem, "add that line, or correct myid"));
@@ -54,6 +53,12 @@ impl Parser {
         if let Some(client) = own.client {
             self.use_client_address(my_id, client)?;
         }
+        if let Err(error) = members.ensure_small_ids()
+            && !alone
+            && self.get_or("reconfigEnabled", false)
+        {
+            self.warnings.push(error.to_string());
+        }
         if alone {
             let warning = "there is only one server line, so this server runs standalone";
             self.warnings.push(warning.to_owned());
@@ -63,7 +68,7 @@ impl Parser {
 
     /// Sets `clientPort` and `clientPortAddress` from this server's line, unless they disagree with
     /// it.
-    fn use_client_address(&mut self, my_id: ServerId, client: Endpoint) -> Result<(), ConfigError> {
+    fn use_client_address(&mut self, my_id: u64, client: Endpoint) -> Result<(), ConfigError> {
         let host = self.get_or("clientPortAddress", String::new());
         let has_host = is_same_host(&host, "") || is_same_host(&host, &client.host);
         if let Some(port) = self.get::<u16>("clientPort")
@@ -96,7 +101,7 @@ impl Parser {
 
     /// Returns this server's id from the command line or the `myid` file. If both exist, they must
     /// agree.
-    fn my_id(&mut self, file: &Path) -> Result<ServerId, ConfigError> {
+    fn my_id(&mut self, file: &Path) -> Result<u64, ConfigError> {
         if let Some(given) = self.given_id.filter(|_| !file.exists()) {
             return Ok(given);
         }
@@ -112,8 +117,8 @@ impl Parser {
     }
 
     /// Reads the id in the first line of `myid`. For a standalone server, the file may be missing
-    /// and the id may be out of range.
-    fn id_in_file(&mut self, file: &Path) -> Result<ServerId, ConfigError> {
+    /// and the id may be negative.
+    fn id_in_file(&mut self, file: &Path) -> Result<u64, ConfigError> {
         let error = |problem: String, hint| Err(Origin::file(file).error(&problem, hint));
         let text = match fs::read_to_string(file) {
             Ok(text) => text,
@@ -127,24 +132,23 @@ impl Parser {
             }
         };
         let number = text.trim().lines().next().unwrap_or_default().trim();
-        if let Ok(id) = number.parse() {
-            return Ok(ServerId(id));
+        if let Ok(id @ ..=MAX_SERVER_ID) = number.parse() {
+            return Ok(id);
         }
         if number.parse::<i64>().is_err() || !self.is_standalone() {
-            let hint = "write a number from 0 to 255";
+            let hint = "write the N of this server's server.N line, which must not be negative";
             return error(format!("`{number}` is not a server id"), hint);
         }
         let id = self.standalone_id();
         self.warnings.push(format!(
-            "myid is {number}, so this standalone server uses id {id}; an ensemble requires an id \
-             from 0 to 255"
+            "myid is {number}, so this standalone server uses id {id}; an ensemble does not allow a \
+             negative id"
         ));
         Ok(id)
     }
 
     /// Returns the default id of a standalone server: the id in its only server line, or else 1.
-    fn standalone_id(&self) -> ServerId {
-        let named = self.members.servers().keys().next();
-        named.copied().unwrap_or(ServerId(1))
+    fn standalone_id(&self) -> u64 {
+        self.members.lowest_id().unwrap_or(1)
     }
 }

@@ -224,7 +224,7 @@ mod tests {
     fn an_error_names_its_variable() {
         for (name, value) in [
             ("ZOO_TICK_TIME", "soon"),
-            (SERVER_ID, "300"),
+            (SERVER_ID, "-1"),
             (SERVERS, "server.1=a"),
             ("JVMFLAGS", "-Dzookeeper.fips-mode=true"),
         ] {

@@ -153,8 +153,7 @@ impl Parser {
         self.check_unused(key, value)?;
         match key {
             MY_ID if self.origin.line.is_none() => {
-                let id = self.number(key, value, 0, u8::MAX.into())?;
-                self.given_id = Some(ServerId(id as u8));
+                self.given_id = Some(self.number(key, value, 0, members::MAX_SERVER_ID)?);
             }
             // Servers often share this file, and two servers with the same id endanger the
             // ensemble.
@@ -201,7 +200,7 @@ impl Parser {
             let problem = format!("minSessionTimeout {least} is above maxSessionTimeout {most}");
             return Err(self.error(&problem, "lower the first or raise the second"));
         }
-        let (my_id, members) = self.ensemble(&data_dir)?;
+        let (configured_id, members) = self.ensemble(&data_dir)?;
         let security = self.security()?;
         let peers = self.peers(members.as_ref())?;
         let monitoring = self.monitoring()?;
@@ -260,7 +259,8 @@ impl Parser {
             slow_fsync_threshold: Duration::from_millis(slow_fsync_ms),
             disk_stall_threshold: Duration::from_millis(self.get_or("diskStallThresholdMs", 500)),
             four_letter_commands: self.enabled_commands(read_only_mode),
-            my_id,
+            my_id: ServerId::from_configured(configured_id),
+            configured_id,
             members,
             warnings: self.warnings.clone(),
         })

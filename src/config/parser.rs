@@ -7,7 +7,6 @@ use crate::keys;
 use members::Draft;
 use std::collections::BTreeMap;
 use std::str::FromStr;
-use types::ServerId;
 
 /// The values, errors and warnings that have been collected from the configuration so far.
 #[derive(Default)]
@@ -18,7 +17,7 @@ pub(crate) struct Parser {
     pub(crate) values: BTreeMap<String, (String, Origin)>,
     pub(crate) members: Draft,
     /// The server id from the command line.
-    pub(crate) given_id: Option<ServerId>,
+    pub(crate) given_id: Option<u64>,
     /// The errors in individual lines.
     pub(crate) errors: Vec<ConfigError>,
     pub(crate) warnings: Vec<String>,

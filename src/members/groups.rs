@@ -4,10 +4,10 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use super::PeerAddress;
+use crate::ids::ConfiguredIds;
+use crate::{MembersError, PeerAddress};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet, Weight};
 
@@ -23,33 +23,37 @@ pub struct Groups {
 /// The reason why groups or weights are invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum GroupError {
-    #[error("`{0}` is not the number of a server")]
-    InvalidId(String),
     #[error("server {0} is listed twice")]
-    Duplicate(ServerId),
+    Duplicate(u64),
     #[error("server {0} is in group {1} as well")]
-    TwoGroups(ServerId, u64),
+    TwoGroups(u64, u64),
     #[error("a group or a weight names server {0}, and there is no server.{0}")]
-    UnknownServer(ServerId),
+    UnknownServer(u64),
     #[error("server {0} votes and is in no group, while there are groups or weights")]
-    NoGroup(ServerId),
+    NoGroup(u64),
     #[error("no server has a weight above 0")]
     NoWeight,
 }
 
 impl Groups {
     /// Adds the line `group.G=1:2:3`.
-    pub(super) fn on_group(&mut self, group: u64, members: &str) -> Result<(), GroupError> {
+    pub(super) fn on_group(
+        &mut self,
+        key: &str,
+        group: u64,
+        members: &str,
+        ids: &mut ConfiguredIds,
+    ) -> Result<(), MembersError> {
         // A trailing colon is allowed, as in `server.N` lines.
         for member in members.trim_end_matches(':').split(':') {
-            let member = member.trim();
-            let sid = member.parse().map(ServerId);
-            let sid = sid.map_err(|_| GroupError::InvalidId(member.to_owned()))?;
-            match self.group_of.insert(sid, group) {
-                None => {}
-                Some(other) if other == group => return Err(GroupError::Duplicate(sid)),
-                Some(other) => return Err(GroupError::TwoGroups(sid, other)),
-            }
+            let sid = ids.add(key, member)?;
+            let problem = match self.group_of.insert(sid, group) {
+                None => continue,
+                Some(other) if other == group => GroupError::Duplicate(ids.get(sid)),
+                Some(other) => GroupError::TwoGroups(ids.get(sid), other),
+            };
+            let form = "write group.G=N:N:N, and each server in one group only";
+            return Err(MembersError::new(format!("{key}: {problem}"), form));
         }
         Ok(())
     }
@@ -68,6 +72,7 @@ impl Groups {
     pub(super) fn membership(
         &self,
         servers: &BTreeMap<ServerId, PeerAddress>,
+        ids: &ConfiguredIds,
     ) -> Result<Membership, GroupError> {
         let select = |observer: bool| -> ServerSet {
             let selected = servers.iter().filter(|(_, s)| s.observer == observer);
@@ -76,7 +81,7 @@ impl Groups {
         let (participants, observers) = (select(false), select(true));
         let mut named = self.group_of.keys().chain(self.weights.keys());
         if let Some(sid) = named.find(|sid| !servers.contains_key(sid)) {
-            return Err(GroupError::UnknownServer(*sid));
+            return Err(GroupError::UnknownServer(ids.get(*sid)));
         }
         if self.is_empty() {
             return Ok(Membership::majority(participants).with_observers(observers));
@@ -84,7 +89,7 @@ impl Groups {
         let mut groups: BTreeMap<u64, Vec<(ServerId, Weight)>> = BTreeMap::new();
         for sid in participants.iter() {
             let group = self.group_of.get(&sid);
-            let group = group.ok_or(GroupError::NoGroup(sid))?;
+            let group = group.ok_or(GroupError::NoGroup(ids.get(sid)))?;
             let weight = self.weights.get(&sid).copied().unwrap_or(1);
             groups.entry(*group).or_default().push((sid, weight));
         }
@@ -94,21 +99,23 @@ impl Groups {
         }
         Ok(membership)
     }
-}
 
-/// Formats the groups and weights as configuration lines.
-impl fmt::Display for Groups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Formats the groups and weights as configuration lines.
+    pub(super) fn lines(&self, ids: &ConfiguredIds) -> String {
         let mut groups: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         for (sid, group) in &self.group_of {
-            groups.entry(*group).or_default().push(sid.to_string());
+            groups
+                .entry(*group)
+                .or_default()
+                .push(ids.get(*sid).to_string());
         }
+        let mut text = String::new();
         for (group, members) in groups {
-            writeln!(f, "group.{group}={}", members.join(":"))?;
+            text += &format!("group.{group}={}\n", members.join(":"));
         }
         for (sid, weight) in &self.weights {
-            writeln!(f, "weight.{sid}={weight}")?;
+            text += &format!("weight.{}={weight}\n", ids.get(*sid));
         }
-        Ok(())
+        text
     }
 }

@@ -6,18 +6,21 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`.
 //!
-//! Departs from ZooKeeper: D47 and D49 in `spec/deviations.toml`.
+//! Departs from ZooKeeper: D49 in `spec/deviations.toml`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 
 mod address;
 mod groups;
+mod ids;
 mod moves;
 
 pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
+pub use ids::MAX_SERVER_ID;
 pub use moves::{Address, Move, Moves};
 
+use ids::ConfiguredIds;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,6 +36,7 @@ const VERSION_DIGITS: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Members {
     servers: BTreeMap<ServerId, PeerAddress>,
+    ids: ConfiguredIds,
     groups: Groups,
     membership: Membership,
     /// The transaction that proposed this list, or `None` if the list is from a configuration file.
@@ -43,6 +47,7 @@ pub struct Members {
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
     servers: BTreeMap<ServerId, PeerAddress>,
+    ids: ConfiguredIds,
     groups: Groups,
 }
 
@@ -54,7 +59,7 @@ pub struct MembersError {
     pub problem: String,
     /// A suggestion for how to fix the error.
     pub hint: String,
-    /// Whether the error is only a limit of keepright, such as a server id above 255. ZooKeeper
+    /// Whether the error is only a limit of keepright, such as a negative server id. ZooKeeper
     /// would accept the line.
     pub is_bound: bool,
 }
@@ -84,9 +89,9 @@ impl Draft {
     /// one.
     pub fn on_line(&mut self, key: &str, value: &str) -> Result<(), MembersError> {
         if let Some(id) = key.strip_prefix("server.") {
-            let (id, address) = server_line(key, id, value)?;
+            let (id, address) = self.server_line(key, id, value)?;
             if self.servers.insert(id, address).is_some() {
-                let problem = format!("there is a second line for server.{id}");
+                let problem = format!("there is a second line for server.{}", self.ids.get(id));
                 return Err(MembersError::new(
                     problem,
                     "give each server its own number",
@@ -94,13 +99,11 @@ impl Draft {
             }
         } else if let Some(group) = key.strip_prefix("group.") {
             let group = number(key, group, 0, i64::MAX as u64)?;
-            self.groups.on_group(group, value).map_err(|problem| {
-                let form = "write group.G=N:N:N, and each server in one group only";
-                MembersError::new(format!("{key}: {problem}"), form)
-            })?;
+            self.groups.on_group(key, group, value, &mut self.ids)?;
         } else if let Some(id) = key.strip_prefix("weight.") {
             let weight = number(key, value, 0, Weight::MAX.into())?;
-            self.groups.on_weight(server(key, id)?, weight as Weight);
+            self.groups
+                .on_weight(self.ids.add(key, id)?, weight as Weight);
         } else {
             let problem = format!("`{key}` is not about members");
             let form = "write lines server.N, group.G and weight.N";
@@ -114,6 +117,21 @@ impl Draft {
         &self.servers
     }
 
+    /// Returns the line of the server with this configured id.
+    pub fn line_of(&self, id: u64) -> Option<&PeerAddress> {
+        let server = ServerId::from_configured(id);
+        let line = self.servers.get(&server);
+        line.filter(|_| self.ids.get(server) == id)
+    }
+
+    /// Returns the lowest configured id in the server lines.
+    pub fn lowest_id(&self) -> Option<u64> {
+        self.servers
+            .keys()
+            .map(|server| self.ids.get(*server))
+            .min()
+    }
+
     /// Returns whether the list has groups or weights.
     pub fn has_groups(&self) -> bool {
         !self.groups.is_empty()
@@ -124,26 +142,41 @@ impl Draft {
     /// # Errors
     /// Fails if no server votes, or if the groups and weights do not match the servers.
     pub fn finish(self) -> Result<Members, MembersError> {
-        Members::new(self.servers, self.groups)
-    }
-}
-
-impl Members {
-    fn new(servers: BTreeMap<ServerId, PeerAddress>, groups: Groups) -> Result<Self, MembersError> {
+        let Self {
+            servers,
+            ids,
+            groups,
+        } = self;
         if servers.values().all(|server| server.observer) {
             let hint = "make at least one server a participant";
             return Err(MembersError::new("every server is an observer", hint));
         }
         let hint = "list each participant in exactly one group.G line, and list no other server";
-        let membership = groups.membership(&servers);
-        Ok(Self {
+        let membership = groups.membership(&servers, &ids);
+        Ok(Members {
             membership: membership.map_err(|error| MembersError::new(error.to_string(), hint))?,
             servers,
+            ids,
             groups,
             version: None,
         })
     }
 
+    /// Parses the line `key=value`, whose key is `server.` followed by `id`.
+    fn server_line(
+        &mut self,
+        key: &str,
+        id: &str,
+        value: &str,
+    ) -> Result<(ServerId, PeerAddress), MembersError> {
+        let form = "write server.N=host:port:port[:participant|observer][;[address:]clientPort]";
+        let malformed =
+            |problem: AddressError| MembersError::new(format!("{key}: {problem}"), form);
+        Ok((self.ids.add(key, id)?, value.parse().map_err(malformed)?))
+    }
+}
+
+impl Members {
     /// Parses lines that are separated by newlines or commas. A `version` line is kept only if
     /// it marks a list that keepright has committed.
     ///
@@ -180,16 +213,23 @@ impl Members {
     /// the `server.N=...` lines in `joining`.
     ///
     /// # Errors
-    /// Fails if the list has groups or weights, an id or line is malformed, a joining server has no
-    /// client port, two servers would share an address, or no voter remains.
+    /// Fails if the list has groups or weights, an id is above 255, an id or line is malformed, a
+    /// joining server has no client port, two servers would share an address, or no voter remains.
     pub fn change(&self, leaving: &[&str], joining: &[&str]) -> Result<Self, MembersError> {
         if !self.groups.is_empty() {
             let hint = "give the whole list of the new members";
             return Err(MembersError::new("votes have groups and weights", hint));
         }
-        let mut servers = self.servers.clone();
+        let mut draft = Draft {
+            servers: self.servers.clone(),
+            ids: self.ids.clone(),
+            groups: Groups::default(),
+        };
         for id in leaving {
-            servers.remove(&server("leaving", id)?);
+            let server = draft.ids.add("leaving", id)?;
+            draft.ids.ensure_small()?;
+            draft.servers.remove(&server);
+            draft.ids.remove(server);
         }
         for line in joining {
             let (key, value) = line.split_once('=').unwrap_or((line, ""));
@@ -198,22 +238,33 @@ impl Members {
                 let form = "write server.N=host:port:port;clientPort";
                 return Err(MembersError::new(problem, form));
             };
-            let (id, address) = server_line(key.trim(), id, value.trim())?;
+            let (server, address) = draft.server_line(key.trim(), id, value.trim())?;
+            draft.ids.ensure_small()?;
+            let id = draft.ids.get(server);
             if address.client.is_none() {
                 let problem = format!("server.{id} has no port for clients");
                 return Err(MembersError::new(problem, "add ;port to its line"));
             }
-            servers.remove(&id);
-            for (other, theirs) in &servers {
+            draft.servers.remove(&server);
+            for (other, theirs) in &draft.servers {
                 if let Some(shared) = address.shared_with(theirs) {
+                    let other = draft.ids.get(*other);
                     let problem = format!("server.{id} and server.{other} share {shared}");
                     let hint = "give each server its own addresses";
                     return Err(MembersError::new(problem, hint));
                 }
             }
-            servers.insert(id, address);
+            draft.servers.insert(server, address);
         }
-        Self::new(servers, Groups::default())
+        draft.finish()
+    }
+
+    /// Checks that a reconfiguration may start from this list or lead to it.
+    ///
+    /// # Errors
+    /// Fails if a server has an id above 255.
+    pub fn ensure_small_ids(&self) -> Result<(), MembersError> {
+        self.ids.ensure_small()
     }
 
     /// Checks that the list is valid for every server, so that a reconfiguration may store it.
@@ -246,8 +297,16 @@ impl Members {
     /// Formats all lines except the version.
     pub fn lines(&self) -> String {
         let line = |(id, server)| format!("server.{id}={server}\n");
-        let servers: String = self.servers.iter().map(line).collect();
-        format!("{servers}{}", self.groups)
+        self.configured().map(line).collect::<String>() + &self.groups.lines(&self.ids)
+    }
+
+    /// Returns the configured id and the addresses of each server, in the order of those ids.
+    pub fn configured(&self) -> impl Iterator<Item = (u64, &PeerAddress)> {
+        let lines = self
+            .servers
+            .iter()
+            .map(|(server, line)| (self.ids.get(*server), line));
+        lines.collect::<BTreeMap<_, _>>().into_iter()
     }
 
     /// Returns the servers with their addresses.
@@ -276,22 +335,6 @@ impl fmt::Display for Members {
             Some(Zxid(zxid)) => write!(f, "version={zxid:0VERSION_DIGITS$x}"),
         }
     }
-}
-
-/// Parses the line `key=value`, whose key is `server.` followed by `id`.
-fn server_line(key: &str, id: &str, value: &str) -> Result<(ServerId, PeerAddress), MembersError> {
-    let form = "write server.N=host:port:port[:participant|observer][;[address:]clientPort]";
-    let malformed = |problem: AddressError| MembersError::new(format!("{key}: {problem}"), form);
-    Ok((server(key, id)?, value.parse().map_err(malformed)?))
-}
-
-fn server(key: &str, id: &str) -> Result<ServerId, MembersError> {
-    let id = id.trim();
-    let server = number(key, id, 0, 255).map(|id| ServerId(id as u8));
-    server.map_err(|error| MembersError {
-        is_bound: id.parse::<i64>().is_ok(),
-        ..error
-    })
 }
 
 /// Parses the value of `key` as a decimal number, or as a hexadecimal number with the prefix `0x`.

@@ -23,6 +23,19 @@ fn servers_leave_and_join_and_one_that_joins_again_has_its_new_line() {
 }
 
 #[test]
+fn list_keeps_large_ids_in_its_lines_and_groups() {
+    let text = "server.7=a:1:2:participant\nserver.1001=b:1:2:participant\n\
+                server.4294967297=c:1:2:participant\ngroup.1=4294967297:7:1001\nweight.1001=2\n";
+    let members = Members::parse(text).unwrap();
+    assert_eq!(members.lines(), text);
+    assert_eq!(ids(&members), [2, 7, 236]);
+    assert!(members.ensure_small_ids().is_err());
+    let problem = |text: String| Members::parse(&text).unwrap_err().problem;
+    assert!(problem(format!("{text}weight.236=1")).contains("ids 1001 and 236"));
+    assert!(problem(format!("{text}weight.1002=1")).contains("there is no server.1002"));
+}
+
+#[test]
 fn invalid_changes_are_rejected_with_a_description() {
     let problem = |leaving: &[&str], joining: &[&str]| {
         let error = three().change(leaving, joining).unwrap_err();
@@ -31,7 +44,9 @@ fn invalid_changes_are_rejected_with_a_description() {
     assert!(problem(&["x"], &[]).contains("leaving: `x` cannot be used"));
     assert!(problem(&[], &["server.4"]).contains("server.4: "));
     assert!(problem(&[], &["server.4=d:1:2"]).contains("server.4 has no port for clients"));
-    assert!(problem(&[], &["server.256=d:1:2;9"]).contains("server.256: `256` cannot be used"));
+    assert!(problem(&[], &["server.256=d:1:2;9"]).contains("ids 1 and 256 cannot"));
+    assert!(problem(&[], &["server.999=d:1:2;9"]).contains("does not support ids above 255"));
+    assert!(problem(&["999"], &[]).contains("does not support ids above 255"));
     assert!(problem(&[], &["server.4=10.0,0.4:1:2;9"]).contains("it has a comma"));
     assert!(problem(&[], &["weight.1=2"]).contains("`weight.1=2` is not a server line"));
     assert!(problem(&[], &["server.4=a:5:2;6"]).contains("server.4 and server.1 share a:2"));

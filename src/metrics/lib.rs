@@ -45,7 +45,7 @@ pub enum Value {
     Percentiles(Distribution),
     /// A gauge for each peer, by server id. `mntr` appends the id to the name, and Prometheus gets
     /// it as the label `peer`.
-    PerPeer(Vec<(u8, f64)>),
+    PerPeer(Vec<(u64, f64)>),
 }
 
 impl Metrics {

@@ -136,7 +136,7 @@ impl ClientPort {
             "min_session_timeout": config.min_session_timeout.as_millis() as u64,
             "max_session_timeout": config.max_session_timeout.as_millis() as u64,
             "client_port_listen_backlog": -1,
-            "server_id": config.my_id.0,
+            "server_id": config.configured_id,
         })
     }
 
@@ -305,7 +305,7 @@ fn leader(status: &Status) -> Result<Value, CommandError> {
     let host = status.servers.get(&leader);
     Ok(json!({
         "is_leader": leader == status.quorum.sid,
-        "leader_id": leader.0,
+        "leader_id": leader.configured(),
         "leader_ip": host.map(|server| &server.peer().host),
     }))
 }
@@ -315,7 +315,7 @@ fn observers(status: &Status) -> Value {
     let shown = status.observers().map(|observer| {
         let server = status.servers.get(&observer);
         let address = server.map(|server| server.peer().to_string());
-        json!({"sid": observer.0, "remote_socket_address": address})
+        json!({"sid": observer.configured(), "remote_socket_address": address})
     });
     let shown: Vec<Value> = shown.collect();
     json!({"synced_observers": shown.len(), "observers": shown})
@@ -349,7 +349,7 @@ fn voting_view(status: &Status) -> Value {
             "client_address": client_address(server).unwrap_or_default(),
             "learner_type": "participant",
         });
-        (id.0.to_string(), view)
+        (id.to_string(), view)
     });
     json!({"current_config": Map::from_iter(shown)})
 }
@@ -362,7 +362,7 @@ fn zab_state(status: &Status) -> Value {
     let zxid = quorum.last;
     let (peers, elections) = addresses(own);
     json!({
-        "myid": quorum.sid.0,
+        "myid": quorum.sid.configured(),
         "is_leader": status.leader() == Some(quorum.sid),
         "quorum_address": {"all_addresses": peers},
         "election_address": {"all_addresses": elections},

@@ -162,8 +162,8 @@ impl StateLogger {
         );
         tracing::info!(
             %role,
-            leader = summary.leader.map(|id| id.0),
-            vote = summary.vote.map(|id| id.0),
+            leader = summary.leader.map(ServerId::configured),
+            vote = summary.vote.map(ServerId::configured),
             epoch = summary.epoch.map(|epoch| epoch.0),
             serving = summary.serving,
             supporters = (!summary.supporters.is_empty()).then(|| display(list(summary.supporters))),
@@ -197,7 +197,7 @@ impl StateLogger {
                 continue;
             }
             tracing::error!(
-                peer = peer.0,
+                peer = peer.configured(),
                 reason = divergence.to_string(),
                 hint = "decide which history to keep, then stop each server that has the other \
                         history and run `keepright reset-data` on its dataDir; if the remaining \

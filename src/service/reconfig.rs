@@ -101,6 +101,12 @@ pub(crate) fn validate(
     } else {
         Members::parse(&request.members)
     };
+    // A server learns the configured ids only from its files, when it starts.
+    let next = next.and_then(|next| {
+        now.ensure_small_ids()
+            .and(next.ensure_small_ids())
+            .map(|()| next)
+    });
     if next.as_ref().is_err_and(|error| error.is_bound) {
         // ZooKeeper would accept this membership, so its next check is the permission.
         permit(tree, requester).map_err(fail)?;

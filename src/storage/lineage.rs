@@ -66,7 +66,7 @@ pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
     let state = format_disk_state(disk_state);
     let records = lineage.records().iter().map(|record| {
         let (epoch, id, after) = (record.epoch, record.id, record.after.0);
-        let voters: Vec<_> = record.voters.iter().map(|sid| sid.to_string()).collect();
+        let voters: Vec<_> = record.voters.iter().map(|sid| sid.0.to_string()).collect();
         format!(" {epoch}/{id}/{after:x}/{}", voters.join(","))
     });
     let ensemble = match lineage.ensemble() {

@@ -149,7 +149,10 @@ impl Traces {
             name: "".into(),
             start_time: time.start,
             end_time: time.end.max(time.start),
-            attributes: vec![KeyValue::new("keepright.server", i64::from(self.server.0))],
+            attributes: vec![KeyValue::new(
+                "keepright.server",
+                self.server.configured() as i64,
+            )],
             dropped_attributes_count: 0,
             events: SpanEvents::default(),
             links: SpanLinks::default(),

@@ -5,9 +5,17 @@
 //! Spec: `spec/0-assumptions.md`.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::OnceLock;
 
-/// The id of a server in its ensemble: the content of `myid`, and the N of `server.N`.
+/// The configured ids that this process shows to operators. No decision may depend on them.
+static CONFIGURED_IDS: OnceLock<BTreeMap<ServerId, u64>> = OnceLock::new();
+
+/// The id of a server in messages, sets and data files.
+///
+/// It equals the *configured id*, which is the content of `myid` and the N of `server.N`, if that
+/// is at most 255. See [`Self::from_configured`] for larger ids.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServerId(pub u8);
 
@@ -22,11 +30,33 @@ impl ServerId {
     pub fn from_actor(id: stateright::actor::Id) -> Option<Self> {
         u8::try_from(usize::from(id)).ok().map(Self)
     }
+
+    /// Converts a configured id. An id above 255 becomes its remainder after division by 255.
+    ///
+    /// The result does not depend on the other members, so it stays the same when they change. A
+    /// division by 256 would give the same result for ids that differ only in their higher bytes.
+    pub fn from_configured(id: u64) -> Self {
+        Self(u8::try_from(id).unwrap_or((id % 255) as u8))
+    }
+
+    /// Returns the configured id for logs and reports. See [`Self::show_configured`].
+    pub fn configured(self) -> u64 {
+        let known = CONFIGURED_IDS.get().and_then(|ids| ids.get(&self));
+        known.copied().unwrap_or(self.0.into())
+    }
+
+    /// Makes [`Self::configured`] and `Display` show these configured ids in the whole process. A
+    /// program calls this once, after it has read its configuration. Later calls have no effect.
+    pub fn show_configured(ids: impl IntoIterator<Item = u64>) {
+        let pairs = ids.into_iter().map(|id| (Self::from_configured(id), id));
+        CONFIGURED_IDS.get_or_init(|| pairs.collect());
+    }
 }
 
+/// Formats the configured id. Data files must use the field instead.
 impl fmt::Display for ServerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
+        write!(f, "{}", self.configured())
     }
 }
 
@@ -91,7 +121,7 @@ impl fmt::Display for EpochId {
             Self {
                 leader,
                 incarnation,
-            } => write!(f, "{leader}-{incarnation:x}"),
+            } => write!(f, "{}-{incarnation:x}", leader.0),
         }
     }
 }

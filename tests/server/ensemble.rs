@@ -43,20 +43,25 @@ impl Ensemble {
 
     /// Like [`Self::start_with_client_ports`], with `more` appended to each configuration.
     pub fn start_with_client_ports_and(more: &str) -> Self {
+        Self::start_with_ids([1, 2, 3], more)
+    }
+
+    /// Like [`Self::start_with_client_ports_and`], with these server ids.
+    pub fn start_with_ids(ids: [u64; 3], more: &str) -> Self {
         let clients: Vec<u16> = (0..3).map(|_| free_port()).collect();
-        let line = |(id, client): (usize, &u16)| {
+        let line = |(id, client): (u64, &u16)| {
             let [peer, election] = [free_port(), free_port()];
             format!("server.{id}=127.0.0.1:{peer}:{election};127.0.0.1:{client}\n")
         };
-        let lines: String = (1..).zip(&clients).map(line).collect();
+        let lines: String = ids.into_iter().zip(&clients).map(line).collect();
         let all = format!("{lines}{more}");
-        let start = |(id, client): (usize, &u16)| {
+        let start = |(id, client): (u64, &u16)| {
             let dir = tempfile::tempdir().unwrap();
             fs::write(dir.path().join("myid"), id.to_string()).unwrap();
             Server::start_at(*client, Command::new(PROGRAM), dir, &all)
         };
         Self {
-            servers: (1..).zip(&clients).map(start).collect(),
+            servers: ids.into_iter().zip(&clients).map(start).collect(),
             lines,
         }
     }

@@ -7,6 +7,9 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 const PROOF: &str = "digest super:test";
+/// Long ticks give a slow machine enough time for an election.
+const SETTINGS: &str =
+    "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\ntickTime=1000\n";
 
 /// Waits until all three servers serve, and returns the leader's id.
 fn leader(host: &str) -> u64 {
@@ -25,9 +28,7 @@ fn leader(host: &str) -> u64 {
 
 #[test]
 fn a_client_that_may_reconfigure_may_move_the_leader() {
-    // Long ticks give a slow machine enough time for an election.
-    let digest = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
-    let mut ensemble = Ensemble::start_with_client_ports_and(&format!("{digest}\ntickTime=1000\n"));
+    let mut ensemble = Ensemble::start_with_client_ports_and(SETTINGS);
     ensemble.all_serve();
     let host = format!("127.0.0.1:{}", ensemble.servers[0].port);
     let ask = |more: &[&str], proof: &str| {
@@ -68,6 +69,40 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
     server.process.wait().unwrap();
     let (_, error, code) = ask(&["3"], PROOF);
     assert!(code == 1 && error.contains("server 3"), "{error}");
+}
+
+#[test]
+fn servers_with_large_ids_report_them_and_restart() {
+    let ids = [1001, 4_294_967_297, 9_223_372_036_854_775_806];
+    let mut ensemble = Ensemble::start_with_ids(ids, SETTINGS);
+    ensemble.all_serve();
+    let host = format!("127.0.0.1:{}", ensemble.servers[0].port);
+    let move_to = |id: u64| {
+        run(
+            &["move-leader", "--auth", "-", &host, &id.to_string()],
+            PROOF,
+        )
+    };
+    let (_, error, _) = move_to(1001 % 255);
+    assert_eq!(error, "server 236 is not one of the other voters");
+    for id in ids {
+        let (out, error, code) = move_to(id);
+        assert_eq!((error.as_str(), code), ("", 0), "{out}");
+        assert_eq!(leader(&host), id);
+    }
+    let (config, error, _) = run(&["shell", &host, "get", "/zookeeper/config"], "");
+    for (id, server) in ids.into_iter().zip(&mut ensemble.servers) {
+        assert!(config.contains(&format!("server.{id}=")), "{config}{error}");
+        assert!(server.word("conf").contains(&format!("serverId={id}\n")));
+        assert!(
+            server.log().contains(&format!("leader={id} ")),
+            "{}",
+            server.log()
+        );
+        // The data files must not contain ids that a restart cannot read.
+        server.restart(Signal::SIGKILL);
+        leader(&host);
+    }
 }
 
 #[test]

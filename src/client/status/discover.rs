@@ -11,6 +11,7 @@ use members::Endpoint;
 use std::collections::BTreeSet;
 use std::io;
 use tokio::runtime::Runtime;
+use types::ServerId;
 
 /// A server that the user named, and what it reports about its ensemble.
 struct Seed {
@@ -18,7 +19,7 @@ struct Seed {
     /// The response to `conf`, or the data of `/zookeeper/config`. It is `None` if the server did
     /// not respond.
     config: Option<String>,
-    id: Option<u8>,
+    id: Option<u64>,
 }
 
 /// Returns the status of the ensemble to which the servers at `addresses` belong.
@@ -82,9 +83,21 @@ impl Seed {
         };
         if let Ok(Response::Data(config, _)) = session.call(get_data(znode::CONFIG)) {
             self.config = Some(String::from_utf8_lossy(&config).into_owned());
-            self.id = session.server_id();
+            self.id = session.server_id().and_then(|byte| self.id_from_byte(byte));
         }
         session.close();
+    }
+
+    /// Returns the id of the server whose session ids start with `byte`, unless that is ambiguous.
+    /// For an id above 255, ZooKeeper uses its lowest byte, and keepright uses its remainder.
+    fn id_from_byte(&self, byte: u8) -> Option<u64> {
+        let members = parse_members(self.config.as_deref()?, self.address.port);
+        let fits = |id: &u64| *id as u8 == byte || ServerId::from_configured(*id).0 == byte;
+        match Vec::from_iter(members.iter().map(|member| member.id).filter(fits))[..] {
+            [] => Some(byte.into()),
+            [id] => Some(id),
+            _ => None,
+        }
     }
 
     fn members(&self, options: &QueryOptions) -> Vec<Member> {

@@ -7,7 +7,7 @@ use std::fmt;
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Link {
     /// The server id of the peer.
-    pub peer: u8,
+    pub peer: u64,
     /// Whether the link works in both directions.
     pub is_up: bool,
     /// The reason why the link is down. A working link can also have a problem, such as a second

@@ -5,7 +5,7 @@
 
 use super::report::{Role, ServerStatus};
 use members::{Endpoint, PeerAddress};
-use types::{ServerId, Zxid};
+use types::Zxid;
 
 /// The hosts with which a server listens on all addresses.
 const WILDCARD_HOSTS: [&str; 4] = ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0"];
@@ -14,7 +14,7 @@ const WILDCARD_HOSTS: [&str; 4] = ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The server id (`myid`).
-    pub id: u8,
+    pub id: u64,
     /// The address on which the member accepts clients.
     pub address: Endpoint,
     /// Whether the port is a guess. Most ensembles use the same client port on all servers.
@@ -94,7 +94,7 @@ pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
 }
 
 /// Returns the server id from a response to `conf`.
-pub(super) fn parse_server_id(conf: &str) -> Option<u8> {
+pub(super) fn parse_server_id(conf: &str) -> Option<u64> {
     let id = conf.lines().find_map(|line| line.strip_prefix("serverId="));
     id?.trim().parse().ok()
 }
@@ -103,7 +103,7 @@ pub(super) fn parse_server_id(conf: &str) -> Option<u8> {
 pub(super) fn parse_members(text: &str, default_port: u16) -> Vec<Member> {
     let lines = text.lines().filter_map(|line| {
         let (id, address) = line.trim().strip_prefix("server.")?.split_once('=')?;
-        Some((ServerId(id.parse().ok()?), address.parse().ok()?))
+        Some((id.parse().ok()?, address.parse().ok()?))
     });
     locate_members(lines, default_port)
 }
@@ -112,10 +112,10 @@ pub(super) fn parse_members(text: &str, default_port: u16) -> Vec<Member> {
 ///
 /// A member without a configured client address is assumed to use its peer host and `default_port`.
 pub fn locate_members(
-    members: impl IntoIterator<Item = (ServerId, PeerAddress)>,
+    members: impl IntoIterator<Item = (u64, PeerAddress)>,
     default_port: u16,
 ) -> Vec<Member> {
-    let located = members.into_iter().map(|(ServerId(id), member)| {
+    let located = members.into_iter().map(|(id, member)| {
         let port = member.client.as_ref().map_or(default_port, |at| at.port);
         let is_specific = |at: &&Endpoint| !WILDCARD_HOSTS.contains(&at.host.as_str());
         let specific = member.client.as_ref().filter(is_specific);

@@ -93,7 +93,7 @@ async fn is_keepright(server: &ServerStatus, address: &Endpoint, options: &Query
 }
 
 /// Returns the id that the server at `address` reports in its response to `conf`.
-async fn server_id(address: &Endpoint, options: &QueryOptions) -> Option<u8> {
+async fn server_id(address: &Endpoint, options: &QueryOptions) -> Option<u64> {
     parse_server_id(&four_letter_command(address, "conf", options).await.ok()?)
 }
 

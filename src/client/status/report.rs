@@ -9,7 +9,7 @@ use types::Zxid;
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ServerStatus {
     /// The server id (`myid`).
-    pub id: Option<u8>,
+    pub id: Option<u64>,
     /// The address on which the server accepts clients.
     #[serde(serialize_with = "address")]
     pub address: Option<Endpoint>,
@@ -193,7 +193,7 @@ pub fn leader(servers: &[ServerStatus]) -> Option<&ServerStatus> {
 
 /// Returns two voters that both serve clients but cannot reach each other. They could not form a
 /// quorum after a failure of the leader.
-fn broken_link(servers: &[ServerStatus]) -> Option<(u8, u8)> {
+fn broken_link(servers: &[ServerStatus]) -> Option<(u64, u64)> {
     let votes = |server: &&ServerStatus| matches!(server.role, Role::Leader | Role::Follower);
     let voters = || servers.iter().filter(votes);
     voters().find_map(|server| {
@@ -285,7 +285,7 @@ impl EnsembleStatus {
 mod tests {
     use super::*;
 
-    fn server(id: u8, role: Role, zxid: u64) -> ServerStatus {
+    fn server(id: u64, role: Role, zxid: u64) -> ServerStatus {
         let mut server = ServerStatus {
             id: Some(id),
             role,

@@ -161,7 +161,8 @@ fn missing_or_contradictory_settings_are_errors() {
     assert!(problem(THREE, None).contains("myid: cannot be read"));
     assert!(problem(THREE, Some("nine")).contains("`nine` is not a server id"));
     assert!(problem(THREE, Some("4")).contains("there is no server.4"));
-    assert!(problem(&format!("{THREE}server.256=a:1:2\n"), Some("1")).contains("0 to 255"));
+    assert!(problem(&format!("{THREE}server.256=a:1:2\n"), Some("1")).contains("ids 1 and 256"));
+    assert!(problem(THREE, Some("256")).contains("there is no server.256"));
     assert!(problem(&format!("{THREE}server.4=a:1\n"), Some("1")).contains("two ports"));
     assert!(problem(&format!("{THREE}server.4=a:1:2;3;4\n"), Some("1")).contains("not a port"));
     let observers = "dataDir=DIR\nclientPort=1\nserver.1=a:1:2:observer\nserver.2=a:3:4:observer\n";
@@ -215,8 +216,8 @@ fn every_voter_is_in_one_group() {
     assert!(problem("group.1=1:2\ngroup.2=2:3\n").contains("server 2 is in group 1 as well"));
     assert!(problem("group.1=1:2:3:3\n").contains("server 3 is listed twice"));
     assert!(problem("group.1=1:2:3:9\n").contains("there is no server.9"));
-    assert!(problem("group.1=1::2:3\n").contains("`` is not the number of a server"));
-    assert!(problem("group.1=1:2:x\n").contains("`x` is not the number of a server"));
+    assert!(problem("group.1=1::2:3\n").contains("`` cannot be used"));
+    assert!(problem("group.1=1:2:x\n").contains("`x` cannot be used"));
     assert!(problem("group.x=1:2:3\n").contains("group.x"));
     assert!(problem("group.1=1:2:3\nweight.1=-1\n").contains("weight.1: `-1` cannot be used"));
     let zero = "dataDir=DIR\nclientPort=1\nserver.0=a:1:2\nserver.1=b:1:2\ngroup.1=0:1:\n";
@@ -435,7 +436,7 @@ fn server_id_on_the_command_line_must_match_the_myid_file() {
     assert_eq!(config.my_id, ServerId(2));
     let warning = "line 3: myid is ignored here; it is valid only on the command line";
     assert!(config.warnings[0].ends_with(warning), "{config:?}");
-    let error = load("256").unwrap_err().to_string();
+    let error = load("-1").unwrap_err().to_string();
     assert!(error.starts_with("the command line: myid"), "{error}");
     fs::write(dir.path().join("myid"), "1").unwrap();
     assert_eq!(load("1").unwrap().my_id, ServerId(1));
@@ -532,7 +533,8 @@ fn standalone_server_accepts_any_id_and_needs_no_myid_file() {
     let alone = "dataDir=DIR\nclientPort=1\n";
     let id = |text: &str, my_id| load(text, my_id).map(|config| config.my_id);
     assert_eq!(id(alone, Some("0\n")), Ok(ServerId(0)));
-    assert_eq!(id(alone, Some("70000\n")), Ok(ServerId(1)));
+    assert_eq!(id(alone, Some("70000\n")), Ok(ServerId(130)));
+    assert_eq!(id(alone, Some("-5\n")), Ok(ServerId(1)));
     assert_eq!(id(alone, Some("2\nrack-a\n")), Ok(ServerId(2)));
     assert!(id(alone, Some("zk-1\n")).is_err());
     let one = format!("{alone}server.3=a:1:2\n");

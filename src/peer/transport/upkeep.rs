@@ -201,7 +201,11 @@ impl Transport {
         let is_early = is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS);
         if !is_early && self.logged.insert((id, problem.label())) {
             let address = on.map(|it| it.quic.remote_address().to_string());
-            let (peer, kind, problem) = (id.map(|id| id.0), problem.label(), problem.to_string());
+            let (peer, kind, problem) = (
+                id.map(ServerId::configured),
+                problem.label(),
+                problem.to_string(),
+            );
             tracing::warn!(peer, address, kind, problem, "cannot connect to peer");
         }
         // Attempts at an outdated or second address must not hide a more precise cause.
