@@ -1,4 +1,4 @@
-//! `GET /backup`: sends a backup of the data directory to the superuser.
+//! `GET /backup`: sends a backup of the data directory to a superuser.
 //!
 //! A blocking thread reads the files and passes the archive to the connection through a short
 //! queue. The server does not load the data to verify it, because that would double its memory.
@@ -8,18 +8,19 @@
 
 use super::connections::Lease;
 use super::{Response, page, text};
-use config::Config;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use http_body_util::Either;
 use hyper::body::{Body, Bytes, Frame};
 use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
+use port::ClientPort;
 use std::cell::Cell;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use storage::Layout;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
@@ -39,6 +40,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A response whose body is either complete or a stream.
 pub(super) type AnyResponse = hyper::Response<Either<http_body_util::Full<Bytes>, Archive>>;
 
+/// The status and the reason with which a request is rejected.
+type Rejection = (StatusCode, String);
+
+fn forbid(reason: impl Into<String>) -> Result<(), Rejection> {
+    Err((StatusCode::FORBIDDEN, reason.into()))
+}
+
 /// The client at the other end of a connection.
 #[derive(Clone, Copy)]
 pub(super) struct Requester {
@@ -48,7 +56,7 @@ pub(super) struct Requester {
 
 /// The backup endpoint of one server.
 pub(super) struct Backups {
-    config: Config,
+    port: Arc<ClientPort>,
     /// Has one permit, so that backups cannot occupy the disk and all blocking threads.
     running: Arc<Semaphore>,
     last_start: Cell<Option<Instant>>,
@@ -56,9 +64,9 @@ pub(super) struct Backups {
 }
 
 impl Backups {
-    pub(super) fn new(config: Config) -> Self {
+    pub(super) fn new(port: Arc<ClientPort>) -> Self {
         Self {
-            config,
+            port,
             running: Arc::new(Semaphore::new(1)),
             last_start: Cell::new(None),
             last_warning: Cell::new(None),
@@ -85,38 +93,60 @@ impl Backups {
     }
 
     /// Checks the credentials. They must not be weaker than those that the client port requires.
-    fn authorize(
-        &self,
-        headers: &HeaderMap,
-        requester: Requester,
-    ) -> Result<(), (StatusCode, &'static str)> {
-        let (config, security) = (&self.config, &self.config.security);
-        let forbid = |problem| Err((StatusCode::FORBIDDEN, problem));
+    fn authorize(&self, headers: &HeaderMap, requester: Requester) -> Result<(), Rejection> {
+        let config = self.port.config();
         if config.monitoring.backup_interval.is_none() {
             return forbid("backups over HTTP are disabled by admin.snapshot.enabled=false");
-        }
-        let enforced = &security.enforced;
-        let suffices =
-            enforced.is_empty() || ["digest", "ip"].iter().any(|s| enforced.contains(*s));
-        if security.no_digest || !suffices {
-            return forbid("backups over HTTP need the scheme digest, which this server rejects");
         }
         if config.client_port.is_none() && !requester.uses_tls {
             return forbid("this server requires TLS from clients; set admin.forceHttps=true");
         }
-        let header = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
-        let id = header.and_then(|header| header.strip_prefix(b"digest "));
-        match id.map(AuthId::digest) {
-            Some(id) if security.super_digest.as_ref() == Some(&id.id) => Ok(()),
-            Some(_) => forbid("these are not the credentials of the digest superuser"),
-            None => Err((
-                StatusCode::UNAUTHORIZED,
-                "a backup needs the superuser's credentials, as in `digest super:secret`",
-            )),
+        let header = headers
+            .get(AUTHORIZATION)
+            .map_or(&[][..], HeaderValue::as_bytes);
+        if let Some(password) = header.strip_prefix(b"digest ") {
+            self.check_password(password)
+        } else if let Some(token) = header.strip_prefix(b"kerberos ") {
+            self.check_token(token)
+        } else {
+            let problem = "a backup needs the credentials of a superuser";
+            Err((StatusCode::UNAUTHORIZED, problem.to_owned()))
         }
     }
 
-    fn reject(&self, client: IpAddr, (status, reason): (StatusCode, &str)) -> Response {
+    fn check_password(&self, password: &[u8]) -> Result<(), Rejection> {
+        let security = &self.port.config().security;
+        if security.no_digest || !self.suffices("digest") {
+            return forbid("this server rejects clients that use only the scheme digest");
+        }
+        if security.super_digest != Some(AuthId::digest(password).id) {
+            return forbid("these are not the credentials of the digest superuser");
+        }
+        Ok(())
+    }
+
+    fn check_token(&self, base64: &[u8]) -> Result<(), Rejection> {
+        let Some(acceptor) = self.port.kerberos().filter(|_| self.suffices("sasl")) else {
+            return forbid("this server rejects clients that use only Kerberos");
+        };
+        let Ok(token) = BASE64_STANDARD.decode(base64) else {
+            return forbid("the Kerberos token is not valid Base64");
+        };
+        match acceptor.accept_backup_token(&token, SystemTime::now()) {
+            Ok(user) if self.port.config().security.super_users.contains(&user) => Ok(()),
+            Ok(user) => forbid(format!("{user:?} is not a superuser")),
+            Err(error) => forbid(error.to_string()),
+        }
+    }
+
+    /// Returns whether an identity of this scheme satisfies `enforce.auth.schemes`. Every client
+    /// also has an identity of the scheme `ip`.
+    fn suffices(&self, scheme: &str) -> bool {
+        let enforced = &self.port.config().security.enforced;
+        enforced.is_empty() || enforced.contains(scheme) || enforced.contains("ip")
+    }
+
+    fn reject(&self, client: IpAddr, (status, reason): Rejection) -> Response {
         if has_passed(&self.last_warning, WARNING_INTERVAL) {
             tracing::warn!(%client, reason, "rejected backup request");
         }
@@ -133,18 +163,23 @@ impl Backups {
         let permit = Arc::clone(&self.running).try_acquire_owned();
         let permit =
             permit.map_err(|_| busy("another backup is in progress; try again later\n"))?;
-        let interval = self.config.monitoring.backup_interval.unwrap_or_default();
+        let interval = self
+            .port
+            .config()
+            .monitoring
+            .backup_interval
+            .unwrap_or_default();
         if !has_passed(&self.last_start, interval) {
             return Err(busy(
                 "admin.rateLimiterIntervalInMS has not passed; try again later\n",
             ));
         }
         tracing::info!(%client, "sending backup");
-        if self.config.audit {
+        if self.port.config().audit {
             port::audit::on_backup(client);
         }
         lease.extend(STALL_TIMEOUT);
-        let layout = Layout::from(&self.config);
+        let layout = Layout::from(self.port.config());
         let (sender, mut chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         spawn_blocking(move || {
             let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender.clone()));

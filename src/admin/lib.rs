@@ -74,7 +74,7 @@ pub async fn open(
         let (address, protocol) = (admin.address.clone(), admin.protocol());
         let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
         let port = Arc::clone(&port);
-        let backups = Some(Backups::new(port.config().clone()));
+        let backups = Some(Backups::new(Arc::clone(&port)));
         let site = Site {
             port,
             pages,

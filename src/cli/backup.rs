@@ -1,6 +1,7 @@
 //! `keepright backup` and `keepright restore`.
 
 use crate::data_dir::parse_zxid;
+use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use crate::{auth_file, download};
 use anyhow::{anyhow, bail};
@@ -58,13 +59,15 @@ pub struct BackupOptions {
     log_dir: Option<PathBuf>,
     /// With a URL: a file with the superuser's credentials, such as `digest super:secret`. Use -
     /// for standard input.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "kerberos")]
     auth: Option<PathBuf>,
     /// With a URL: the time limit of the download.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     timeout: u32,
     #[command(flatten)]
     tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
 }
 
 #[derive(clap::Args)]
@@ -134,7 +137,8 @@ fn download(
         scratch.map_err(|error| anyhow!("cannot create a temporary directory: {error}"))?;
     let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
     let timeout = Duration::from_secs(options.timeout.into());
-    let mut archive = download::request(url, auth, &options.tls, timeout)?;
+    let credentials = download::credentials(url, auth, options.kerberos.initiator()?)?;
+    let mut archive = download::request(url, credentials, &options.tls, timeout)?;
     let received = backup::receive(&mut archive, Path::new(url), scratch.path())?;
     match stream {
         Some(out) => received.write(out)?,

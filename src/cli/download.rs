@@ -2,20 +2,43 @@
 
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use jute::Request;
+use kerberos::Initiator;
 use std::io::Read;
 use std::time::Duration;
 use ureq::Agent;
+use ureq::http::Uri;
 
 /// The time limit for connecting, and for the start of the response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum length of an error message from the server.
 const MAX_MESSAGE_BYTES: u64 = 500;
 
+/// Returns the value of the `Authorization` header for the AdminServer at `url`, if there are
+/// credentials.
+pub fn credentials(
+    url: &str,
+    auth: Option<Request>,
+    kerberos: Option<Initiator>,
+) -> Result<Option<Vec<u8>>> {
+    if let Some(initiator) = kerberos {
+        let uri: Uri = url.parse().map_err(|error| anyhow!("{url}: {error}"))?;
+        let token = initiator.backup_token(uri.host().unwrap_or_default())?;
+        return Ok(Some(
+            format!("kerberos {}", BASE64_STANDARD.encode(token)).into(),
+        ));
+    }
+    Ok(match auth {
+        Some(Request::Auth { scheme, auth }) => Some([scheme.as_bytes(), b" ", &auth].concat()),
+        _ => None,
+    })
+}
+
 /// Returns the archive that the AdminServer at `url` sends. Reading it fails after `timeout`.
 pub fn request(
     url: &str,
-    auth: Option<Request>,
+    credentials: Option<Vec<u8>>,
     tls: &TlsOptions,
     timeout: Duration,
 ) -> Result<impl Read + use<>> {
@@ -30,8 +53,7 @@ pub fn request(
         .proxy(None);
     let endpoint = format!("{}/backup", url.trim_end_matches('/'));
     let mut request = config.build().new_agent().get(endpoint);
-    if let Some(Request::Auth { scheme, auth }) = auth {
-        let credentials = [scheme.as_bytes(), b" ", &auth].concat();
+    if let Some(credentials) = credentials {
         request = request.header("Authorization", credentials);
     }
     let response = request.call().map_err(|error| {
@@ -44,6 +66,10 @@ pub fn request(
     let message = std::io::read_to_string(body.take(MAX_MESSAGE_BYTES)).unwrap_or_default();
     // The text is untrusted, and a terminal would interpret control characters.
     let message = message.replace(char::is_control, " ");
-    let hint = if status == 401 { "; use --auth" } else { "" };
+    let hint = if status == 401 {
+        "; use --auth or --kerberos"
+    } else {
+        ""
+    };
     bail!("{url} responded with {status}: {}{hint}", message.trim())
 }

@@ -11,7 +11,9 @@
 //!
 //! Spec: `spec/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
 
-use crate::messages::{AES_TYPES, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
+use crate::messages::{
+    AES_TYPES, BACKUP_BINDINGS, GSS_BINDINGS, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL,
+};
 use crate::messages::{aes_key, parse_time, random_number, unix_seconds};
 use crate::replay::ReplayCache;
 use crate::wrap::{Direction, NO_SECURITY_LAYER};
@@ -145,6 +147,20 @@ impl Acceptor {
         Ok(step)
     }
 
+    /// Verifies a token from [`Initiator::backup_token`](crate::Initiator::backup_token) at the time
+    /// `now`, and returns the user name.
+    ///
+    /// # Errors
+    /// Fails if the token is invalid, has been used before, or belongs to a SASL login.
+    pub fn accept_backup_token(&self, token: &[u8], now: SystemTime) -> Result<String, LoginError> {
+        let verified = self.verify(token, unix_seconds(now))?;
+        let checksum = verified.authenticator.cksum.as_ref();
+        if checksum.and_then(|it| it.checksum.get(GSS_BINDINGS)) != Some(BACKUP_BINDINGS) {
+            return Err(LoginError::NotForBackup);
+        }
+        Ok(self.settings.names.user(&verified.principal))
+    }
+
     fn on_ticket(&self, token: &[u8], now: i64) -> Result<(State, Step), LoginError> {
         let Verified {
             principal,
@@ -195,6 +211,9 @@ impl Acceptor {
 
     /// Performs the checks of RFC 4120, section 3.2.3, on the first token of a client.
     fn verify(&self, token: &[u8], now: i64) -> Result<Verified, LoginError> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(LoginError::Malformed("token"));
+        }
         let Ok((TOK_ID_AP_REQ, request)) = parse_initial_context_token(token) else {
             return Err(LoginError::OtherMechanism);
         };

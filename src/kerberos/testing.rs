@@ -160,7 +160,7 @@ impl Ticket {
         initial_context_token(TOK_ID_AP_REQ, &request)
     }
 
-    fn credential(&self) -> Credential {
+    pub(crate) fn credential(&self) -> Credential {
         Credential {
             client: self.client.clone(),
             service: self.service.clone(),

@@ -442,6 +442,11 @@ impl ClientPort {
         Some((is_ready, mode.name()))
     }
 
+    /// Returns the verifier of Kerberos logins, if they are configured.
+    pub fn kerberos(&self) -> Option<&kerberos::Acceptor> {
+        self.kerberos.as_ref()
+    }
+
     /// Returns the configuration of the server.
     pub fn config(&self) -> &Config {
         &self.config

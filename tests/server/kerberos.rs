@@ -72,3 +72,34 @@ fn the_shell_logs_in_with_kerberos_and_acls_apply() {
     assert!(error.contains("run kinit"), "{error}");
     server.wait_until(|server| server.log().contains("unknown key version"));
 }
+
+#[test]
+fn a_kerberos_superuser_can_download_a_backup() {
+    let port = support::free_port();
+    let mut server = start(&format!(
+        "admin.enableServer=true\nadmin.serverPort={port}\n"
+    ));
+    server.wait_until(|server| server.log().contains("started HTTP server"));
+    let (url, file) = (
+        format!("http://localhost:{port}"),
+        server.dir.path().join("backup"),
+    );
+    let backup = |ticket| {
+        run(
+            &server,
+            &ticket,
+            &["backup", "--kerberos", &url, file.to_str().unwrap()],
+        )
+    };
+    let error = backup(ticket("ann")).unwrap_err();
+    assert!(error.contains("is not a superuser"), "{error}");
+    let mut outdated = ticket("admin");
+    outdated.key_version = 2;
+    let error = backup(outdated).unwrap_err();
+    assert!(error.contains("unknown key version"), "{error}");
+    assert!(
+        backup(ticket("admin"))
+            .unwrap()
+            .contains("covers every state")
+    );
+}
