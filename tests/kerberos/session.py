@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 import kerberos
+from ensemble import free_ports
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
@@ -19,11 +20,21 @@ from realm import AES_TYPES, REALM, SERVICE, TRUSTED_REALM, Realm, run
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 BINARY = sys.argv[1]
-AUTH_FAILED, AUTH_REQUIRED = -115, -124
+NO_AUTH, AUTH_FAILED, AUTH_REQUIRED = -102, -115, -124
 OPERATOR, PARTNER = "operator/admin", f"ann@{TRUSTED_REALM}"
-# Server 1 has the default settings, server 2 shortens names, and server 3 requires a login.
+TLS = os.path.join(HERE, "..", "tls")
+(ADMIN_PORT,) = free_ports(1)
+# Server 1 has the default names, an AdminServer and TLS. Server 2 shortens names, and server 3
+# requires a login.
 SETTINGS = {
-    1: [f"superUser.1={OPERATOR}@{REALM}"],
+    1: [
+        f"superUser.1={OPERATOR}@{REALM}",
+        "admin.enableServer=true",
+        f"admin.serverPort={ADMIN_PORT}",
+        "client.portUnification=true",
+        f"ssl.keyStore.location={TLS}/server.pem",
+        f"ssl.trustStore.location={TLS}/ca.pem",
+    ],
     2: [
         "kerberos.removeHostFromPrincipal=true",
         "kerberos.removeRealmFromPrincipal=true",
@@ -193,6 +204,30 @@ def tools(realm, servers):
         print(f"  {output}", flush=True)
 
 
+def backup(realm, servers):
+    url, file = f"http://localhost:{ADMIN_PORT}", os.path.join(realm.dir, "backup.tar.gz")
+    for principal, code in [("ann", 1), (OPERATOR, 0)]:
+        realm.kinit(principal)
+        expect(f"the exit code of a backup as {principal}", tool("backup", "--kerberos", url, file)[0], code)
+
+
+def c_client(realm, servers):
+    """Read ann's znode with the C client, which cannot combine SASL with TLS (ZOOKEEPER-3482)."""
+    login = ["--host", address(servers, 3), "--mechlist", "GSSAPI", "--server-fqdn", "localhost"]
+    tls = ["--host", address(servers, 1), "--ssl", f"{TLS}/ca.pem,{TLS}/client.pem,{TLS}/client.pem,none"]
+    for name, options, code in [("ann", login, 0), (PARTNER, login, NO_AUTH), (None, tls, NO_AUTH)]:
+        realm.kinit(name or "ann")
+        client = Program([os.environ["C_CLIENT"], *options])
+        try:
+            client.expect("Got a new session id")
+            # Several responses at once show whether the client reads all of its TLS records.
+            client.send_line("\n".join(["get /private"] * 10))
+            codes = {int(client.expect(r"/private: rc = (-?\d+)").group(1)) for _ in range(10)}
+        finally:
+            client.end()
+        expect(f"the C client with {name or 'a TLS certificate'}", codes, {code})
+
+
 def without_kdc(realm, servers):
     realm.stop_kdc()
     servers.kill(3)
@@ -211,8 +246,9 @@ def main():
         ]
 
         def session(servers):
-            for part in [names_and_acls, rejections, tools, rotation_and_encryption_types]:
+            for part in [names_and_acls, rejections, tools, backup, c_client]:
                 part(realm, servers)
+            rotation_and_encryption_types(realm, servers)
             without_kdc(realm, servers)
 
         with_servers(BINARY, session, lambda sid: common + SETTINGS[sid])
