@@ -126,7 +126,10 @@ impl Parser {
                 let hint = match cause.kind() {
                     ErrorKind::NotFound if self.is_standalone() => return Ok(self.standalone_id()),
                     ErrorKind::NotADirectory => "dataDir must be a directory",
-                    _ => "write this server's id (the N of its server.N line) into that file",
+                    _ => {
+                        "write this server's id (the N of its server.N line) into that file, or \
+                         pass -Dmyid=N; in a container, set ZOO_MY_ID"
+                    }
                 };
                 return error(format!("cannot be read: {cause}"), hint);
             }

@@ -128,7 +128,7 @@ pub enum AddressError {
     #[error("`{0}` has no host")]
     NoHost(String),
     /// The host contains a comma, which separates the lines of a member list.
-    #[error("`{0}` is not a valid host: it has a comma")]
+    #[error("`{0}` is not a valid host: it has a comma, which does not separate servers here")]
     Comma(String),
     /// The election port is missing.
     #[error("there must be two ports")]

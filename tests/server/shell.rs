@@ -46,6 +46,11 @@ fn values_come_from_files_and_parents_are_created() {
         "{error}"
     );
     assert_eq!(run(&["shell", "-server"], "").2, 64);
+    let (_, error, _) = run(
+        &["shell", "-server", &host, "--timeout", "1", "ls", "/"],
+        "",
+    );
+    assert!(error.contains("must come before the servers"), "{error}");
 }
 
 #[test]

@@ -148,6 +148,13 @@ fn split_hosts(words: &[String]) -> Result<(ConnectString, &[String]), UsageErro
         [hosts, command @ ..] => (hosts, command),
         [] => return Ok((ConnectString::default(), words)),
     };
+    if let [flag, ..] = command
+        && flag.starts_with('-')
+        && !is_command(flag)
+    {
+        let problem = format!("the option {flag} must come before the servers");
+        return Err(UsageError(problem));
+    }
     let hosts = hosts.parse::<ConnectString>();
     Ok((
         hosts.map_err(|error| UsageError(error.to_string()))?,
