@@ -9,6 +9,7 @@ use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use verification::invariants;
+use zab::PeerState;
 use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer};
 
 /// Returns a serving ensemble with the voters 1 to `count`, and non-members up to the id `all`.
@@ -210,6 +211,47 @@ fn new_voters_find_a_server_that_missed_the_reconfiguration() {
     sim.heal();
     sim.until("1 and 4 serve", Sim::all_serve);
     assert_eq!(sim.leader(), Some(s(4)));
+}
+
+/// Server 3 has missed its removal, and has won an election with votes that do not count anymore.
+#[test]
+fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
+    let mut sim = serving(3, 3);
+    let stale = sim.cluster.state(s(3)).clone();
+    sim.crash(s(3), 0);
+    sim.until("1 and 2 serve", Sim::all_serve);
+    reconfigure(&mut sim, &[1, 2]);
+    sim.crash(s(2), 0);
+    sim.until("1 is looking", |sim| {
+        matches!(sim.cluster.state(s(1)).role, zab::Role::Looking(_))
+    });
+    let (cluster, round) = (&mut sim.cluster, types::Round::first(Epoch(8)));
+    cluster.input(s(1), Msg::Links([s(2), s(3)].into_iter().collect()));
+    let mut abandons = |from: u8, message| {
+        let (src, dst) = (s(from), s(1));
+        let timers = cluster.deliver(&Envelope { src, dst, message }).timers;
+        (timers.iter()).any(|(timer, delay)| *timer == Timer::Abandon && delay.is_some())
+    };
+    let notification = |peer_state| Message::Notification(zab::Notification { round, peer_state });
+    let (leading, asking) = (PeerState::Leading { has_quorum: false }, PeerState::Asking);
+    assert!(!abandons(3, notification(leading)));
+    assert!(
+        !abandons(2, notification(asking)),
+        "the leader's history is unknown"
+    );
+    let proposal = zab::NewEpoch {
+        epoch: Epoch(9),
+        id: stale.storage.epoch_id(s(3)),
+        current_epoch: stale.summary().current_epoch,
+        last_zxid: stale.summary().last_zxid,
+        lineage: stale.storage.known_lineage(),
+    };
+    assert!(!abandons(3, Message::NewEpoch(proposal)));
+    assert!(
+        !abandons(4, notification(asking)),
+        "server 4 is not a voter"
+    );
+    assert!(abandons(2, notification(asking)));
 }
 
 #[test]

@@ -14,6 +14,9 @@
 //! includes both servers. If two such leaders cannot reach each other, their learners respond for
 //! them. An established leader gives way to a prospective one if its own followers have stalled.
 //!
+//! A server that has missed its own removal can win an election, but it may not know the voters
+//! whose promises it needs. A learner leaves it if it can form a quorum with a LOOKING voter.
+//!
 //! A leader may also be replaced during an outage that it does not notice. Its former learners
 //! respond to its heartbeats with [`Notice::Superseded`], and it stops waiting for them.
 //!
@@ -143,6 +146,13 @@ impl<P: Payload> Step<'_, '_, P> {
                     self.set_timer(Timer::Abandon);
                 }
             }
+            // With fewer than a quorum, the two could not elect a better leader.
+            Role::Following(_)
+                if self.follows_removed_server()
+                    && self.is_quorum_with_me(&ServerSet::of(peer)) =>
+            {
+                self.set_timer(Timer::Abandon);
+            }
             Role::Leading(leader) if round > leader.round => {
                 // A vote that this server would ignore cannot bring both into the same election.
                 let is_usable = match &notification.peer_state {
@@ -158,6 +168,17 @@ impl<P: Payload> Step<'_, '_, P> {
             }
             Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
         }
+    }
+
+    /// Learner: returns whether it is a voter that waits in discovery for a leader whose history is
+    /// older than its own, and which is not a voter in the newer history.
+    fn follows_removed_server(&self) -> bool {
+        let follower = self.follower();
+        let is_in_discovery = follower.epoch > Some(self.state.storage.current_epoch);
+        is_in_discovery
+            && self.is_voter(self.me)
+            && !self.is_voter(follower.leader)
+            && self.state.summary() > follower.leader_summary
     }
 
     /// Learner: returns whether its `leader` has changed its vote to a candidate that may need this
