@@ -144,8 +144,8 @@ impl Parser {
         }
         let id = self.standalone_id();
         self.warnings.push(format!(
-            "myid is {number}, so this standalone server uses id {id}; an ensemble does not allow a \
-             negative id"
+            "myid is {number}, so this standalone server uses id {id}; an ensemble does not allow \
+             a negative id"
         ));
         Ok(id)
     }

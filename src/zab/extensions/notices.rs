@@ -61,8 +61,8 @@ impl<P: Payload> Step<'_, '_, P> {
         self.send(peer, Message::Notice(Notice::NotLeading(epoch)));
     }
 
-    /// Sends [`Notice::Superseded`] if `peer` still leads an `epoch` that this server has left for a
-    /// later one.
+    /// Sends [`Notice::Superseded`] if `peer` still leads an `epoch` that this server has left for
+    /// a later one.
     pub(crate) fn notify_former_leader(&mut self, peer: ServerId, epoch: Epoch) {
         if epoch < self.state.storage.accepted_epoch && self.state.following() != Some(peer) {
             self.send(peer, Message::Notice(Notice::Superseded(epoch)));
