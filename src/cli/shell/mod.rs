@@ -150,6 +150,7 @@ fn split_hosts(words: &[String]) -> Result<(ConnectString, &[String]), UsageErro
     };
     if let [flag, ..] = command
         && flag.starts_with('-')
+        && flag != "--json"
         && !is_command(flag)
     {
         let problem = format!("the option {flag} must come before the servers");
