@@ -30,7 +30,7 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
     // FollowerInfo can report a promise that a crash later loses, so allow any epoch. No lemma
     // depends on it.
     for accepted_epoch in (0..=ghost.latest_promise().0.max(facts.universe.epochs)).map(Epoch) {
-        all.push(Message::FollowerInfo(FollowerInfo { accepted_epoch }));
+        all.push(Message::FollowerInfo(FollowerInfo::new(accepted_epoch)));
     }
     for epoch in (0..=sender.accepted.0).map(Epoch) {
         let proposals = facts.histories.iter().map(|known| NewEpoch {

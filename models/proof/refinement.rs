@@ -21,7 +21,7 @@ pub use step::{Step, check_initial_message, check_write};
 
 use std::collections::VecDeque;
 use std::fmt;
-use types::ServerId;
+use types::{ServerId, Zxid};
 use zab::{Message, Payload, State, Storage, Zab};
 
 /// The description of a step that the specification does not allow.
@@ -52,6 +52,8 @@ pub struct Monitor<P: Payload> {
     id: ServerId,
     /// The last save that the server knows to be durable.
     disk: Storage<P>,
+    /// The zxid of the newest snapshot in any durable save.
+    newest_snapshot: Zxid,
     /// The later saves, oldest first.
     pending: VecDeque<Storage<P>>,
     /// The state after the previous step.
@@ -63,6 +65,7 @@ impl<P: Payload> Monitor<P> {
     pub fn new(id: ServerId, disk: Storage<P>) -> Self {
         Self {
             id,
+            newest_snapshot: disk.history.snapshot().zxid,
             disk,
             pending: VecDeque::new(),
             state: None,
@@ -87,6 +90,7 @@ impl<P: Payload> Monitor<P> {
         for save in self.pending.drain(..durable.min(self.pending.len())) {
             let state = self.state.as_ref();
             verdict = verdict.and(check_write(self.id, state, &self.disk, &save, &save));
+            self.newest_snapshot = self.newest_snapshot.max(save.history.snapshot().zxid);
             self.disk = save;
         }
         let step = Step {
@@ -116,14 +120,16 @@ impl<P: Payload> Monitor<P> {
     /// Fails if no sequence of writes that the specification allows results in `found`.
     pub fn check_recovery(&self, found: &Storage<P>) -> Verdict {
         let (id, mut old) = (self.id, &self.disk);
+        let mut newest = self.newest_snapshot;
         for save in &self.pending {
-            if step::may_recover(id, old, save, found) {
+            if step::may_recover(id, old, save, found, newest) {
                 return Ok(());
             }
             check_write(id, None, old, save, save)?;
+            newest = newest.max(save.history.snapshot().zxid);
             old = save;
         }
-        ensure(id, step::may_recover(id, old, old, found), || {
+        ensure(id, step::may_recover(id, old, old, found, newest), || {
             let [found, durable] = [found, &self.disk].map(step::describe);
             format!("recovers {found}, but {durable} were durable")
         })

@@ -189,7 +189,9 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::Diverged);
         }
         // The accepted epoch of a non-voter is irrelevant, because no quorum needs its promise.
-        let is_voter = self.is_voter(peer);
+        // The exception is an observer that has missed its demotion and still keeps its promise.
+        let is_demoted = info.is_voter && self.voter_config().observers().contains(peer);
+        let is_voter = self.is_voter(peer) || is_demoted;
         let is_ahead = is_voter && leader.epoch().is_some_and(|it| info.accepted_epoch > it);
         mutant!(self.hooks, is_ahead = voter_is_ahead());
         if is_ahead && self.state.broadcast().is_some() {
@@ -401,7 +403,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Rebuilds a learner's history from the leader's history and the difference in the report.
     /// Returns `None` if the report has no difference or the difference does not apply.
-    fn reported_history(&self, report: &Report<P>) -> Option<History<P>> {
+    pub(crate) fn reported_history(&self, report: &Report<P>) -> Option<History<P>> {
         let history = &self.state.storage.history;
         history.apply(report.newer.as_ref()?, self.state.committed)
     }

@@ -109,6 +109,19 @@ pub struct FollowerInfo {
     /// The highest epoch that the learner has accepted. The leader proposes an epoch above those of
     /// a quorum of voters.
     pub accepted_epoch: Epoch,
+    /// Whether the learner is a voter according to its own history. Such a learner cannot join an
+    /// earlier epoch, even if it has missed a reconfiguration that made it an observer.
+    pub is_voter: bool,
+}
+
+impl FollowerInfo {
+    /// Creates the request of a voter.
+    pub fn new(accepted_epoch: Epoch) -> Self {
+        Self {
+            accepted_epoch,
+            is_voter: true,
+        }
+    }
 }
 
 /// Notice that the histories of sender and receiver have diverged, so that the two servers cannot

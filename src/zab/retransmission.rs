@@ -107,8 +107,10 @@ impl<P: Payload> Step<'_, '_, P> {
             // break the promise. Reporting the accepted epoch makes the leader step down, which
             // leads to a later epoch.
             Some(_) | None => {
-                let accepted_epoch = storage.accepted_epoch;
-                let info = FollowerInfo { accepted_epoch };
+                let info = FollowerInfo {
+                    accepted_epoch: storage.accepted_epoch,
+                    is_voter: self.is_voter(self.me),
+                };
                 self.send(leader, Message::FollowerInfo(info));
             }
         }

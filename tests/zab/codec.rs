@@ -160,9 +160,7 @@ impl Forger<'_> {
     fn message(&mut self) -> Message<Numbers> {
         match self.random.below(11) {
             0 => Message::Notification(self.notification()),
-            1 => Message::FollowerInfo(zab::FollowerInfo {
-                accepted_epoch: self.epoch(),
-            }),
+            1 => Message::FollowerInfo(zab::FollowerInfo::new(self.epoch())),
             2 => Message::NewEpoch(zab::NewEpoch {
                 epoch: self.epoch(),
                 id: self.name(),

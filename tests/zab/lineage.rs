@@ -289,7 +289,7 @@ fn leader(id: u8, voters: u8, disk: Storage<Numbers>, of: &[(u8, Epoch)]) -> Clu
             &mut cluster,
             *from,
             id,
-            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
         );
     }
     cluster.flush(s(id), 1);
@@ -388,7 +388,7 @@ fn rejected_server_is_readmitted_when_its_history_changes() {
             &mut cluster,
             1,
             3,
-            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
         );
         let is_response = |sent: &Envelope| matches!(sent.message, Message::NewEpoch(_));
         assert!(

@@ -294,7 +294,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         deliver_from(
             &mut cluster,
             1,
-            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
         );
         cluster.flush(s(2), 1);
         let newer = Difference::Diff {

@@ -279,9 +279,7 @@ fn leader_proposes_an_epoch_above_all_accepted_epochs() {
         cluster.deliver(&Envelope {
             src: s(from),
             dst: s(5),
-            message: Message::FollowerInfo(zab::FollowerInfo {
-                accepted_epoch: Epoch(accepted),
-            }),
+            message: Message::FollowerInfo(zab::FollowerInfo::new(Epoch(accepted))),
         });
     }
     assert_eq!(cluster.state(s(5)).epoch(), Some(Epoch(8)));
@@ -300,7 +298,7 @@ fn leader_repeats_its_epoch_to_a_late_learner() {
     sim.cluster.deliver(&Envelope {
         src: s(1),
         dst: leader,
-        message: Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+        message: Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
     });
     assert_eq!(to_it(ticks(&mut sim)), 1);
 }
@@ -479,7 +477,7 @@ fn proposing(last: u8) -> Cluster {
         deliver_from(
             &mut cluster,
             id,
-            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
         );
     }
     cluster.flush(s(5), 1);
@@ -574,7 +572,7 @@ fn leader_keeps_its_epoch_if_a_later_one_would_not_help() {
     deliver_from(
         &mut cluster,
         6,
-        Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+        Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
     );
     deliver_from(&mut cluster, 6, ack_epoch(1, false));
     cluster.fire(s(5), Timer::Peer(s(2)));

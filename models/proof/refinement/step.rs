@@ -391,15 +391,18 @@ pub fn check_write<P: Payload>(
 /// Returns whether a real server may recover `found` after a crash during the write of `save`.
 ///
 /// Unlike [`check_write`], this allows an earlier snapshot together with the log that follows it,
-/// because a real server writes its snapshots in the background.
+/// because a real server writes its snapshots in the background. It also allows any snapshot up to
+/// `newest_snapshot`, the newest one that the server has saved before. A real server keeps that file
+/// if it adopts a history with an older snapshot.
 pub(super) fn may_recover<P: Payload>(
     id: ServerId,
     old: &Storage<P>,
     save: &Storage<P>,
     found: &Storage<P>,
+    newest_snapshot: Zxid,
 ) -> bool {
     let is_source = |it: &&Storage<P>| {
-        found.history.snapshot().zxid <= it.history.snapshot().zxid
+        found.history.snapshot().zxid <= it.history.snapshot().zxid.max(newest_snapshot)
             && origin::is_prefix(&found.history, &it.history)
     };
     found.accepted_epoch <= save.accepted_epoch

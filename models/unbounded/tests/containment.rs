@@ -181,7 +181,7 @@ fn with_reported_epoch(oracle: &Environment, process: &Process, action: Action) 
     };
     let mut envelope = (*by).clone();
     if let Message::FollowerInfo(info) = &mut envelope.message {
-        info.accepted_epoch = info.accepted_epoch.max(highest);
+        *info = zab::FollowerInfo::new(info.accepted_epoch.max(highest));
     }
     Action::Deliver(oracle.intern_envelopes(smallvec::smallvec![envelope])[0])
 }

@@ -214,9 +214,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             round,
             established: true,
         }),
-        Message::FollowerInfo(zab::FollowerInfo {
-            accepted_epoch: EPOCH,
-        }),
+        Message::FollowerInfo(zab::FollowerInfo::new(EPOCH)),
         Message::NewEpoch(zab::NewEpoch {
             epoch: EPOCH,
             id: name,

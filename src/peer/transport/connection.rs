@@ -17,6 +17,9 @@ use types::ServerId;
 /// most of the cost per byte. Two of them fit in one system call.
 pub(super) const MAX_LOOPBACK_PAYLOAD_BYTES: u16 = 32_000;
 
+/// The UDP payload that every path must carry (RFC 9000, section 14).
+const MIN_PAYLOAD_BYTES: u16 = 1200;
+
 /// The reason why a server closes a connection. It is sent to the other end.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Close {
@@ -83,12 +86,23 @@ pub(crate) struct Connection {
     incoming: Vec<(StreamId, Decoder)>,
     /// The number of received frames at the last tick.
     frames: u64,
+    stall: Stall,
     /// Whether a stream may have new data.
     pub(crate) is_readable: bool,
     /// Whether there may be packets to send.
     pub(crate) is_dirty: bool,
     /// The time at which to run the timers of the QUIC state machine.
     pub(super) deadline: Option<Instant>,
+}
+
+/// The period in which the peer has acknowledged none of the messages that are in transit.
+#[derive(Default)]
+struct Stall {
+    ticks: u32,
+    /// The connection's counts of acknowledged, sent and lost bytes at the start of the period.
+    acknowledged: usize,
+    sent: u64,
+    lost: u64,
 }
 
 impl Connection {
@@ -107,6 +121,7 @@ impl Connection {
             outgoing: Outgoing::default(),
             incoming: Vec::new(),
             frames: 0,
+            stall: Stall::default(),
             is_readable: false,
             is_dirty: true,
             deadline: None,
@@ -131,11 +146,37 @@ impl Connection {
         let is_quiet = std::mem::replace(&mut self.frames, frames) == frames;
         // Measure the path again after an outage. With a long round trip from before, each of the
         // retransmission timeouts that reveal a smaller MTU would take much too long.
-        if !is_quiet && self.quiet >= MIN_TIMEOUT_TICKS && self.quic.rtt() > HEARTBEAT_INTERVAL {
+        let has_resumed =
+            !is_quiet && self.quiet >= MIN_TIMEOUT_TICKS && self.quic.rtt() > HEARTBEAT_INTERVAL;
+        if self.detect_black_hole(is_quiet) || has_resumed {
             self.quic.path_changed(now);
         }
         self.quiet = 1 + u32::from(is_quiet) * self.quiet;
         self.age = self.age.saturating_add(1);
+    }
+
+    /// Counts a tick, and returns whether the path seems to drop all large packets: the peer
+    /// responds, but no message arrives, and most bytes are lost. quinn's own detection can miss
+    /// this for seconds, because it needs several separate bursts of losses.
+    fn detect_black_hole(&mut self, is_quiet: bool) -> bool {
+        let (stats, acknowledged) = (self.quic.stats(), self.outgoing.acknowledged());
+        let (sent, lost) = (stats.udp_tx.bytes, stats.path.lost_bytes);
+        let stall = &mut self.stall;
+        stall.ticks += u32::from(!is_quiet);
+        let is_stalled = self.outgoing.bytes() > 0 && acknowledged == stall.acknowledged;
+        let is_black_hole = is_stalled
+            && stall.ticks >= MIN_TIMEOUT_TICKS
+            && stats.path.current_mtu > MIN_PAYLOAD_BYTES
+            && 2 * (lost - stall.lost) > sent - stall.sent;
+        if is_black_hole || !is_stalled {
+            *stall = Stall {
+                ticks: 0,
+                acknowledged,
+                sent,
+                lost,
+            };
+        }
+        is_black_hole
     }
 
     /// Sends a heartbeat as a QUIC datagram, which precedes all stream data.

@@ -114,6 +114,11 @@ impl Outgoing {
         self.control.bytes + self.log.bytes + self.transfer.bytes
     }
 
+    /// Returns the number of bytes that the peer has acknowledged on the current streams.
+    pub(crate) fn acknowledged(&self) -> usize {
+        self.control.released + self.log.released + self.transfer.released
+    }
+
     /// Writes as much to the streams as flow control allows. Unless the peer is a partner, first
     /// abandons the transfer, and the log stream if it is congested.
     pub(crate) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {

@@ -32,7 +32,7 @@ use crate::config::Elections;
 use crate::message::{Ack, AckEpoch, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::Role;
+use crate::state::{Role, Stage};
 use crate::step::Step;
 use crate::vote::{Notification, PeerState};
 use history::Payload;
@@ -78,10 +78,23 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let (round, established) = (leader.round, false);
         let joined = leader.active.union(&ServerSet::of(self.me));
-        for peer in self.voter_config().voters().difference(&joined).iter() {
+        for peer in self.possible_voters().difference(&joined).iter() {
             let notice = Notice::Leading { round, established };
             self.send(peer, Message::Notice(notice));
         }
+    }
+
+    /// Leader: returns the servers whose promises it may need. These are its own voters, and those
+    /// of the more recent histories that its learners have reported.
+    fn possible_voters(&self) -> ServerSet {
+        let own = self.voter_config().voters();
+        let Stage::NewEpoch { reports, .. } = &self.leader().stage else {
+            return own;
+        };
+        let histories = reports.values().filter_map(|it| self.reported_history(it));
+        histories.fold(own, |voters, history| {
+            voters.union(&self.zab.voter_config_of(&history).voters())
+        })
     }
 
     /// Handles a peer's notice about its role.
@@ -199,7 +212,7 @@ impl<P: Payload> Step<'_, '_, P> {
     fn give_way_to(&mut self, peer: ServerId) {
         let gives_way = self.is_establishing()
             && !self.needs_more_time()
-            && self.is_voter(peer)
+            && self.possible_voters().contains(peer)
             && self.may_cooperate_with(peer);
         mutant!(self.hooks, gives_way = gives_way());
         if gives_way {

@@ -138,7 +138,9 @@ pub fn forged_datagram(world: &mut World) {
     world.advance(SECOND);
     let epoch = world.oracle.epoch();
     let accepted_epoch = Epoch(epoch.0 + 1);
-    let lie = PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }));
+    let lie = PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo::new(
+        accepted_epoch,
+    )));
     let (root, members) = (world.root.path(), world.settings.initial_members());
     let root = root.join("attacker");
     let config = Machine::new(sid, &Settings::PLAIN, members, &root, None, world.now).configure();

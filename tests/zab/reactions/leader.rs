@@ -76,9 +76,7 @@ fn deliver_from(cluster: &mut Cluster, from: u8, message: Message<Numbers>) {
 }
 
 fn follower_info(accepted: u32) -> Message<Numbers> {
-    Message::FollowerInfo(zab::FollowerInfo {
-        accepted_epoch: Epoch(accepted),
-    })
+    Message::FollowerInfo(zab::FollowerInfo::new(Epoch(accepted)))
 }
 
 fn ack(epoch: u32, zxid: Zxid) -> Message<Numbers> {
