@@ -12,6 +12,7 @@ mod force_new_cluster;
 mod kerberos_options;
 mod keygen;
 mod log;
+mod migrate;
 mod move_leader;
 mod ready;
 mod serve;
@@ -76,6 +77,9 @@ enum Command {
     /// Add and remove servers, so that the ensemble has the given members.
     #[command(after_help = set_members::HELP)]
     SetMembers(set_members::Options),
+    /// Replace the servers of a running ZooKeeper ensemble, or return to ZooKeeper.
+    #[command(subcommand)]
+    Migrate(migrate::Command),
     /// Inspect a configuration file.
     #[command(subcommand)]
     Config(config_check::Command),
@@ -142,7 +146,7 @@ fn main() -> ExitCode {
         }
         ExitCode::from(match arguments.command {
             _ if error.is::<shell::UsageError>() => EXIT_USAGE,
-            Command::Status(_) => status::EXIT_UNKNOWN,
+            Command::Status(_) | Command::Migrate(_) => status::EXIT_UNKNOWN,
             Command::Fsck(_) | Command::ResetData(_) | Command::Dump(_) => {
                 data_dir::EXIT_UNREADABLE
             }
@@ -155,6 +159,7 @@ fn main() -> ExitCode {
 fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> {
     match command {
         Command::Status(options) => return status::run(options),
+        Command::Migrate(migrate::Command::Status(options)) => return migrate::status(options),
         Command::Bench(options) => return bench::run(options),
         Command::Config(config_check::Command::Check(options)) => {
             return Ok(config_check::run(options));

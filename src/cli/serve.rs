@@ -52,6 +52,9 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }
+    if config.service.is_migrating {
+        crate::migrate::check_versions(&config)?;
+    }
     let on_hangup = || match load() {
         Ok(config) => {
             let log_level = apply_log_level(&config, log_filter);

@@ -3,7 +3,7 @@
 use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use client::ConnectString;
-use client::status::{Health, QueryOptions, ServerStatus, discover};
+use client::status::{EnsembleStatus, Health, QueryOptions, ServerStatus, discover};
 use comfy_table::{Table, presets};
 use console::outln;
 use std::process::ExitCode;
@@ -34,9 +34,9 @@ pub struct Options {
     /// One or more servers, as HOST or HOST:PORT, separated by commas.
     #[arg(default_value_t)]
     hosts: ConnectString,
-    /// Print JSON, in the format of a server's /status.json.
+    /// Print JSON instead of a table.
     #[arg(long)]
-    json: bool,
+    pub json: bool,
     /// How long to wait for each response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
@@ -49,12 +49,20 @@ pub struct Options {
 /// The exit code if no server reported its role, or if the query failed.
 pub const EXIT_UNKNOWN: u8 = 4;
 
+impl Options {
+    /// Queries all servers. Also returns the settings for further queries.
+    pub fn discover(&self) -> anyhow::Result<(EnsembleStatus, QueryOptions)> {
+        let connector = self.tls.connector()?;
+        let connector = connector.with_kerberos(self.kerberos.initiator()?);
+        let timeout = Duration::from_secs(self.timeout.into());
+        let query = QueryOptions { timeout, connector };
+        Ok((discover(&self.hosts.servers, &query)?, query))
+    }
+}
+
 /// Prints the status, and returns an exit code that reflects the health of the ensemble.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
-    let connector = options.tls.connector()?;
-    let connector = connector.with_kerberos(options.kerberos.initiator()?);
-    let timeout = Duration::from_secs(options.timeout.into());
-    let ensemble = discover(&options.hosts.servers, &QueryOptions { timeout, connector })?;
+    let (ensemble, _) = options.discover()?;
     if options.json {
         outln!("{}", serde_json::to_string_pretty(&ensemble)?);
     } else {
@@ -79,9 +87,6 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
 }
 
 fn table(servers: &[ServerStatus]) -> String {
-    fn cell<T: ToString>(value: Option<T>) -> String {
-        value.map_or_else(|| "-".to_owned(), |value| value.to_string())
-    }
     let header = [
         "SERVER",
         "ROLE",
@@ -107,6 +112,19 @@ fn table(servers: &[ServerStatus]) -> String {
             cell(latency.map(|(average, max)| format!("{average}/{max} ms"))),
         ]
     });
+    format_table(header, rows)
+}
+
+/// Formats a value of a table that may be unknown.
+pub fn cell<T: ToString>(value: Option<T>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats a table without borders.
+pub fn format_table<const N: usize>(
+    header: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
     table.set_header(header).add_rows(rows);

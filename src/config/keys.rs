@@ -153,6 +153,7 @@ pub(crate) const KEYS: &[(&str, Kind)] = &[
     ("metricsProvider.httpPort", PORT),
     ("metricsProvider.exportJvmInfo", Switch),
     // Traffic between servers (peers.rs).
+    ("zookeeperPeers", Switch),
     ("quorumListenOnAllIPs", Text),
     ("multiAddress.enabled", Switch),
     ("peerFailureTimeoutMs", Number(200, 3_600_000)),

@@ -201,6 +201,7 @@ impl Parser {
             return Err(self.error(&problem, "lower the first or raise the second"));
         }
         let (configured_id, members) = self.ensemble(&data_dir)?;
+        self.check_migration(members.as_ref())?;
         let security = self.security()?;
         let peers = self.peers(members.as_ref())?;
         let monitoring = self.monitoring()?;

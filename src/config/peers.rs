@@ -65,7 +65,7 @@ impl Credentials {
 
 pub(crate) const KEY_STORE: &str = "ssl.quorum.keyStore.location";
 pub(crate) const TRUST_STORE: &str = "ssl.quorum.trustStore.location";
-const SASL: [&str; 3] = [
+pub(crate) const SASL: [&str; 3] = [
     "quorum.auth.enableSasl",
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",

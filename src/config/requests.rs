@@ -33,6 +33,8 @@ pub struct ServiceOptions {
     pub leader_serves: bool,
     /// Whether connections stay open during an election (`holdConnectionsDuringElection`).
     pub hold_connections: bool,
+    /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`).
+    pub is_migrating: bool,
     /// Whether new sessions are known only to the server that creates them
     /// (`localSessionsEnabled`).
     pub local_sessions: bool,
@@ -76,6 +78,7 @@ impl Parser {
             // As in ZooKeeper, the leader serves clients unless the value is `no`.
             leader_serves: self.get_or("leaderServes", true),
             hold_connections: self.get_or("holdConnectionsDuringElection", true),
+            is_migrating: self.get_or(crate::migration::KEY, false),
             skip_acl: self.get_or(SKIP_ACL, false),
             max_request: self.get_or("jute.maxbuffer", 0xf_ffff),
             sessionless_timeout: Duration::from_millis(sessionless_ms),
@@ -103,7 +106,9 @@ impl ServiceOptions {
             container_never_used_ms: self.container_never_used_ms,
             enforce_quota: self.enforce_quota,
             reads_through_quorum: self.reads_through_quorum,
-            hold_connections: self.hold_connections,
+            // A ZooKeeper leader cannot reattach a connection.
+            hold_connections: self.hold_connections && !self.is_migrating,
+            is_migrating: self.is_migrating,
             // As in ZooKeeper, a standalone server ignores these two options.
             leader_serves: self.leader_serves || is_standalone,
             local_sessions: self.local_sessions && !is_standalone,

@@ -156,6 +156,7 @@ impl<'a> Action<'a> {
                 | Msg::Transferring(_)
                 | Msg::Congested(_)
                 | Msg::Stopping
+                | Msg::Restrict(_)
                 | Msg::Client(_),
             ) => {
                 return None;

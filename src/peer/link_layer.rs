@@ -136,11 +136,15 @@ impl<M: Wire> LinkLayer<M> {
                 return Some(Event::Contact(Contact { peer, has_data }));
             }
         }
-        let reached = transport.links().union(&ServerSet::of(transport.own.from));
+        let reached = transport.links().union(&transport.foreign);
+        let reached = reached.union(&ServerSet::of(transport.own.from));
         let missing = || zab.voter_config(state).voters().difference(&reached);
         if are_known(&transport, state) || missing().is_empty() {
             let lost = std::mem::take(&mut transport.lost);
-            let up = transport.links().difference(&lost);
+            let up = transport
+                .links()
+                .difference(&lost)
+                .union(&transport.foreign);
             if state.links() != Some(up) {
                 return Some(Event::Links(up));
             }

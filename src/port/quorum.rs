@@ -7,7 +7,7 @@
 
 use super::status::links;
 use peer::status::PeerStatus;
-use service::quorum::{QuorumStatus, ServerRole};
+use service::quorum::{Migration, QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
@@ -37,6 +37,11 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         digest += &format!(", DIFFERS since {:#x}", mismatch.zxid.0);
     }
     line("Digest", &digest);
+    match quorum.migration {
+        Some(Migration::Reversible) => line("Migration", "reversible"),
+        Some(Migration::Final) => line("Migration", "final"),
+        None => {}
+    }
     let now = Some((["Voters", "Group", "Observers"], &quorum.membership));
     let next = quorum.next_membership.as_ref();
     let next = next.map(|next| (["Next voters", "Next group", "Next observers"], next));
@@ -132,6 +137,7 @@ mod tests {
         let now = Membership::weighted([vec![(one, 3), (two, 1)], vec![(three, 1)]]);
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
         let quorum = QuorumStatus {
+            migration: None,
             sid: one,
             ensemble: Some(zab::EnsembleId {
                 epoch: Epoch(1),

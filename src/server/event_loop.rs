@@ -12,6 +12,7 @@ use crate::disk_monitor::DiskMonitor;
 use crate::journal::Journal;
 use crate::state_log::StateLogger;
 use crate::timers::Timers;
+use crate::zookeeper::{Action, Migration};
 use members::PeerAddress;
 use peer::link_layer::LinkLayer;
 use peer::transport::Datagrams;
@@ -21,7 +22,7 @@ use service::clock::Time;
 use service::replica::{State, Timer};
 use service::{ClientOutput, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Id, Out};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 use storage::{Save, Saves};
 use tracing::Level;
@@ -57,6 +58,9 @@ pub trait Io {
     ) {
         input.run(replica, state, out);
     }
+    /// Acts on the connections to ZooKeeper servers, during a migration. The implementation must
+    /// pass their events to [`EventLoop::on_zookeeper`].
+    fn act_on_zookeeper(&mut self, _: Action) {}
     /// Observes the outcome of a protocol step, for metrics.
     fn on_step_outcome(&mut self, _: StepOutcome) {}
     /// Observes a message that the actor sends to a peer, for metrics.
@@ -92,6 +96,11 @@ pub struct EventLoop<S> {
     /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
     /// which `servers` was computed.
     members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
+    /// The gateway to ZooKeeper servers, during a migration.
+    pub(crate) migration: Option<Box<Migration>>,
+    /// The peers that are ZooKeeper servers, and the service's messages for them.
+    pub(crate) zookeeper_servers: ServerSet,
+    pub(crate) for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
 }
 
 impl<S: Io> EventLoop<S> {
@@ -107,6 +116,9 @@ impl<S: Io> EventLoop<S> {
         let me = replica.config().sid;
         let mut server = Self {
             disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
+            migration: replica.config().is_migrating.then(Box::default),
+            zookeeper_servers: ServerSet::EMPTY,
+            for_zookeeper: VecDeque::new(),
             io,
             link_layer,
             me,
@@ -211,6 +223,7 @@ impl<S: Io> EventLoop<S> {
                     | Msg::Transferring(_)
                     | Msg::Congested(_)
                     | Msg::Stopping
+                    | Msg::Restrict(_)
                     | Msg::Client(_),
                 ) => {}
                 Command::SetTimer(timer, range) if range.end.is_zero() => {
@@ -228,9 +241,15 @@ impl<S: Io> EventLoop<S> {
     }
 
     fn send_to_peer(&mut self, to: Id, message: &PeerMsg) {
-        if let Some(peer) = ServerId::from_actor(to) {
-            self.io.on_peer_message_sent(peer, message);
+        let Some(peer) = ServerId::from_actor(to) else {
+            return;
+        };
+        self.io.on_peer_message_sent(peer, message);
+        if !self.zookeeper_servers.contains(peer) {
             self.link_layer.send(peer, message);
+        } else if !matches!(message, PeerMsg::Zab(_)) {
+            // The gateway needs no messages from Zab, because it reads Zab's state.
+            self.for_zookeeper.push_back((peer, message.clone()));
         }
     }
 
@@ -245,7 +264,7 @@ impl<S: Io> EventLoop<S> {
             if !std::mem::replace(&mut clock_updated, true) {
                 self.update_clock();
             }
-            self.step(input);
+            self.on_link_input(input);
         }
     }
 
@@ -286,8 +305,10 @@ impl<S: Io> EventLoop<S> {
     /// Ends an iteration: writes the journal, sends the datagrams, and queues the saves.
     pub fn end_iteration(&mut self) {
         self.report_progress();
+        self.review_migration();
         while let Some(timer) = self.deferred.pop_first() {
             self.step(Input::Timeout(timer));
+            self.review_migration();
         }
         if let Some(journal) = &mut self.journal {
             journal.flush();

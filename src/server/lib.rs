@@ -28,7 +28,9 @@ mod signals;
 mod state_log;
 mod systemd;
 mod timers;
+mod zookeeper;
 
 pub use disk_monitor::DiskMonitor;
 pub use runtime::{RunError, run};
 pub use timers::Timers;
+pub use zookeeper::Action;

@@ -15,6 +15,7 @@ use crate::member_files::MemberFiles;
 use crate::recovery::{Recovered, recover};
 use crate::signals::{SignalAction, Signals};
 use crate::systemd;
+use crate::zookeeper::{Action, ports::Ports};
 use config::{Config, ConfigFile};
 use members::PeerAddress;
 use metrics::ProtocolTracker;
@@ -72,6 +73,15 @@ pub enum RunError {
     /// The key or certificate of the secure client port is unusable.
     #[error(transparent)]
     Tls(#[from] tls::TlsError),
+    /// The election port or the quorum port for ZooKeeper servers could not be opened.
+    #[error("cannot listen for ZooKeeper servers on {0}: {1}; stop the server that uses this port")]
+    ZooKeeperPort(members::Endpoint, std::io::Error),
+    /// `zookeeperPeers` is set, but ZooKeeper would not know the ensemble's members.
+    #[error(
+        "zookeeperPeers is set, but keepright has reconfigured this ensemble, and ZooKeeper would \
+         count other quorums; remove the key"
+    )]
+    Reconfigured,
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),
@@ -173,7 +183,7 @@ pub(crate) async fn start(
     (queue, events): (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
 ) -> Result<Running, RunError> {
     let Recovered {
-        storage,
+        mut storage,
         end,
         files,
         times: start,
@@ -183,6 +193,18 @@ pub(crate) async fn start(
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let (log_sender, log_events) = mpsc::unbounded_channel();
+    // Zero disables epoch ids.
+    storage.incarnation = u64::from_ne_bytes(random()?).max(1);
+    let mut zookeeper = None;
+    if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
+        if storage.history.has_membership() {
+            return Err(RunError::Reconfigured);
+        }
+        // ZooKeeper does not identify its epochs, and may have written to this directory since the
+        // lineage was recorded.
+        (storage.incarnation, storage.lineage) = Default::default();
+        zookeeper = Some(Ports::open(&config, members, queue.clone()).await?);
+    }
     spawn_local(async move {
         while let Some(request) = status_requests.recv().await
             && queue.send(Event::Status(request)).is_ok()
@@ -234,14 +256,10 @@ pub(crate) async fn start(
         tracing::info!(path = %journal.path().display(), "recording journal");
     }
 
-    let storage = zab::Storage {
-        // Zero would disable epoch ids.
-        incarnation: u64::from_ne_bytes(random()?).max(1),
-        ..storage
-    };
     let log = spawn_log(log_sender)?;
     let machine = Machine {
         network,
+        zookeeper,
         files,
         port: Arc::clone(&port),
         output: OutputBuffer::default(),
@@ -283,7 +301,7 @@ pub(crate) enum Event {
     Report,
     Stop,
     /// Runs a function between two iterations. If it breaks, the loop ends without notifying the
-    /// peers. Only [`crate::embedded`] sends this event.
+    /// peers.
     Call(Task),
 }
 
@@ -457,6 +475,7 @@ pub fn zab_config(config: &Config) -> zab::Config {
             .max(10 * config.disk_stall_threshold),
         flow_control: Some(zab::FlowControl::default()),
         strict_reconfig: true,
+        provisional_snapshots: config.service.is_migrating,
         bootstrap: bootstrap::search_limits(config),
         ..zab::Config::new(config.membership())
     }
@@ -487,6 +506,8 @@ pub fn transport(
 /// The real implementation of [`Io`].
 pub(crate) struct Machine {
     pub(crate) network: Arc<Network>,
+    /// The connections to ZooKeeper servers, during a migration.
+    pub(crate) zookeeper: Option<Ports>,
     files: Option<MemberFiles>,
     port: Arc<ClientPort>,
     output: OutputBuffer,
@@ -530,6 +551,12 @@ impl Io for Machine {
         let now = Instant::now();
         saves.iter().for_each(|_| self.flushes.on_save(now));
         self.log.save_all(saves);
+    }
+
+    fn act_on_zookeeper(&mut self, action: Action) {
+        if let Some(ports) = &mut self.zookeeper {
+            ports.act(action);
+        }
     }
 
     fn on_step_outcome(&mut self, outcome: StepOutcome) {

@@ -131,6 +131,9 @@ pub struct Config {
     pub leader_serves: bool,
     /// Whether connections stay open during an election (`holdConnectionsDuringElection`).
     pub hold_connections: bool,
+    /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
+    /// does nothing that they could not continue.
+    pub is_migrating: bool,
     /// The configured members of the ensemble, or `None` for a standalone server.
     pub members: Option<Members>,
     /// The stored addresses that an operator has replaced in the configuration file.
@@ -189,6 +192,7 @@ impl Config {
             local_sessions_upgrading: false,
             leader_serves: true,
             hold_connections: true,
+            is_migrating: false,
             members: None,
             moves: Moves::default(),
             reconfig: false,

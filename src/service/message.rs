@@ -6,6 +6,7 @@
 
 use crate::clock::Time;
 use crate::payload::ZooKeeper;
+use crate::replica::Restriction;
 use crate::replica::read_index::{RoundId, RoundStep};
 use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
@@ -40,6 +41,8 @@ pub enum Msg {
     Congested(ServerSet),
     /// From the runtime: the server is about to stop.
     Stopping,
+    /// From the runtime: the limit on this server's leadership during a migration.
+    Restrict(Restriction),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// To the runtime: a warning to log.

@@ -5,6 +5,7 @@
 use crate::Replica;
 use crate::digest::Mismatch;
 use crate::replica::State;
+use crate::sessions::secret::Secret;
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
@@ -47,6 +48,18 @@ pub struct QuorumStatus {
     pub membership: Membership,
     /// The proposed membership, during a reconfiguration.
     pub next_membership: Option<Membership>,
+    /// The state of the migration, if this server has `zookeeperPeers` set.
+    pub migration: Option<Migration>,
+}
+
+/// Whether an ensemble can still return to ZooKeeper without a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Migration {
+    /// All sessions have ZooKeeper's passwords.
+    Reversible,
+    /// A leader without `zookeeperPeers` has created the ensemble's secret, so ZooKeeper would
+    /// reject the sessions that were opened since.
+    Final,
 }
 
 /// A server's role in the ensemble.
@@ -126,6 +139,10 @@ impl Replica {
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
             mismatch: state.service().mismatch(),
+            migration: self.config().is_migrating.then(|| {
+                Secret::of(state.service().tree())
+                    .map_or(Migration::Reversible, |_| Migration::Final)
+            }),
             membership: voter_config.now.clone(),
             next_membership: voter_config.next.map(|(_, next)| next.clone()),
         }

@@ -26,7 +26,8 @@ pub(crate) fn diff<P: Payload>(previous: &History<P>, next: &History<P>) -> LogC
     if next.contains(last) {
         return LogChange::Append(last);
     }
-    match common(previous, next) {
+    // A snapshot from ZooKeeper may include transactions that the next history lacks.
+    match common(previous, next).filter(|zxid| *zxid >= previous.snapshot().zxid) {
         Some(zxid) => LogChange::Truncate(zxid),
         None => LogChange::Replace(next.snapshot().zxid),
     }

@@ -63,11 +63,15 @@ macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
             &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
+            message: &[u8],
+            presented: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            Err(Error::General("peers use only TLS 1.3".to_owned()))
+            match self {
+                // Only ZooKeeper servers use this version, during a migration.
+                Self::Certificates(it) => it.verify_tls12_signature(message, presented, signed),
+                _ => Err(Error::General("peers use only TLS 1.3".to_owned())),
+            }
         }
 
         fn verify_tls13_signature(

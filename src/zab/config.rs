@@ -55,6 +55,9 @@ pub struct Config {
     pub strict_reconfig: bool,
     /// Whether the servers elect their leader themselves.
     pub elections: Elections,
+    /// Whether a snapshot may include uncommitted transactions, as one from Apache ZooKeeper can.
+    /// It then does not advance the commit point, and another history may replace it.
+    pub provisional_snapshots: bool,
 }
 
 impl Config {
@@ -81,6 +84,7 @@ impl Config {
             flow_control: None,
             strict_reconfig: false,
             elections: Elections::Held,
+            provisional_snapshots: false,
         }
     }
 }

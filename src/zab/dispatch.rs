@@ -29,7 +29,9 @@ impl<P: Payload> Actor for Zab<P> {
         // This role is a placeholder until `look_for_leader` computes the real vote.
         let vote = Vote::for_self(me, StateSummary::default(), Zxid::ZERO, false);
         let role = Role::Looking(Election::new(me, Round::default(), vote));
-        let mut state = Cow::Owned(State::restored(storage, role));
+        let mut state = State::restored(storage, role);
+        state.committed = self.committed_by_snapshot(&state.storage.history);
+        let mut state = Cow::Owned(state);
         let mut step = Step::new(self, me, &mut state, out);
         step.set_timer(Timer::Heartbeat);
         step.begin_search();

@@ -17,7 +17,7 @@
 //!
 //! Spec: `spec/3-synchronization.md`.
 
-use crate::actor::Timer;
+use crate::actor::{Timer, Zab};
 use crate::extensions::recovering::NOT_CAUGHT_UP;
 use crate::message::{Message, NewLeader, SyncStep};
 use crate::mutant;
@@ -272,8 +272,7 @@ impl<P: Payload> Step<'_, '_, P> {
         );
 
         let state = self.state.to_mut();
-        // A snapshot contains only committed transactions.
-        state.committed = committed.max(history.snapshot().zxid);
+        state.committed = committed.max(self.zab.committed_by_snapshot(&history));
         let old = std::mem::replace(&mut state.storage.history, history);
         mutant!(self.hooks, history_replaced(self, old, epoch));
         self.save_synchronized();
@@ -282,6 +281,18 @@ impl<P: Payload> Step<'_, '_, P> {
     fn save_synchronized(&mut self) {
         mutant!(self.hooks, return skip_sync_save());
         self.save();
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns the commit point that the snapshot of `history` proves. Our own snapshots contain
+    /// only committed transactions.
+    pub(crate) fn committed_by_snapshot(&self, history: &History<P>) -> Zxid {
+        if self.config.provisional_snapshots {
+            Zxid::ZERO
+        } else {
+            history.snapshot().zxid
+        }
     }
 }
 

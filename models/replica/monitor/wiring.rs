@@ -35,6 +35,7 @@ pub fn run_zab<'a>(
         | Input::Client(..)
         | Input::Timeout(_)
         | Input::Clock(_)
+        | Input::Restrict(_)
         | Input::Stopping => {}
     }
     let convert = |command| match command {

@@ -7,6 +7,7 @@
 
 mod discover;
 mod link;
+pub mod migration;
 mod parse;
 mod query;
 mod report;

@@ -124,6 +124,9 @@ pub struct Transport {
     pub(crate) lost: ServerSet,
     /// The peers with which the actor exchanges transactions. Only they can be suspected.
     pub(crate) partners: ServerSet,
+    /// The members that are ZooKeeper servers, during a migration. The actor reaches them in another
+    /// way, so they count as links, and their silence here is no problem.
+    pub foreign: ServerSet,
     /// The unprocessed reports of whether other servers have data.
     pub(crate) contacts: BTreeMap<ServerId, bool>,
     /// The kinds of problem that were logged for each peer in this minute.
@@ -180,6 +183,7 @@ impl Transport {
             up: ServerSet::EMPTY,
             lost: ServerSet::EMPTY,
             partners: ServerSet::EMPTY,
+            foreign: ServerSet::EMPTY,
             contacts: BTreeMap::new(),
             logged: BTreeSet::new(),
             responses: Vec::new(),
@@ -275,7 +279,8 @@ impl Transport {
                     .clone()
                     .or((!is_up).then_some(Problem::NoPackets)),
             };
-            (peer.host.is_some() || link.is_some()).then_some((*id, status))
+            let is_expected = peer.host.is_some() && !self.foreign.contains(*id);
+            (is_expected || link.is_some()).then_some((*id, status))
         };
         self.peers.iter().filter_map(describe).collect()
     }

@@ -142,7 +142,7 @@ impl Transport {
         peer.problem_age = peer.problem_age.saturating_add(1);
         peer.problem
             .take_if(|_| is_up && peer.problem_age > ATTEMPT_TICKS);
-        peer.down = u32::from(!is_up) * peer.down.saturating_add(1);
+        peer.down = u32::from(!is_up && !self.foreign.contains(id)) * peer.down.saturating_add(1);
         self.dial_if_due(now, id);
     }
 

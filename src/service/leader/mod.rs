@@ -321,9 +321,9 @@ impl LeaderState {
     }
 
     /// Returns the transaction that creates the ensemble's secret, if there is no secret yet. It
-    /// precedes all other transactions.
+    /// precedes all other transactions, and it ends a migration.
     fn secret(&mut self, config: &Config) -> Option<Txn> {
-        if std::mem::replace(&mut self.has_secret, true) {
+        if std::mem::replace(&mut self.has_secret, true) || config.is_migrating {
             return None;
         }
         Some(internal_txn(0, secret::creation(&self.tree, config)?))

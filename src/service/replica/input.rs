@@ -5,7 +5,7 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::clock::Time;
-use crate::replica::{State, Timer};
+use crate::replica::{Restriction, State, Timer};
 use crate::{ClientInput, Msg, PeerMsg, Replica, ZooKeeper};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Command, Id, Out};
@@ -42,6 +42,8 @@ pub enum Input {
     Contact(zab::Contact),
     /// The server is about to stop. If it leads, it transfers the leadership.
     Stopping,
+    /// The limit on this server's leadership has changed during a migration.
+    Restrict(Restriction),
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -98,6 +100,7 @@ impl Input {
             Self::Disk(health) => (id, Msg::Disk(health)),
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
+            Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -126,6 +129,7 @@ impl Input {
                 let data = if *has_data { "has data" } else { "is empty" };
                 format!("server {server} learns that server {peer} {data}")
             }
+            Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
             Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {

@@ -51,6 +51,19 @@ pub struct State {
     end: Option<Snapshot<Tree>>,
     forwarding: Forwarding,
     reads: ReadIndexes,
+    restriction: Restriction,
+}
+
+/// The limit that a migration puts on a server's leadership, so that a ZooKeeper server can lead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Restriction {
+    /// The server may lead.
+    #[default]
+    None,
+    /// The server may lead, but it keeps writes waiting.
+    Pauses,
+    /// The server must not lead.
+    Declines,
 }
 
 /// The timing of forwarded writes and of their acknowledgements.
@@ -179,6 +192,7 @@ impl Actor for Replica {
             end: None,
             forwarding: Forwarding::default(),
             reads: ReadIndexes::default(),
+            restriction: Restriction::None,
         };
         ActorStep::new(self, id, &mut state, o).finish();
         state
@@ -227,6 +241,11 @@ impl Replica {
             }
             Msg::Congested(peers) => {
                 step.replication.on_msg(id, zab::Msg::Congested(peers));
+            }
+            Msg::Restrict(restriction) => {
+                *step.replication.restriction = restriction;
+                step.replication
+                    .decline_leadership(step.service.must_not_lead());
             }
             Msg::Stopping => step.on_stopping(),
             Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
@@ -287,6 +306,7 @@ struct ZabLayer<'a> {
     me: ServerId,
     state: &'a mut Cow<'static, zab::State<ZooKeeper>>,
     lag: &'a mut Lag,
+    restriction: &'a mut Restriction,
     out: &'a mut Out<Replica>,
 }
 
@@ -310,7 +330,7 @@ impl Replication for ZabLayer<'_> {
     }
 
     fn next_zxid(&self) -> Option<Zxid> {
-        self.state.next_zxid()
+        (self.state.next_zxid()).filter(|_| *self.restriction == Restriction::None)
     }
 
     fn saved(&self) -> Zxid {
@@ -346,6 +366,7 @@ impl ZabLayer<'_> {
 
     fn decline_leadership(&mut self, declines: bool) {
         let me = self.me;
+        let declines = declines || *self.restriction == Restriction::Declines;
         self.step(|zab, _, state, out| zab.decline_leadership(me, state, declines, out));
     }
 
@@ -379,6 +400,7 @@ impl<'a> ActorStep<'a> {
             me: replica.config.sid,
             state: &mut state.zab,
             lag: &mut state.lag,
+            restriction: &mut state.restriction,
             out,
         };
         Self {

@@ -100,11 +100,11 @@ impl Service {
         let timeout_ms = tracker::negotiate_timeout(config, request.timeout_ms);
         let send_read_only_flag = request.read_only.is_some();
         if !is_new {
-            let Some(secret) = Secret::of(&self.tree) else {
+            let is_valid = secret::verify(&self.tree, session, &request.password);
+            if !is_valid && Secret::of(&self.tree).is_none() && !config.is_migrating {
                 // This server has not applied the first transaction, so it cannot check passwords.
                 return env.send_to_client(id, ClientOutput::Close);
-            };
-            let is_valid = secret.verify(session, &request.password);
+            }
             mutant!(config.hooks, is_valid = condition(PasswordIsValid));
             if !is_valid {
                 return reject_session(env, id, send_read_only_flag);
@@ -172,6 +172,14 @@ impl Service {
         let mut disposition = Disposition::of(request);
         if env.config.reads_through_quorum {
             disposition = disposition.through_quorum();
+        }
+        if env.config.is_migrating
+            && let Disposition::Write(Write::Reconfigure(_) | Write::MoveLeader { .. }, _) =
+                disposition
+        {
+            let hint = "finalize the migration first, by removing zookeeperPeers on all servers";
+            env.warn("rejected a reconfiguration or a leadership transfer", hint);
+            disposition = Disposition::Read(Read::Decided(Err(ErrorCode::ReconfigDisabled)));
         }
         if self.local.contains(session) {
             disposition = self.adjust_for_local(env, id, session, disposition);
@@ -380,8 +388,10 @@ impl Service {
     ///
     /// The connection must have lost its session. Only then is it certain that none of its pending
     /// requests will take effect. If a snapshot may include some of them, they get no response.
+    /// The same holds during a migration, because a ZooKeeper leader may still accept them.
     pub fn fail_connection(&mut self, env: &mut Env, id: Id, error: ErrorCode) {
-        if let Some(connection) = self.connections.get(&id).filter(|it| it.gap.is_none()) {
+        let is_certain = |it: &&Connection| it.gap.is_none() && !env.config.is_migrating;
+        if let Some(connection) = self.connections.get(&id).filter(is_certain) {
             for &Pending { xid, .. } in &connection.pending {
                 let (zxid, result) = (self.applied, Err(error));
                 env.reply(id, connection.session, Reply { xid, zxid, result });
@@ -427,9 +437,8 @@ impl Service {
         let session = connection.session;
         let timeout_ms = self.tree.sessions().get(&session).copied();
         let timeout_ms = timeout_ms.or_else(|| self.local.timeout_ms(session));
-        // The secret is created before the first session, so it exists here.
-        let password = Secret::of(&self.tree).map(|secret| secret.password(session));
-        let (Ok(()), Some(timeout_ms), Some(password)) = (result, timeout_ms, password) else {
+        let password = secret::password_in(&self.tree, session);
+        let (Ok(()), Some(timeout_ms)) = (result, timeout_ms) else {
             reject_session(env, id, send_read_only_flag);
             return self.forget_connection(env.config, id);
         };

@@ -27,6 +27,22 @@ pub struct Secret<'a> {
     imported: &'a [[u8; 8]],
 }
 
+/// Returns the password of a session. Without a secret, that is the one that ZooKeeper gives it.
+pub(crate) fn password_in(tree: &Tree, session: SessionId) -> Bytes {
+    Secret::of(tree).map_or_else(|| imported_password(session), |it| it.password(session))
+}
+
+/// Returns whether `given` is the password of `session`.
+pub(crate) fn verify(tree: &Tree, session: SessionId, given: &[u8]) -> bool {
+    is_same(&password_in(tree, session), given)
+}
+
+/// Compares all bytes, so that the duration does not depend on where they differ.
+fn is_same(right: &[u8], given: &[u8]) -> bool {
+    let difference = right.iter().zip(given).fold(0, |sum, (a, b)| sum | (a ^ b));
+    right.len() == given.len() && difference == 0
+}
+
 impl<'a> Secret<'a> {
     /// Returns the secret stored in `tree`.
     pub fn of(tree: &'a Tree) -> Option<Self> {
@@ -47,10 +63,7 @@ impl<'a> Secret<'a> {
 
     /// Returns whether `given` is the password of `session`.
     pub(crate) fn verify(&self, session: SessionId, given: &[u8]) -> bool {
-        let right = self.password(session);
-        // Compare all bytes, so that the duration does not depend on where they differ.
-        let difference = right.iter().zip(given).fold(0, |sum, (a, b)| sum | (a ^ b));
-        right.len() == given.len() && difference == 0
+        is_same(&self.password(session), given)
     }
 }
 
@@ -126,7 +139,8 @@ pub fn password(key: &[u8], session: SessionId) -> Bytes {
 }
 
 /// Returns the password that keepright accepts for a session imported from a ZooKeeper data
-/// directory, so that its client can resume it. No session that keepright creates uses this.
+/// directory, so that its client can resume it. keepright's own sessions use it only during a
+/// migration.
 fn imported_password(session: SessionId) -> Bytes {
     const FACTOR: u64 = 0x5_DEEC_E66D;
     const MASK: u64 = (1 << 48) - 1;

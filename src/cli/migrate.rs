@@ -1,0 +1,83 @@
+//! `keepright migrate`: shows the state of a migration from or to ZooKeeper.
+
+use crate::status::{self, cell, format_table};
+use client::status::migration::{self, MigrationStatus};
+use client::status::{locate_members, query_all};
+use config::Config;
+use console::outln;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const HELP: &str = "\
+Run this command before each step of a migration. It changes nothing. The book's chapter
+\"Migrate a running ensemble\" describes the steps.
+
+DIGEST shows whether a server's tree equals the leader's. A keepright server compares them after
+every transaction. A ZooKeeper follower can be compared only if 4lw.commands.whitelist allows `hash`.
+
+Exit codes:
+  0  one server may be replaced now
+  1  the next step is not safe
+  4  the query failed
+
+Example:
+  keepright migrate status one:2181,two:2181,three:2181";
+
+/// The time for which a starting server waits for the versions of its peers.
+const VERSION_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Show which server runs what, whether the digests agree, and whether the next step is safe.
+    #[command(after_help = HELP)]
+    Status(status::Options),
+}
+
+/// Prints the state of the migration. The exit code shows whether the next step is safe.
+pub fn status(options: &status::Options) -> anyhow::Result<ExitCode> {
+    let (ensemble, query) = options.discover()?;
+    let status = crate::runtime()?.block_on(MigrationStatus::query(ensemble, &query));
+    if options.json {
+        outln!("{}", serde_json::to_string_pretty(&status)?);
+    } else {
+        let rows = status.servers.iter().map(|it| {
+            [
+                cell(it.status.id),
+                it.status.role.name().to_owned(),
+                cell(it.status.address.as_ref()),
+                cell(it.status.version.as_ref()),
+                cell(it.status.lag),
+                cell(
+                    it.digests_agree
+                        .map(|it| if it { "agrees" } else { "DIFFERS" }),
+                ),
+            ]
+        });
+        let header = ["SERVER", "ROLE", "ADDRESS", "RUNS", "LAG", "DIGEST"];
+        outln!("{}\n", format_table(header, rows));
+        for obstacle in &status.obstacles {
+            outln!("Not safe: {obstacle}.");
+        }
+        if let Some(step) = &status.next_step {
+            outln!("{step}");
+        }
+    }
+    Ok(ExitCode::from(u8::from(!status.obstacles.is_empty())))
+}
+
+/// Fails if another member is a ZooKeeper server of an unsupported version. A member that does not
+/// report its version on its plaintext client port is not checked.
+pub fn check_versions(config: &Config) -> anyhow::Result<()> {
+    let members = config
+        .members
+        .iter()
+        .flat_map(|members| members.configured());
+    let others = members.filter(|(id, _)| *id != config.configured_id);
+    let others = others.map(|(id, line)| (id, line.clone()));
+    let others = locate_members(others, config.client_port.unwrap_or_default());
+    let servers = crate::runtime()?.block_on(query_all(others, &VERSION_TIMEOUT.into()));
+    match servers.iter().find_map(migration::unsupported_version) {
+        Some(problem) => anyhow::bail!("zookeeperPeers is set, but {problem}"),
+        None => Ok(()),
+    }
+}

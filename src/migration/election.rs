@@ -1,0 +1,286 @@
+//! Takes part in ZooKeeper's election, and decides whether Zab may elect a keepright server.
+//!
+//! A ZooKeeper leader never adopts a follower's history, so a server may support only a candidate
+//! whose history is at least as recent as its own. Within that limit it prefers ZooKeeper:
+//!
+//! * It repeats the best vote for a ZooKeeper server, and declines to lead.
+//! * If all ZooKeeper voters are behind, it sends them Zab's vote, and passes their support to Zab.
+//!   The winner then [hands its history over](crate::handover).
+//!
+//! The gateway does not count votes. A ZooKeeper server opens its quorum port only when it has won,
+//! so the gateway dials the likely winner until it accepts.
+//!
+//! Spec: `spec/20-migration.md`.
+
+use crate::{Host, Input, Notification, Output, PeerState, Problem};
+use std::collections::BTreeMap;
+use types::quorum::{Membership, ServerSet};
+use types::{ServerId, Zxid};
+use zab::{Message, Payload, Role, State, StateSummary, Vote};
+
+/// The number of polls without a response after which a ZooKeeper server no longer delays Zab's
+/// election.
+const MAX_SILENT_POLLS: u8 = 2;
+/// A round below ZooKeeper's first. Every server responds to it, and none counts its vote.
+const QUERY_ROUND: u64 = 0;
+
+/// This server's view of ZooKeeper's election.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Election {
+    /// The connected ZooKeeper servers.
+    peers: BTreeMap<ServerId, Peer>,
+    /// The last notification that was sent to each server.
+    sent: BTreeMap<ServerId, Notification>,
+    /// Whether Zab was LOOKING at the last review.
+    was_looking: bool,
+}
+
+/// A connected ZooKeeper server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Peer {
+    is_voter: bool,
+    /// Whether its member list has other voters than this server's.
+    has_other_voters: bool,
+    /// Its latest notification since Zab began to look for a leader.
+    latest: Option<Notification>,
+    silent_polls: u8,
+}
+
+impl Election {
+    pub(crate) fn servers(&self) -> ServerSet {
+        self.peers.keys().copied().collect()
+    }
+
+    pub(crate) fn on_notification<P: Payload>(
+        &mut self,
+        host: &mut impl Host<P>,
+        id: ServerId,
+        notification: Notification,
+        members: Membership,
+    ) {
+        let voting = |members: Membership| members.with_observers(ServerSet::EMPTY);
+        let peer = Peer {
+            is_voter: host.membership().voters.contains(id),
+            has_other_voters: voting(members) != voting(host.membership().clone()),
+            latest: Some(notification),
+            silent_polls: 0,
+        };
+        let before = self.peers.insert(id, peer);
+        if peer.has_other_voters && before.is_none_or(|it| !it.has_other_voters) {
+            host.emit(Output::Warn(Problem::OtherVoters(id)));
+        }
+        if notification.summary.last_zxid > Zxid::ZERO && host.state().search().is_some() {
+            host.run(Input::HasData(id));
+        }
+        // The peer needs a response unless both servers vote in the same round. A query would only
+        // make it repeat this notification.
+        let needs_response = |sent: &Notification| {
+            sent.state != PeerState::Looking || sent.round > notification.round || before.is_none()
+        };
+        if notification.state == PeerState::Looking
+            && self.sent.get(&id).is_some_and(needs_response)
+        {
+            self.sent.remove(&id);
+        }
+    }
+
+    pub(crate) fn on_disconnected(&mut self, id: ServerId) {
+        self.peers.remove(&id);
+    }
+
+    /// Repeats this server's notification, and ends a round in which no candidate can win.
+    pub(crate) fn on_poll<P: Payload>(&mut self, host: &mut impl Host<P>) {
+        if !self.was_looking {
+            return;
+        }
+        self.sent.clear();
+        let native = native_vote(host).map(|vote| (vote.leader, vote.into()));
+        let is_futile = |vote: &Notification| {
+            !self.peers.contains_key(&vote.leader) && native != Some((vote.leader, vote.summary))
+        };
+        // ZooKeeper keeps a vote for a server that has failed or withdrawn until the round ends.
+        let futile = self.votes().map(|(_, vote)| vote).find(is_futile);
+        if let Some(vote) = futile
+            && host.membership().voters.contains(host.id())
+        {
+            let next = Notification {
+                leader: host.id(),
+                summary: StateSummary::default(),
+                round: vote.round.saturating_add(1),
+                ..vote
+            };
+            for (id, _) in self.voters() {
+                host.emit(Output::Notify(id, next));
+            }
+            self.sent = self.voters().map(|(id, _)| (id, self.own(host))).collect();
+        }
+        for peer in self.peers.values_mut() {
+            peer.silent_polls = (peer.silent_polls + 1).min(MAX_SILENT_POLLS + 1);
+            peer.latest
+                .take_if(|_| peer.silent_polls > MAX_SILENT_POLLS);
+        }
+    }
+
+    /// Forgets the notifications of earlier elections when Zab starts a new one.
+    pub(crate) fn review<P: Payload>(&mut self, host: &impl Host<P>) {
+        let is_looking = matches!(host.state().role(), Role::Looking(_));
+        if is_looking && !self.was_looking {
+            for peer in self.peers.values_mut() {
+                (peer.latest, peer.silent_polls) = (None, 0);
+            }
+        }
+        self.was_looking = is_looking;
+    }
+
+    /// Returns whether Zab must not become the leader, because a ZooKeeper server may be able to.
+    pub(crate) fn declines<P: Payload>(&self, host: &impl Host<P>) -> bool {
+        let (state, own) = (host.state(), host.state().summary());
+        let may_lead = |(_, peer): (ServerId, &Peer)| match peer.latest {
+            _ if state.following().is_some() => true,
+            None => peer.silent_polls <= MAX_SILENT_POLLS,
+            Some(it) if !self.peers.contains_key(&it.leader) => false,
+            Some(it) if it.state == PeerState::Looking => it.summary >= own,
+            Some(it) => it.summary.current_epoch >= own.current_epoch,
+        };
+        self.has_conflict() || (!state.is_leading() && self.voters().any(may_lead))
+    }
+
+    /// Returns whether a ZooKeeper voter is known to be looking for a leader.
+    pub(crate) fn has_looking_voter(&self) -> bool {
+        self.votes().next().is_some()
+    }
+
+    /// Lets Zab count the ZooKeeper voters that support its vote. `joining` are those that have
+    /// already connected to this server's quorum port.
+    pub(crate) fn pass_on_votes<P: Payload>(&self, host: &mut impl Host<P>, joining: ServerSet) {
+        for id in self.servers().union(&joining).iter() {
+            let (Role::Looking(election), Some(vote)) = (host.state().role(), native_vote(host))
+            else {
+                return;
+            };
+            let latest = self.peers.get(&id).and_then(|peer| peer.latest);
+            let supports = latest.is_some_and(|it| it.leader == vote.leader)
+                || (joining.contains(id) && vote.leader == host.id());
+            if supports && !election.supporters.contains(id) {
+                let support = zab::Notification {
+                    round: election.round,
+                    peer_state: zab::PeerState::Looking(vote),
+                };
+                host.run(Input::Receive(id, Message::Notification(support)));
+            }
+        }
+    }
+
+    /// Sends this server's notification to the servers that have not received it.
+    pub(crate) fn notify<P: Payload>(&mut self, host: &mut impl Host<P>) {
+        let own = self.own(host);
+        let mut recipients = self.servers();
+        if own.state == PeerState::Looking {
+            recipients = host.membership().voters;
+            recipients.remove(host.id());
+        } else if self.has_conflict() {
+            return;
+        }
+        for id in recipients.iter() {
+            if self.sent.insert(id, own) != Some(own) {
+                host.emit(Output::Notify(id, own));
+            }
+        }
+    }
+
+    /// Returns the ZooKeeper server that leads or is about to, while Zab is LOOKING.
+    pub(crate) fn likely_leader<P: Payload>(&self, host: &impl Host<P>) -> Option<ServerId> {
+        if !matches!(host.state().role(), Role::Looking(_)) || self.has_conflict() {
+            return None;
+        }
+        let leaders = self.voters().filter_map(|(id, peer)| {
+            let latest = peer.latest.filter(|it| it.state == PeerState::Leading)?;
+            Some((latest.summary.current_epoch, id))
+        });
+        let leader = leaders.max().map(|(_, id)| id);
+        leader.or_else(|| Some(self.supported_vote(host)?.leader))
+    }
+
+    /// Returns the notification that describes this server's role or vote.
+    fn own<P: Payload>(&self, host: &impl Host<P>) -> Notification {
+        let (me, state) = (host.id(), host.state());
+        let is_voter = host.membership().voters.contains(me);
+        let query = Notification {
+            state: PeerState::Looking,
+            leader: me,
+            summary: StateSummary::default(),
+            round: QUERY_ROUND,
+        };
+        if let Some(leader) = state.leader(me) {
+            return Notification {
+                state: role(state, is_voter),
+                leader,
+                summary: StateSummary {
+                    current_epoch: state.storage().current_epoch,
+                    last_zxid: Zxid::ZERO,
+                },
+                ..query
+            };
+        }
+        let Some((_, any)) = self
+            .votes()
+            .next()
+            .filter(|_| is_voter && !self.has_conflict())
+        else {
+            return query;
+        };
+        let native = native_vote(host).map(|vote| Notification {
+            leader: vote.leader,
+            summary: vote.into(),
+            ..any
+        });
+        self.supported_vote(host).or(native).unwrap_or(query)
+    }
+
+    /// Returns the best vote for a ZooKeeper server, unless a keepright server is ahead of it.
+    fn supported_vote<P: Payload>(&self, host: &impl Host<P>) -> Option<Notification> {
+        let votes = self.votes().map(|(_, vote)| vote);
+        let votes = votes.filter(|vote| self.peers.contains_key(&vote.leader));
+        let best = votes.max_by_key(|vote| (vote.summary, vote.leader))?;
+        let native = native_vote(host).map(StateSummary::from);
+        (best.summary >= host.state().summary() && Some(best.summary) >= native).then_some(best)
+    }
+
+    /// Returns the votes of the latest round, each with its sender.
+    fn votes(&self) -> impl Iterator<Item = (ServerId, Notification)> {
+        let all = || {
+            let latest = self.voters().filter_map(|(id, it)| Some((id, it.latest?)));
+            latest.filter(|(_, it)| it.state == PeerState::Looking)
+        };
+        let round = all().map(|(_, vote)| vote.round).max();
+        all().filter(move |(_, vote)| Some(vote.round) == round)
+    }
+
+    fn voters(&self) -> impl Iterator<Item = (ServerId, &Peer)> {
+        let voters = self.peers.iter().filter(|(_, peer)| peer.is_voter);
+        voters.map(|(id, peer)| (*id, peer))
+    }
+
+    fn has_conflict(&self) -> bool {
+        self.voters().any(|(_, peer)| peer.has_other_voters)
+    }
+}
+
+/// Returns Zab's vote, if Zab is LOOKING and has a candidate.
+fn native_vote<P: Payload>(host: &impl Host<P>) -> Option<Vote> {
+    let Role::Looking(election) = host.state().role() else {
+        return None;
+    };
+    let is_placeholder =
+        election.vote.leader == host.id() && !host.zab().may_lead(host.id(), host.state());
+    (!is_placeholder).then_some(election.vote)
+}
+
+/// Returns the role of a server that has a leader.
+fn role<P: Payload>(state: &State<P>, is_voter: bool) -> PeerState {
+    match (state.is_leading(), is_voter) {
+        (true, _) => PeerState::Leading,
+        (false, true) => PeerState::Following,
+        (false, false) => PeerState::Observing,
+    }
+}

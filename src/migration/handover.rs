@@ -1,0 +1,286 @@
+//! Gives the history of a keepright leader to a ZooKeeper server, which can then be elected.
+//!
+//! 1. The ZooKeeper server joins the leader's epoch. Its promise counts in Zab's discovery.
+//! 2. The leader sends its history, and then each committed transaction. An established leader
+//!    keeps serving clients during this step, which is the long one.
+//! 3. When the server acknowledges NEWLEADER, the leader stops proposing and sends the rest.
+//! 4. The leader sends UPTODATE, waits for the response, and resigns.
+//!
+//! Zab never receives an acknowledgement from a ZooKeeper server. A keepright leader therefore
+//! commits only with a quorum of keepright servers, and never handles ZooKeeper's requests.
+//!
+//! Spec: `spec/20-migration.md`.
+
+use crate::{Host, Input, Link, Output, Packet, Problem, start_of};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use types::quorum::ServerSet;
+use types::{Epoch, ServerId, Zxid};
+use zab::{
+    AckEpoch, DiskState, FollowerInfo, History, Lineage, Message, Payload, Role, StateSummary,
+};
+
+/// The number of polls for which a leader waits for a ZooKeeper server while it cannot serve.
+const MAX_WAITING_POLLS: u8 = 3;
+
+/// The ZooKeeper servers that are connected to this server's quorum port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Handover {
+    followers: BTreeMap<ServerId, Follower>,
+    /// The number of consecutive polls at which this leader has waited for a ZooKeeper server.
+    waiting_polls: u8,
+    must_resign: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Follower {
+    /// The follower's accepted epoch, and the leader's epoch from [`Stage::Proposed`] on.
+    epoch: Epoch,
+    stage: Stage,
+    /// The zxid at which the follower's history ends after all packets so far.
+    last: Zxid,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Stage {
+    /// The follower has concluded the election before Zab.
+    Waiting,
+    /// Zab knows the follower's accepted epoch.
+    Registered,
+    /// The leader has sent LEADERINFO.
+    Proposed,
+    /// The follower has sent ACKEPOCH.
+    Reported,
+    /// The leader has sent NEWLEADER.
+    Synchronizing,
+    /// The follower has acknowledged NEWLEADER.
+    Synchronized,
+    /// The leader has sent UPTODATE.
+    UpToDate,
+}
+
+impl Handover {
+    pub(crate) fn servers(&self) -> ServerSet {
+        self.reaching(Stage::Waiting)
+    }
+
+    /// Returns the followers that wait for Zab to win its election.
+    pub(crate) fn waiting(&self) -> ServerSet {
+        self.servers().difference(&self.reaching(Stage::Registered))
+    }
+
+    /// Returns whether the leader must stop proposing, so that a follower can catch up completely.
+    pub(crate) fn is_finishing(&self) -> bool {
+        !self.reaching(Stage::Synchronized).is_empty()
+    }
+
+    /// Returns whether the leader must step down now.
+    pub(crate) fn take_resignation(&mut self) -> bool {
+        std::mem::take(&mut self.must_resign)
+    }
+
+    fn reaching(&self, stage: Stage) -> ServerSet {
+        let followers = self.followers.iter().filter(|(_, it)| it.stage >= stage);
+        followers.map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn on_packet<P: Payload>(
+        &mut self,
+        host: &mut impl Host<P>,
+        id: ServerId,
+        packet: Packet<P>,
+    ) {
+        match (self.followers.get_mut(&id), packet) {
+            // Only a ZooKeeper leader can serve a ZooKeeper observer.
+            (None, Packet::Info { is_observer, .. })
+                if is_observer || !host.membership().voters.contains(id) =>
+            {
+                host.emit(Output::Close(Link::Follower(id)));
+            }
+            (None, Packet::Info { accepted_epoch, .. }) => {
+                let follower = Follower {
+                    epoch: accepted_epoch,
+                    stage: Stage::Waiting,
+                    last: Zxid::ZERO,
+                };
+                self.followers.insert(id, follower);
+            }
+            (
+                Some(it),
+                Packet::AckEpoch {
+                    current_epoch,
+                    last_zxid,
+                },
+            ) if it.stage == Stage::Proposed => {
+                (it.stage, it.last) = (Stage::Reported, last_zxid);
+                self.must_resign |= !it.report(host, id, current_epoch);
+            }
+            (Some(it), Packet::Ack(zxid)) if it.stage >= Stage::Synchronizing => match it.stage {
+                _ if zxid != start_of(it.epoch) => {}
+                Stage::Synchronizing => it.stage = Stage::Synchronized,
+                stage => self.must_resign |= stage == Stage::UpToDate,
+            },
+            _ => {
+                host.emit(Output::Warn(Problem::Unexpected(id)));
+                self.on_closed(host, id);
+            }
+        }
+    }
+
+    pub(crate) fn on_closed<P: Payload>(&mut self, host: &mut impl Host<P>, id: ServerId) {
+        host.emit(Output::Close(Link::Follower(id)));
+        // A ZooKeeper server cannot join again unless a quorum already follows this leader.
+        let was_last = self.followers.remove(&id).is_some() && self.followers.is_empty();
+        self.must_resign |= was_last && is_prospective(host);
+    }
+
+    /// Limits the time for which a ZooKeeper server can keep this leader from serving.
+    pub(crate) fn on_poll<P: Payload>(&mut self, host: &mut impl Host<P>, has_looking_voter: bool) {
+        let is_deserted = is_prospective(host) && self.followers.is_empty() && has_looking_voter;
+        let is_paused = self.is_finishing() && host.state().serving();
+        self.waiting_polls = u8::from(is_deserted || is_paused) * (self.waiting_polls + 1);
+        if self.waiting_polls >= MAX_WAITING_POLLS {
+            self.waiting_polls = 0;
+            self.must_resign |= is_deserted;
+            for id in self.reaching(Stage::Synchronized).iter() {
+                self.on_closed(host, id);
+            }
+        }
+    }
+
+    /// Takes the next steps with each follower. `declines` is whether Zab must not lead.
+    pub(crate) fn review<P: Payload>(&mut self, host: &mut impl Host<P>, declines: bool) {
+        for id in self.servers().iter() {
+            let synchronized = self.reaching(Stage::Synchronized);
+            let Some(follower) = self.followers.get_mut(&id) else {
+                continue;
+            };
+            let stays = match host.state().role() {
+                Role::Looking(_) => follower.stage == Stage::Waiting && !declines,
+                Role::Following(_) => false,
+                Role::Leading(_) => follower.advance(host, id, synchronized),
+            };
+            if !stays {
+                self.on_closed(host, id);
+            }
+        }
+    }
+}
+
+impl Follower {
+    /// Sends the packets that the leader's state allows. Returns `false` if the follower cannot
+    /// continue.
+    fn advance<P: Payload>(
+        &mut self,
+        host: &mut impl Host<P>,
+        id: ServerId,
+        synchronized: ServerSet,
+    ) -> bool {
+        if self.stage == Stage::Waiting {
+            self.stage = Stage::Registered;
+            let info = FollowerInfo::new(self.epoch);
+            host.run(Input::Receive(id, Message::FollowerInfo(info)));
+        }
+        let (state, durable) = (host.state(), host.state().durable());
+        let mut packets = Vec::new();
+        if self.stage == Stage::Registered {
+            let is_ready = |it: &Epoch| *it >= self.epoch && *it == durable.accepted_epoch;
+            if let Some(epoch) = state.epoch().filter(is_ready) {
+                (self.stage, self.epoch) = (Stage::Proposed, epoch);
+                packets.push(Packet::LeaderInfo(epoch));
+            }
+        } else if state.epoch() != Some(self.epoch) {
+            return false;
+        } else if let Some(broadcast) = state.broadcast()
+            && durable.current_epoch == self.epoch
+            && self.stage >= Stage::Reported
+        {
+            let history = &state.storage().history;
+            if self.stage == Stage::Reported {
+                packets.push(self.choose_base(history));
+            } else if self.last < history.start() {
+                return false;
+            }
+            let end = broadcast.initial.max(state.committed());
+            for entry in history.after(self.last).take_while(|it| it.zxid <= end) {
+                packets.extend([Packet::Proposal(entry.clone()), Packet::Commit(entry.zxid)]);
+                self.last = entry.zxid;
+            }
+            // The follower serves clients after UPTODATE, so a quorum must have all of its history.
+            let holders = broadcast.acked.keys().copied().chain([host.id()]);
+            let holders = holders.filter(|id| !broadcast.recovering.contains_key(id));
+            let holders = synchronized.union(&holders.collect());
+            let is_complete = history.last_zxid() <= end && host.membership().is_quorum(&holders);
+            if self.stage == Stage::Reported {
+                self.stage = Stage::Synchronizing;
+                packets.push(Packet::NewLeader(self.epoch));
+            } else if self.stage == Stage::Synchronized && is_complete {
+                self.stage = Stage::UpToDate;
+                packets.push(Packet::UpToDate);
+            }
+        }
+        for packet in packets {
+            host.emit(Output::Send(Link::Follower(id), packet));
+        }
+        host.state().is_leading()
+    }
+
+    /// Returns the DIFF, TRUNC or SNAP after which the follower's history is a prefix of `history`.
+    fn choose_base<P: Payload>(&mut self, history: &History<P>) -> Packet<P> {
+        let last = self.last;
+        let Some(common) = history.floor(last) else {
+            self.last = history.snapshot().zxid;
+            return Packet::Snap(Arc::new(history.snapshot().clone()));
+        };
+        self.last = common;
+        // A ZooKeeper server without transactions in its current epoch may report the start of that
+        // epoch. It has nothing to truncate.
+        if common == last || last.counter() == 0 {
+            Packet::Diff
+        } else {
+            Packet::Trunc(common)
+        }
+    }
+
+    /// Passes ACKEPOCH to Zab if its discovery is still running. Returns `false` if the follower is
+    /// ahead of this leader, because ZooKeeper's protocol cannot fetch a follower's history.
+    fn report<P: Payload>(
+        &self,
+        host: &mut impl Host<P>,
+        id: ServerId,
+        current_epoch: Option<Epoch>,
+    ) -> bool {
+        if host.state().broadcast().is_some() {
+            return true;
+        }
+        let summary = StateSummary {
+            current_epoch: current_epoch.unwrap_or_default(),
+            last_zxid: self.last,
+        };
+        if summary > host.state().summary() {
+            return false;
+        }
+        let is_empty = summary == StateSummary::default();
+        let report = AckEpoch {
+            epoch: self.epoch,
+            current_epoch: summary.current_epoch,
+            last_zxid: summary.last_zxid,
+            promise: current_epoch.is_some(),
+            lineage: Lineage::default(),
+            disk_state: if is_empty {
+                DiskState::New
+            } else {
+                DiskState::Intact
+            },
+            incarnation: 0,
+            newer: None,
+        };
+        host.run(Input::Receive(id, Message::AckEpoch(report)));
+        true
+    }
+}
+
+/// Returns whether Zab leads, but has not been established.
+fn is_prospective<P: Payload>(host: &impl Host<P>) -> bool {
+    host.state().is_leading() && !host.state().serving()
+}

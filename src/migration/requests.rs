@@ -1,0 +1,135 @@
+//! Translates the messages of the service into the packets that a ZooKeeper leader expects.
+//!
+//! | message | packets |
+//! | --- | --- |
+//! | a forwarded write | REQUEST, whose response is its transaction |
+//! | the resumption of a session | REVALIDATE, and a REQUEST with an empty multi |
+//! | active sessions | PING |
+//! | a request for a read index | REQUEST with a sync, whose response is SYNC |
+//!
+//! The service expects a transaction for each resumption, which orders it with the session's other
+//! writes. ZooKeeper logs none, so the empty multi takes its place.
+//!
+//! Spec: `spec/20-migration.md`.
+
+use crate::wire;
+use jute::codec::Writer;
+use jute::{Request, opcode};
+use service::PeerMsg;
+use service::replica::read_index::{RoundId, RoundStep};
+use service::requests::classify::{Operation, Submission, Write};
+use service::requests::forward::Inbox;
+use std::collections::VecDeque;
+use types::Zxid;
+use znode::{SessionId, Tree};
+
+/// Takes the place of the leader's service for one connection to a ZooKeeper leader.
+#[derive(Debug, Default)]
+pub struct Translator {
+    inbox: Inbox,
+    /// The rounds whose syncs have no response yet, oldest first.
+    rounds: VecDeque<RoundId>,
+}
+
+impl Translator {
+    /// Appends the packets for `message` to `bytes`, and returns the response for the service if
+    /// there is one. `tree` provides the timeouts of sessions.
+    pub fn translate(
+        &mut self,
+        message: PeerMsg,
+        tree: &Tree,
+        bytes: &mut Vec<u8>,
+    ) -> Option<PeerMsg> {
+        match message {
+            PeerMsg::Forward(forward) => {
+                let stream = forward.stream;
+                for write in self.inbox.on_forward(forward)? {
+                    bytes.extend(packets(&write)?);
+                }
+                let through = self.inbox.taken();
+                return Some(PeerMsg::Accepted { stream, through });
+            }
+            // The service repeats its report in case of a loss, which TCP rules out.
+            PeerMsg::Touch {
+                sessions,
+                ticks_ago: 0,
+            } => {
+                let with_timeout = |session| Some((session, *tree.sessions().get(&session)?));
+                bytes.extend(wire::touch(sessions.into_iter().filter_map(with_timeout)));
+            }
+            PeerMsg::ReadIndex(round, RoundStep::Confirm(_)) if !self.rounds.contains(&round) => {
+                self.rounds.push_back(round);
+                let path = Some("/".to_owned());
+                let sync = encode(0, &Request::Sync { path });
+                bytes.extend(wire::request(SessionId::default(), &sync, None));
+            }
+            _ => {} // ZooKeeper has no counterpart.
+        }
+        None
+    }
+
+    /// Returns the response for the service when the leader has responded to a sync.
+    pub fn on_synced(&mut self, committed: Zxid) -> Option<PeerMsg> {
+        let round = self.rounds.pop_front()?;
+        Some(PeerMsg::ReadIndex(round, RoundStep::Index(committed)))
+    }
+}
+
+/// Encodes a write. Returns `None` for those that the service rejects during a migration.
+fn packets(submission: &Submission) -> Option<Vec<u8>> {
+    let Submission { session, cxid, .. } = *submission;
+    let mut bytes = Vec::new();
+    let request = match &submission.write {
+        Write::CreateSession { timeout_ms } => {
+            let mut writer = Writer::new();
+            writer.i32(cxid).i32(opcode::CREATE_SESSION);
+            writer.i32(*timeout_ms);
+            writer.into_bytes()
+        }
+        Write::Resume { timeout_ms } => {
+            bytes = wire::revalidate(session, *timeout_ms);
+            encode(cxid, &Request::Multi(Vec::new()))
+        }
+        Write::CloseSession => encode(cxid, &Request::CloseSession),
+        Write::Operation(operation) => encode(cxid, &request(operation)),
+        Write::Multi(all) => encode(cxid, &Request::Multi(all.iter().map(request).collect())),
+        Write::Reconfigure(_) | Write::MoveLeader { .. } | Write::Reattach { .. } => return None,
+    };
+    bytes.extend(wire::request(session, &request, Some(&submission.auth)));
+    Some(bytes)
+}
+
+/// Encodes a request without its length prefix.
+fn encode(xid: i32, request: &Request) -> Vec<u8> {
+    jute::encode_request(xid, request).split_off(size_of::<i32>())
+}
+
+fn request(operation: &Operation) -> Request {
+    match operation.clone() {
+        Operation::Create {
+            path,
+            data,
+            acl,
+            mode,
+        } => Request::Create {
+            path,
+            data,
+            acl,
+            mode,
+            with_stat: false,
+        },
+        Operation::Delete { path, version } => Request::Delete { path, version },
+        Operation::SetData {
+            path,
+            data,
+            version,
+        } => Request::SetData {
+            path,
+            data,
+            version,
+        },
+        Operation::SetAcl { path, acl, version } => Request::SetAcl { path, acl, version },
+        Operation::Check { path, version } => Request::Check { path, version },
+        Operation::Keeper(write) => Request::KeeperWrite(write),
+    }
+}

@@ -1,0 +1,160 @@
+//! Connects the event loop to ZooKeeper servers during a migration (`zookeeperPeers`).
+//!
+//! The [`Gateway`] makes all decisions. This module passes its inputs to the replica, and
+//! [`ports`] carries its packets.
+//!
+//! Spec: `spec/20-migration.md`.
+
+pub(crate) mod ports;
+mod secure;
+
+use crate::event_loop::{EventLoop, Io};
+use migration::requests::Translator;
+use migration::{Event, Gateway, Host, Link, Notification, Output, Packet};
+use service::replica::Timer;
+use service::{Input, PeerMsg, ZooKeeper};
+use types::ServerId;
+use zab::{Contact, Message, PeerState, State, Zab};
+
+/// An action on the connections to ZooKeeper servers.
+#[derive(Debug)]
+pub enum Action {
+    /// See [`Output::Notify`].
+    Notify(ServerId, Notification),
+    /// See [`Output::Dial`].
+    Dial(ServerId),
+    /// Sends a packet.
+    Send(Link, Packet<ZooKeeper>),
+    /// Sends encoded requests to this leader.
+    Forward(ServerId, Vec<u8>),
+    /// See [`Output::Close`].
+    Close(Link),
+}
+
+/// The state of a migration in the event loop.
+#[derive(Default)]
+pub(crate) struct Migration {
+    gateway: Gateway<ZooKeeper>,
+    translator: Translator,
+}
+
+/// The event loop as the host of its gateway.
+struct Server<'a, S> {
+    event_loop: &'a mut EventLoop<S>,
+    translator: &'a mut Translator,
+}
+
+impl<S: Io> EventLoop<S> {
+    /// Passes an event to the gateway. Does nothing unless the server takes part in a migration.
+    pub fn on_zookeeper(&mut self, event: Event<ZooKeeper>) {
+        self.with_gateway(|gateway, host| gateway.handle(host, event));
+    }
+
+    /// Passes an input from the link layer to the actor, or to the gateway if there is one.
+    pub(crate) fn on_link_input(&mut self, input: Input) {
+        match input {
+            Input::Peer(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
+                self.on_zookeeper(Event::Peer(peer, message));
+            }
+            input => self.step(input),
+        }
+    }
+
+    /// Lets the gateway react to the actor's steps, and forwards the service's messages to a
+    /// ZooKeeper leader.
+    pub(crate) fn review_migration(&mut self) {
+        self.with_gateway(|gateway, host| {
+            gateway.review(host);
+            while let Some((peer, message)) = host.event_loop.for_zookeeper.pop_front() {
+                if gateway.leader() == Some(peer) {
+                    host.forward(peer, message);
+                }
+            }
+        });
+    }
+
+    fn with_gateway(&mut self, run: impl FnOnce(&mut Gateway<ZooKeeper>, &mut Server<'_, S>)) {
+        let Some(mut migration) = self.migration.take() else {
+            return;
+        };
+        let mut host = Server {
+            event_loop: self,
+            translator: &mut migration.translator,
+        };
+        run(&mut migration.gateway, &mut host);
+        self.zookeeper_servers = migration.gateway.zookeeper_servers();
+        self.link_layer.transport().foreign = self.zookeeper_servers;
+        self.migration = Some(migration);
+    }
+}
+
+impl<S: Io> Server<'_, S> {
+    fn forward(&mut self, leader: ServerId, message: PeerMsg) {
+        let (tree, mut bytes) = (self.event_loop.state().service().tree(), Vec::new());
+        let response = self.translator.translate(message, tree, &mut bytes);
+        (self.event_loop.io).act_on_zookeeper(Action::Forward(leader, bytes));
+        if let Some(response) = response {
+            self.event_loop.step(Input::Peer(leader, response));
+        }
+    }
+}
+
+impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
+    fn id(&self) -> ServerId {
+        self.event_loop.replica().config().sid
+    }
+
+    fn zab(&self) -> &Zab<ZooKeeper> {
+        self.event_loop.replica().zab()
+    }
+
+    fn state(&self) -> &State<ZooKeeper> {
+        self.event_loop.state().zab()
+    }
+
+    fn run(&mut self, input: migration::Input<ZooKeeper>) {
+        let input = match input {
+            migration::Input::Follow(leader) => {
+                let leading = Message::Notification(zab::Notification {
+                    round: self.state().role().round(),
+                    peer_state: PeerState::Leading { has_quorum: true },
+                });
+                Input::Peer(leader, PeerMsg::Zab(leading))
+            }
+            migration::Input::Leave => Input::Timeout(Timer::Zab(zab::Timer::Abandon)),
+            migration::Input::Receive(peer, message) => Input::Peer(peer, PeerMsg::Zab(message)),
+            migration::Input::HasData(peer) => Input::Contact(Contact {
+                peer,
+                has_data: true,
+            }),
+            migration::Input::Restrict(restriction) => Input::Restrict(restriction),
+        };
+        self.event_loop.step(input);
+    }
+
+    fn emit(&mut self, output: Output<ZooKeeper>) {
+        let action = match output {
+            Output::Notify(peer, notification) => Action::Notify(peer, notification),
+            Output::Dial(leader) => {
+                *self.translator = Translator::default();
+                Action::Dial(leader)
+            }
+            Output::Send(link, packet) => Action::Send(link, packet),
+            Output::Close(link) => Action::Close(link),
+            Output::ToPeer(peer, message) => {
+                return (self.event_loop.link_layer).send(peer, &PeerMsg::Zab(message));
+            }
+            Output::Synced(committed) => {
+                let response = self.translator.on_synced(committed);
+                if let (Some(leader), Some(response)) = (self.state().following(), response) {
+                    self.event_loop.step(Input::Peer(leader, response));
+                }
+                return;
+            }
+            Output::Warn(problem) => {
+                return tracing::warn!(%problem, "cannot work with a ZooKeeper server");
+            }
+        };
+        self.event_loop.io.act_on_zookeeper(action);
+    }
+}

@@ -1,0 +1,249 @@
+"""Migrates ZooKeeper servers to keepright, back, and forward again, under a checked load.
+
+A run fails if an acknowledged write is lost, a session expires, a lock has two holders, a server
+reports another tree than the others, or a step does not finish.
+"""
+
+import argparse
+import contextlib
+import itertools
+import os
+import random
+import select
+import shutil
+import subprocess
+import sys
+import time
+from collections import namedtuple
+from pathlib import Path
+
+import features
+from features import connected
+from mixed import FINAL, KEEPRIGHT, ZOOKEEPER, Mixed
+
+HERE = Path(__file__).resolve().parent
+LIBRARIES = ["kazoo", "curator"]
+LIMIT_S = 120
+
+# The acknowledged writes and lock acquisitions of one client so far, and its longest write since
+# the previous report.
+Progress = namedtuple("Progress", "writes locks longest_ms")
+
+
+class Load:
+    """Two kazoo sessions and two Curator sessions, which last for the whole run.
+
+    Each session has an ephemeral znode, and two threads. One creates numbered sequential znodes, and
+    repeats a write until it is acknowledged. The other takes its library's lock, and increments the
+    version of a counter. A client exits if its session expires or if the counter changes under it.
+    """
+
+    def __init__(self, servers, pause_ms=10):
+        self.servers = servers
+        with connected(servers.hosts) as session:
+            for library in LIBRARIES:
+                session.create(f"/load/{library}-counter", makepath=True)
+        java = ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-Dlog4j2.level=off"]
+        commands = [
+            [sys.executable, HERE / "load.py"],
+            [*java, "-cp", os.environ["ZOOKEEPER_3_9"], HERE / "Load.java"],
+        ]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
+        self.log = Path(servers.dir) / "clients.log"
+        with self.log.open("w") as log:
+            self.programs = [
+                subprocess.Popen([*it, servers.hosts, str(pause_ms)], stderr=log, **pipes)
+                for it in commands
+            ]
+
+    def ask(self, command):
+        """Return the progress of each client."""
+        progress = {}
+        for program in self.programs:
+            with contextlib.suppress(BrokenPipeError):
+                print(command, file=program.stdin)
+            assert select.select([program.stdout], [], [], LIMIT_S)[0], "a client is stuck"
+            line = program.stdout.readline()
+            assert line.startswith("="), f"a client has failed:\n{self.log.read_text()[-2000:]}"
+            for name, *numbers in (field.split(":") for field in line.split()[1:]):
+                progress[name] = Progress(*map(int, numbers))
+        return progress
+
+    def wait_for_progress(self):
+        """Wait until every client has written and held its lock. Return the longest write in ms."""
+        before = now = self.ask("report")
+        longest, deadline = max(it.longest_ms for it in now.values()), time.monotonic() + LIMIT_S
+        while any(min(now[it][i] - before[it][i] for i in (0, 1)) < 3 for it in now):
+            assert time.monotonic() < deadline, f"no progress since {before}: {now}"
+            time.sleep(0.1)
+            now = self.ask("report")
+            longest = max(longest, *(it.longest_ms for it in now.values()))
+        return longest
+
+    def check(self):
+        """Stop the clients, and check their results on every server. Return the number of writes."""
+        progress = self.ask("stop")
+        for sid in self.servers.ids:
+            with connected(self.servers.host(sid)) as session:
+                session.sync("/")
+                for name, done in progress.items():
+                    names = session.get_children(f"/load/{name}/writes")
+                    lost = set(range(done.writes)) - {int(it.split("-")[0]) for it in names}
+                    assert not lost, f"server {sid} lacks the writes {sorted(lost)} of {name}"
+                    assert session.exists(f"/load/{name}/alive"), f"{name} has lost its ephemeral"
+                for library in LIBRARIES:
+                    locks = sum(it.locks for name, it in progress.items() if library in name)
+                    version = session.exists(f"/load/{library}-counter").version
+                    assert version == locks, f"{locks} holders made {version} increments"
+        return sum(it.writes for it in progress.values())
+
+    def close(self):
+        for program in self.programs:
+            program.kill()
+            program.wait()
+
+
+@contextlib.contextmanager
+def running(servers, prepare=lambda: None):
+    """Start the servers and the load. The logs remain if the run fails."""
+    with contextlib.ExitStack() as stack:
+        stack.callback(lambda: servers.kill(*servers.processes))
+        servers.start_all()
+        servers.wait_serving(LIMIT_S)
+        prepare()
+        load = Load(servers)
+        stack.callback(load.close)
+        load.wait_for_progress()
+        yield load
+    shutil.rmtree(servers.dir)
+
+
+def check_digests(servers):
+    """Check that no server has found a mismatch, and that all agree at a recent zxid."""
+    with connected(servers.hosts) as session:
+        # Every server logs its digest at each 128th zxid.
+        for result in [session.set_async("/load", b"") for _ in range(256)]:
+            result.get(LIMIT_S)
+    for sid in servers.ids:
+        mismatches = servers.metrics(sid)["zk_digest_mismatches_count"]
+        assert float(mismatches) == 0, f"server {sid} has found {mismatches} digest mismatches"
+    status = servers.wait_safe()
+    assert all(it["digests_agree"] for it in status["servers"]), status
+
+
+def kill_leader(servers):
+    """Kill the leader, if there is one, and restart it a moment later."""
+    if leader := servers.leader():
+        servers.kill(leader)
+        time.sleep(random.uniform(0, 1.5))
+        servers.start(leader)
+
+
+def step(servers, load, sid, kind, kills=False):
+    """Replace one server, and return the longest write in milliseconds."""
+    servers.replace(sid, kind)
+    if kills:
+        # Half of the kills hit while the new server starts or synchronizes.
+        if random.random() < 0.5:
+            time.sleep(random.uniform(0, 1 if kind == ZOOKEEPER else 0.1))
+        else:
+            servers.wait_safe()
+        kill_leader(servers)
+    servers.wait_safe()
+    longest = load.wait_for_progress()
+    print(f"{servers} {longest} ms", end=", ", flush=True)
+    return longest
+
+
+def round_trip(options, version, order, kills=False, tls=False):
+    """Replace the servers in `order` three times, and then finalize the migration."""
+    print(f"ZooKeeper {version}, order {order}, kills {kills}, TLS {tls}")
+    servers = Mixed(options.binary, version, len(order), tls)
+    with running(servers) as load:
+        for kind in [KEEPRIGHT, ZOOKEEPER, KEEPRIGHT]:
+            for sid in order:
+                step(servers, load, sid, kind, kills)
+                if not kills:
+                    check_digests(servers)
+            check_digests(servers)
+        for sid in order:
+            step(servers, load, sid, FINAL)
+        print(f"\npassed: {load.check()} writes", flush=True)
+
+
+def orders(options):
+    """Every order of three servers."""
+    for version, order in itertools.product(options.versions, itertools.permutations([1, 2, 3])):
+        round_trip(options, version, order)
+
+
+def five(options):
+    """Five servers."""
+    round_trip(options, options.versions[0], random.sample(range(1, 6), 5))
+
+
+def tls(options):
+    """Three servers with sslQuorum."""
+    for version in options.versions:
+        round_trip(options, version, random.sample(range(1, 4), 3), tls=True)
+
+
+def kills(options):
+    """Three servers, whose leader is killed at each stage."""
+    for version in itertools.islice(itertools.cycle(options.versions), options.runs):
+        round_trip(options, version, random.sample(range(1, 4), 3), kills=True)
+
+
+def requests(options):
+    """All kinds of requests at a keepright observer and a keepright follower."""
+    for version in options.versions:
+        servers = Mixed(options.binary, version, 4, observers=[4])
+        with running(servers) as load:
+            step(servers, load, 1, KEEPRIGHT)
+            for sid in [4, 1]:
+                features.check(servers, sid)
+            kill_leader(servers)
+            servers.wait_safe()
+            load.wait_for_progress()
+            check_digests(servers)
+            print(f"\npassed: {load.check()} writes", flush=True)
+
+
+def pauses(options):
+    """The longest write with a large tree, compared with rolling restarts of ZooKeeper alone."""
+    servers = Mixed(options.binary, options.versions[0], 3, heap="2g")
+    longest = {"restart": [], "forward": [], "back": []}
+    with running(servers, lambda: features.fill(servers, options.znodes)) as load:
+        for _, name in itertools.product(range(options.rounds), longest):
+            # As the runbook recommends, the leader comes last.
+            leader = servers.leader()
+            order = sorted(servers.ids, key=lambda sid: sid == leader)
+            kind = KEEPRIGHT if name == "forward" else ZOOKEEPER
+            longest[name].append(max(step(servers, load, sid, kind) for sid in order))
+        check_digests(servers)
+        print(f"\npassed: {load.check()} writes")
+    for name, times in longest.items():
+        ratios = [time / restart for time in times for restart in longest["restart"]]
+        print(f"{name}: longest writes {times} ms, {min(ratios):.2f} to {max(ratios):.2f} of a restart")
+
+
+def main():
+    suites = {it.__name__: it for it in [requests, orders, five, tls, kills, pauses]}
+    parser = argparse.ArgumentParser(
+        description=__doc__,
+        epilog="suites:\n" + "\n".join(f"  {name:9} {it.__doc__}" for name, it in suites.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("binary", help=argparse.SUPPRESS)
+    parser.add_argument("--suites", nargs="+", choices=suites, default=list(suites))
+    parser.add_argument("--versions", nargs="+", choices=["3.9", "3.8"], default=["3.9", "3.8"])
+    parser.add_argument("--runs", type=int, default=20, help="the runs of `kills`")
+    parser.add_argument("--znodes", type=int, default=1_000_000, help="the tree of `pauses`")
+    parser.add_argument("--rounds", type=int, default=3, help="the rounds of `pauses`")
+    options = parser.parse_args()
+    for name in options.suites:
+        suites[name](options)
+
+
+if __name__ == "__main__":
+    main()
