@@ -163,8 +163,9 @@ fn declared_mutants() -> BTreeSet<String> {
         .filter(|name| name.chars().all(char::is_alphanumeric))
         .map(str::to_owned);
     let names = protocol.chain(service).filter(|name| name != "Unmodified");
-    let of_disk = disk_cases().into_iter().map(|case| case.mutant);
-    names.map(|name| snake_case(&name)).chain(of_disk).collect()
+    let others = TABULATED.into_iter().flat_map(tabulated_cases);
+    let others = others.map(|case| case.mutant);
+    names.map(|name| snake_case(&name)).chain(others).collect()
 }
 
 /// Returns each `Mutant::Name` that `source` mentions, in snake case.
@@ -220,12 +221,15 @@ fn mutant_cases() -> Vec<Case> {
         mutant: snake_case(between(row, ", ", ")")),
         invariant: between(row, ".violates(\"", "\"").to_owned(),
     }));
-    all.extend(disk_cases());
+    all.extend(TABULATED.into_iter().flat_map(tabulated_cases));
     all
 }
 
-fn disk_cases() -> Vec<Case> {
-    let source = read("models/disk/mutants.rs");
+/// The models that list their mutants and their invariants in tables of the same form.
+const TABULATED: [&str; 2] = ["disk", "mixed"];
+
+fn tabulated_cases(model: &str) -> Vec<Case> {
+    let source = read(&format!("models/{model}/mutants.rs"));
     let parse = |row: &str| Case {
         name: between(row, "name: \"", "\"").to_owned(),
         mutant: between(row, "name: \"", "\"").to_owned(),
@@ -234,9 +238,9 @@ fn disk_cases() -> Vec<Case> {
     source.split("\n    Mutant {").skip(1).map(parse).collect()
 }
 
-/// Returns the (invariant, witness) pairs of the disk model.
-fn disk_invariants() -> Vec<(String, String)> {
-    let source = read("models/disk/invariants.rs");
+/// Returns the (invariant, witness) pairs of such a model.
+fn tabulated_invariants(model: &str) -> Vec<(String, String)> {
+    let source = read(&format!("models/{model}/invariants.rs"));
     let ids = quoted(between(&source, "pub const ALL", "\n];"), '"');
     let pair = |ids: &[&str]| (ids[0].to_owned(), ids[1].to_owned());
     ids.chunks(2).map(pair).collect()
@@ -275,7 +279,7 @@ fn spec_lists_every_invariant_with_its_witness() {
         .into_iter()
         .map(|invariant| (invariant.id.to_owned(), invariant.witness_id.to_owned()))
         .collect();
-    in_code.extend(disk_invariants());
+    in_code.extend(TABULATED.into_iter().flat_map(tabulated_invariants));
     in_code.extend(service_invariants());
     in_code.extend(replica_invariants());
     let in_spec = tables(INVARIANTS, "invariant")
@@ -358,8 +362,10 @@ fn spec_lists_the_models_that_check_each_invariant() {
             );
         }
     }
-    let disk = disk_invariants().into_iter();
-    in_code.extend(disk.map(|(id, _)| (id, "disk".to_owned())));
+    for model in TABULATED {
+        let ids = tabulated_invariants(model).into_iter();
+        in_code.extend(ids.map(|(id, _)| (id, model.to_owned())));
+    }
     in_code.extend(invariants::REDUCTION_INVARIANTS.map(|id| (id.into(), "unbounded".into())));
     let service = service_invariants().into_iter();
     in_code.extend(service.map(|(id, _)| (id, "service".to_owned())));

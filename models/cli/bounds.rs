@@ -27,6 +27,8 @@ pub struct AllBounds {
     pub others: Option<protocols::bounds::Options>,
     #[command(flatten)]
     pub disk: Option<disk::bounds::Options>,
+    #[command(flatten)]
+    pub mixed: Option<mixed::bounds::Options>,
 }
 
 /// A model and its bounds. The bounds are `None` if no bound was given.
@@ -40,13 +42,14 @@ pub enum Target {
     /// One of the protocols other than Zab.
     Protocol(&'static Kind, Option<protocols::bounds::Bounds>),
     Disk(Option<disk::bounds::Bounds>),
+    Mixed(Option<mixed::bounds::Bounds>),
 }
 
 /// Returns the names of all models.
 pub fn model_names() -> impl Iterator<Item = &'static str> {
     let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
     let others = protocols::ALL.iter().map(|kind| kind.info.name);
-    let others = [disk::NAME].into_iter().chain(others);
+    let others = [disk::NAME, mixed::NAME].into_iter().chain(others);
     of_zab
         .chain([unbounded::NAME, service::NAME, replica::NAME])
         .chain(others)
@@ -61,6 +64,7 @@ impl AllBounds {
         }
         match (model, protocols::find(model)) {
             (disk::NAME, _) => self.of_disk().map(Target::Disk),
+            (mixed::NAME, _) => self.of_mixed().map(Target::Mixed),
             (unbounded::NAME, _) => self.of_unbounded().map(Target::Unbounded),
             (service::NAME, _) => self.of_service().map(Target::Service),
             (replica::NAME, _) => self.of_replica().map(Target::Replica),
@@ -90,6 +94,9 @@ impl AllBounds {
              protocols"
         } else if self.disk.is_some() && model != Some(disk::NAME) {
             "--start, --devices, --group, --corruption and --small-limits apply only to the disk model"
+        } else if self.mixed.is_some() && model != Some(mixed::NAME) {
+            "--keepright, --leaders, --joins, --overtakes, --snap, --replace and --epoch-first apply \
+             only to the mixed model"
         } else if self.shared.is_some() && model.is_none() {
             "bounds need a model, as in check run zab --writes 1; to see all models: check list models"
         } else {
@@ -185,6 +192,25 @@ impl AllBounds {
             // Only a restart shows what the disk contains, so there is always at least one.
             crashes: shared.crashes.max(1),
             disk_errors: shared.disk_errors,
+        }))
+    }
+
+    fn of_mixed(&self) -> Result<Option<mixed::bounds::Bounds>> {
+        if self.shared.is_none() && self.mixed.is_none() {
+            return Ok(None);
+        }
+        let Bounds { writes, crashes, .. } = self.shared.unwrap_or(DEFAULT);
+        let accepted = Bounds { writes, crashes, ..DEFAULT };
+        if self.shared.is_some_and(|shared| shared != accepted) {
+            return Err(Error::usage(
+                "the mixed model accepts only --writes and --crashes of the Zab bounds; for its \
+                 own bounds, see check run --help",
+            ));
+        }
+        Ok(Some(mixed::bounds::Bounds {
+            options: self.mixed.unwrap_or(mixed::bounds::Options::DEFAULT),
+            writes,
+            crashes,
         }))
     }
 

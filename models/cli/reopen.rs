@@ -69,6 +69,12 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             let invariant = invariants(trace, &all, Vec::new())?.pop();
             crate::select::open_disk(mutant, Some(bounds), invariant)?
         }
+        Target::Mixed(Some(bounds)) => {
+            let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
+            let all = mixed::invariants::ALL.map(|ids| ids.id);
+            let invariant = invariants(trace, &all, Vec::new())?.pop();
+            crate::select::open_mixed(mutant, Some(bounds), invariant)?
+        }
         _ => return Err(Error::usage("the trace has no bounds")),
     })
 }

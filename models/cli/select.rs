@@ -36,6 +36,7 @@ impl Plan {
                 Self::within(bounds, spec.bounds, |bounds| spec.unmodified(bounds))
             }
             Target::Disk(bounds) => Self::within(bounds, disk::BOUNDS, disk::unmodified),
+            Target::Mixed(bounds) => Self::within(bounds, mixed::BOUNDS, mixed::unmodified),
             Target::Unbounded(bounds) => {
                 Self::within(bounds, unbounded::BOUNDS, unbounded::unmodified)
             }
@@ -112,6 +113,7 @@ impl Plan {
 pub fn open(model: &str, mutant: Option<&str>, given: &AllBounds) -> Result<Box<dyn Exploration>> {
     Ok(match given.target(model)? {
         Target::Disk(bounds) => open_disk(mutant, bounds, None)?,
+        Target::Mixed(bounds) => open_mixed(mutant, bounds, None)?,
         Target::Zab(spec, bounds) => open_zab(spec, mutant, bounds)?.into(),
         Target::Unbounded(bounds) => open_unbounded(mutant, bounds)?.into(),
         Target::Service(bounds) => open_service(mutant, bounds)?.into(),
@@ -167,6 +169,20 @@ pub fn open_disk(
         Some(case),
         invariant,
     ))
+}
+
+/// Builds the mixed model, with the same choice of invariants as [`open_disk`].
+pub fn open_mixed(
+    mutant: Option<&str>,
+    bounds: Option<mixed::bounds::Bounds>,
+    invariant: Option<&str>,
+) -> Result<Box<dyn Exploration>> {
+    let all = mixed::mutants::ALL;
+    let case = mutant.map(|name| find("mutant of mixed", name, all, |case| case.name).copied());
+    let case = case.transpose()?;
+    let bounds = bounds.or(case.map(|case| case.bounds));
+    let invariant = invariant.or(case.map(|case| case.invariant));
+    Ok(mixed::open(bounds.unwrap_or(mixed::BOUNDS[0]), case, invariant))
 }
 
 /// Builds the unbounded model, optionally with a mutant.
@@ -230,6 +246,7 @@ pub fn all_mutants() -> impl Iterator<Item = mutants::Named> {
     mutants::everywhere()
         .chain(replica::mutants::all())
         .chain(disk::mutants::cases())
+        .chain(mixed::mutants::cases())
 }
 
 /// Returns the first case of the mutant or reproduced bug of the Zab actor called `name`.

@@ -212,7 +212,7 @@ impl Election {
             round: QUERY_ROUND,
         };
         if let Some(leader) = state.leader(me) {
-            return Notification {
+            return self.lasting_vote(host, leader).unwrap_or(Notification {
                 state: role(state, is_voter),
                 leader,
                 summary: StateSummary {
@@ -220,7 +220,7 @@ impl Election {
                     last_zxid: Zxid::ZERO,
                 },
                 ..query
-            };
+            });
         }
         let Some((_, any)) = self
             .votes()
@@ -235,6 +235,22 @@ impl Election {
             ..any
         });
         self.supported_vote(host).or(native).unwrap_or(query)
+    }
+
+    /// Returns the vote for a keepright `leader` that is not established yet. It may need a ZooKeeper
+    /// server that is still counting votes, and that server does not count its own toward a quorum
+    /// of followers.
+    fn lasting_vote<P: Payload>(&self, host: &impl Host<P>, leader: ServerId) -> Option<Notification> {
+        let (me, state) = (host.id(), host.state());
+        if state.serving() || self.peers.contains_key(&leader) {
+            return None;
+        }
+        let mut votes = self.votes().map(|(_, vote)| vote);
+        if leader != me {
+            return votes.find(|vote| vote.leader == leader);
+        }
+        let summary = state.summary();
+        votes.next().map(|any| Notification { leader, summary, ..any })
     }
 
     /// Returns the best vote for a ZooKeeper server, unless a keepright server is ahead of it.

@@ -20,6 +20,7 @@ from pathlib import Path
 import features
 from features import connected
 from mixed import FINAL, KEEPRIGHT, ZOOKEEPER, Mixed
+from record import record
 
 HERE = Path(__file__).resolve().parent
 LIBRARIES = ["kazoo", "curator"]
@@ -228,14 +229,14 @@ def pauses(options):
 
 
 def main():
-    suites = {it.__name__: it for it in [requests, orders, five, tls, kills, pauses]}
+    suites = {it.__name__: it for it in [requests, orders, five, tls, kills, pauses, record]}
     parser = argparse.ArgumentParser(
         description=__doc__,
         epilog="suites:\n" + "\n".join(f"  {name:9} {it.__doc__}" for name, it in suites.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("binary", help=argparse.SUPPRESS)
-    parser.add_argument("--suites", nargs="+", choices=suites, default=list(suites))
+    parser.add_argument("--suites", nargs="+", choices=suites, default=list(suites)[:-1])
     parser.add_argument("--versions", nargs="+", choices=["3.9", "3.8"], default=["3.9", "3.8"])
     parser.add_argument("--runs", type=int, default=20, help="the runs of `kills`")
     parser.add_argument("--znodes", type=int, default=1_000_000, help="the tree of `pauses`")

@@ -17,7 +17,9 @@ if [ -n "$packages" ]; then
     apt-get install -y -qq --no-install-recommends $packages > /dev/null
 fi
 if [ "${1:-3.8}" = 3.8 ]; then
-    echo /usr/share/java/zookeeper.jar:/usr/share/java/snappy-java.jar:/usr/share/java/slf4j-simple.jar
+    # sslQuorum needs netty-codec.jar, which the package's own class path lacks.
+    jars=/usr/share/java
+    echo $jars/zookeeper.jar:$jars/snappy-java.jar:$jars/slf4j-simple.jar:$jars/netty-codec.jar
     exit
 fi
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/keepright/zookeeper-3.9.5"

@@ -39,6 +39,7 @@ fn of_others() -> impl Iterator<Item = Named> {
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claimed| (claimed.property.id, claimed.case));
     let others = mutants::of_other_models().chain(disk::mutants::cases());
+    let others = others.chain(mixed::mutants::cases());
     let others = others.chain(replica::mutants::all());
     others.chain(claims)
 }

@@ -1,0 +1,182 @@
+//! Describes the states and steps of the mixed model as text and as a diagram.
+
+use crate::invariants;
+use crate::keepright::Zxids;
+use crate::model::{Action, Model, SERVERS, State};
+use crate::world::{Internal, Item, Lane, Server};
+use crate::zookeeper::{Disk, Role};
+use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use explore::checked::{Checked, ModelInfo, StateLine};
+use explore::trace;
+use migration::Packet;
+use serde_json::Value;
+use std::fmt;
+use types::ServerId;
+
+impl fmt::Display for Disk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let log = Vec::from_iter(self.log.iter().map(ToString::to_string)).join(" ");
+        let (accepted, current, snapshot) = (self.accepted, self.current, self.snapshot);
+        write!(f, "epochs {accepted}/{current}, [{log}], snapshot {snapshot}")
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Continue(step) | Self::Overtake(step) => match step {
+                Internal::Connect(id) => write!(f, "server {id} connects to its leader"),
+                Internal::Work(id) => write!(f, "server {id} finishes its next save or step"),
+                Internal::Deliver((from, to, lane)) => {
+                    let sender = match lane {
+                        Lane::ToLeader => "follower",
+                        Lane::ToLearner => "leader",
+                        Lane::Native | Lane::Election => "server",
+                    };
+                    write!(f, "server {to} receives from {sender} {from}")
+                }
+            },
+            Self::Elect(id, followers) => write!(f, "server {id} is elected by {followers:?}"),
+            Self::Join(id, leader) => write!(f, "server {id} joins server {leader}"),
+            Self::Write(id) => write!(f, "server {id} proposes a write"),
+            Self::Restart(id, true) => write!(f, "server {id} crashes and restarts as keepright"),
+            Self::Restart(id, false) => write!(f, "server {id} crashes and restarts as ZooKeeper"),
+        }
+    }
+}
+
+/// Describes a packet with ZooKeeper's name for it.
+pub fn describe_packet(packet: &Packet<Zxids>) -> String {
+    match packet {
+        Packet::Info { accepted_epoch, .. } => format!("FOLLOWERINFO {accepted_epoch}"),
+        Packet::LeaderInfo(epoch) => format!("LEADERINFO {epoch}"),
+        Packet::AckEpoch {
+            current_epoch,
+            last_zxid,
+        } => {
+            let epoch = current_epoch.map_or(-1, |epoch| i64::from(epoch.0));
+            format!("ACKEPOCH {epoch} {last_zxid}")
+        }
+        Packet::Diff => "DIFF".to_owned(),
+        Packet::Trunc(zxid) => format!("TRUNC {zxid}"),
+        Packet::Snap(snapshot) => format!("SNAP {}", snapshot.zxid),
+        Packet::NewLeader(epoch) => format!("NEWLEADER {epoch}"),
+        Packet::UpToDate => "UPTODATE".to_owned(),
+        Packet::Ack(zxid) => format!("ACK {zxid}"),
+        Packet::Proposal(entry) => format!("PROPOSAL {}", entry.zxid),
+        Packet::Inform(entry) => format!("INFORM {}", entry.zxid),
+        Packet::Commit(zxid) => format!("COMMIT {zxid}"),
+        Packet::Ping(_) => "PING".to_owned(),
+        Packet::Sync => "SYNC".to_owned(),
+    }
+}
+
+impl Server {
+    fn lane(&self) -> LaneState {
+        let (kind, leader) = match self {
+            Self::ZooKeeper(state) => match &state.role {
+                Role::Following(it) => ("ZooKeeper", Some(it.leader)),
+                _ => ("ZooKeeper", None),
+            },
+            Self::Keepright(it) => ("keepright", it.zab.following()),
+            Self::Down(_) => return LaneState::new(LaneRole::Down, "down"),
+        };
+        match leader {
+            _ if self.is_leading() => LaneState::new(LaneRole::Leads, format!("{kind} leads")),
+            Some(id) => LaneState::new(LaneRole::Follows, format!("{kind} follows {id}")),
+            None => LaneState::new(LaneRole::Idle, format!("{kind} looks")),
+        }
+    }
+
+    pub(crate) fn describe(&self, id: ServerId) -> String {
+        let serving = self.served().map_or("", |_| " and serves");
+        format!("s{id} {}{serving}; disk: {}", self.lane().label, self.disk())
+    }
+}
+
+impl Checked for Model {
+    fn info(&self) -> ModelInfo {
+        let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
+        let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
+        let info = info.with_invariants(invariants);
+        match self.mutant {
+            Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
+            None => info,
+        }
+    }
+
+    fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
+        let line = |id| {
+            let text = state.world.servers[&id].describe(id);
+            let changed = before.is_some_and(|it| it.world.servers[&id].describe(id) != text);
+            StateLine { text, changed }
+        };
+        SERVERS.map(line).into()
+    }
+
+    fn sent(&self, before: &State, after: &State) -> Vec<String> {
+        let mut sent = Vec::new();
+        for (channel @ (from, to, _), queue) in &after.world.channels {
+            let earlier = before.world.channels.get(channel);
+            for item in queue.iter().filter(|it| earlier.is_none_or(|all| !all.contains(it))) {
+                let item = match item {
+                    Item::Packet(packet) => describe_packet(packet),
+                    Item::Message(message) => message.to_string(),
+                    Item::End => "the end of the connection".to_owned(),
+                    Item::Notification(notification) => format!("{notification:?}"),
+                };
+                sent.push(format!("s{from} to s{to}: {item}"));
+            }
+        }
+        sent
+    }
+
+    fn action_to_json(&self, action: &Action) -> Value {
+        action.to_string().into()
+    }
+
+    fn violated(&self, state: &State) -> Vec<&'static str> {
+        let indices = self.invariants.iter();
+        let violated = indices.filter(|index| state.world.violation(**index).is_some());
+        violated.map(|index| invariants::ALL[*index].id).collect()
+    }
+
+    fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {
+        let index = invariants::ALL.iter().position(|ids| ids.id == id)?;
+        state.world.violation(index)
+    }
+
+    fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
+        let taken = [None].into_iter().chain(path.iter().map(|it| it.1));
+        let row = |(number, ((state, _), taken)): (u64, (&(State, _), Option<Action>))| Row {
+            number,
+            text: taken.map_or("initial state".to_owned(), |it| it.to_string()),
+            states: state.world.servers.values().map(|it| it.lane()).collect(),
+            marks: Vec::from_iter(taken.map(Action::mark)),
+            ..Row::default()
+        };
+        Diagram {
+            title: self.info().heading(),
+            lanes: SERVERS.map(|id| format!("server {id}")).into(),
+            rows: (0..).zip(path.iter().zip(taken)).map(row).collect(),
+            violation: trace::violation(self, path),
+            ..Diagram::default()
+        }
+    }
+}
+
+impl Action {
+    /// Returns the lane of the server that acts, and the symbol for the action.
+    fn mark(self) -> (usize, Mark) {
+        use Internal::{Connect, Deliver, Work};
+        let (id, mark) = match self {
+            Self::Continue(step) | Self::Overtake(step) => match step {
+                Connect(id) | Work(id) | Deliver((_, id, _)) => (id, Mark::Step),
+            },
+            Self::Write(id) => (id, Mark::Step),
+            Self::Elect(id, _) | Self::Join(id, _) => (id, Mark::Timeout),
+            Self::Restart(id, _) => (id, Mark::Fault),
+        };
+        (usize::from(id.0 - 1), mark)
+    }
+}

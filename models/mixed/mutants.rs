@@ -1,0 +1,188 @@
+//! The mutants of a keepright server in a mixed ensemble, and the invariant that each must violate.
+//!
+//! A mutant changes the packets or the configuration of the server, so the gateway needs no hooks.
+//!
+//! Spec: `spec/invariants.toml`.
+
+use crate::bounds::Bounds;
+use crate::keepright::Zxids;
+use crate::model::open;
+use crate::world::{Server, is_start};
+use explore::exploration::{Exploration, MutantCase};
+use migration::{Event, Link, Packet};
+use types::quorum::{Membership, ServerSet};
+use types::{ServerId, Zxid};
+use zab::{Commit, Message};
+
+/// A deliberate bug, the invariant that it violates, and the smallest bounds that show this.
+#[derive(Clone, Copy)]
+pub struct Mutant {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// The id of the invariant.
+    pub invariant: &'static str,
+    /// The bounds of the search.
+    pub bounds: Bounds,
+    pub(crate) bug: Bug,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Bug {
+    /// The server takes NEWLEADER for the commit of everything before it.
+    CommitsEarly,
+    SnapshotsAreCommitted,
+    /// The server stores a fuzzy snapshot as it is.
+    KeepsFuzzySnapshots,
+    /// The server acknowledges only the last of several proposals.
+    AcksAreCumulative,
+    /// A keepright leader does not notice that a ZooKeeper follower is ahead.
+    IgnoresNewerFollower,
+    UnderstatesLastZxid,
+    SavesAreInstant,
+    /// The server's configuration lists only itself as a voter.
+    HasOtherVoters,
+    /// A ZooKeeper follower may crash between saving its epoch and its history.
+    CrashAfterEpoch,
+}
+
+/// All mutants.
+pub const ALL: &[Mutant] = &[
+    Mutant {
+        name: "commit_before_uptodate",
+        invariant: "mixed_committed_survives",
+        bounds: Bounds::new(1, 1, 0, 0),
+        bug: Bug::CommitsEarly,
+    },
+    Mutant {
+        name: "zookeeper_snapshot_is_committed",
+        invariant: "mixed_learner_keeps_up",
+        bounds: Bounds::new(2, 2, 0, 0).joins(1).snap(),
+        bug: Bug::SnapshotsAreCommitted,
+    },
+    Mutant {
+        name: "fuzzy_snapshot_kept",
+        invariant: "mixed_snapshot_is_exact",
+        bounds: Bounds::new(1, 1, 1, 0).joins(1).snap(),
+        bug: Bug::KeepsFuzzySnapshots,
+    },
+    Mutant {
+        name: "cumulative_ack_to_zookeeper",
+        invariant: "mixed_learner_keeps_up",
+        bounds: Bounds::new(1, 1, 2, 0),
+        bug: Bug::AcksAreCumulative,
+    },
+    Mutant {
+        name: "newer_zookeeper_follower_ignored",
+        invariant: "mixed_committed_survives",
+        bounds: Bounds::new(1, 1, 0, 0),
+        bug: Bug::IgnoresNewerFollower,
+    },
+    Mutant {
+        name: "last_zxid_understated",
+        invariant: "mixed_committed_survives",
+        bounds: Bounds::new(1, 1, 0, 0),
+        bug: Bug::UnderstatesLastZxid,
+    },
+    Mutant {
+        name: "ack_to_zookeeper_before_saved",
+        invariant: "mixed_durable_before_sent",
+        bounds: Bounds::new(1, 1, 0, 0),
+        bug: Bug::SavesAreInstant,
+    },
+    Mutant {
+        name: "voters_differ_from_zookeeper",
+        invariant: "mixed_one_leader_per_epoch",
+        bounds: Bounds::new(1, 2, 0, 0),
+        bug: Bug::HasOtherVoters,
+    },
+    Mutant {
+        name: "zookeeper_crashes_after_epoch",
+        invariant: "mixed_committed_survives",
+        bounds: Bounds::new(1, 1, 0, 1).epoch_first(),
+        bug: Bug::CrashAfterEpoch,
+    },
+];
+
+/// Returns the name and the case of each mutant.
+pub fn cases() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+    ALL.iter().map(|mutant| (mutant.name, mutant.boxed()))
+}
+
+impl Bug {
+    pub(crate) fn configure(self, config: &mut zab::Config) {
+        match self {
+            Self::SnapshotsAreCommitted => config.provisional_snapshots = false,
+            Self::HasOtherVoters => {
+                config.membership = Membership::majority(ServerSet::of(ServerId(3)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the events into which a keepright `server` turns a packet.
+    pub(crate) fn on_receive(
+        self,
+        link: Link,
+        mut packet: Packet<Zxids>,
+        server: &Server,
+    ) -> Vec<Event<Zxids>> {
+        let is_serving = server.served().is_some();
+        match (self, link, &mut packet) {
+            (Self::CommitsEarly, Link::Leader(leader), &mut Packet::NewLeader(epoch)) => {
+                let commit = Message::Commit(Commit {
+                    epoch,
+                    zxid: Zxid::new(epoch, 0),
+                    counts: true,
+                });
+                return vec![Event::Received(link, packet), Event::Peer(leader, commit)];
+            }
+            (Self::KeepsFuzzySnapshots, _, Packet::Commit(_)) if !is_serving => return Vec::new(),
+            (Self::IgnoresNewerFollower, _, Packet::AckEpoch { last_zxid, .. }) => {
+                *last_zxid = Zxid::ZERO;
+            }
+            _ => {}
+        }
+        vec![Event::Received(link, packet)]
+    }
+
+    /// Returns the packet that a keepright `server` sends in place of `packet`.
+    pub(crate) fn on_send(self, mut packet: Packet<Zxids>, server: &Server) -> Option<Packet<Zxids>> {
+        match (self, &mut packet, server) {
+            (Self::UnderstatesLastZxid, Packet::AckEpoch { last_zxid, .. }, _) => {
+                *last_zxid = Zxid::ZERO;
+            }
+            (Self::AcksAreCumulative, Packet::Ack(zxid), Server::Keepright(it))
+                if !is_start(*zxid) && *zxid < it.zab.summary().last_zxid =>
+            {
+                return None;
+            }
+            _ => {}
+        }
+        Some(packet)
+    }
+}
+
+impl Mutant {
+    fn boxed(self) -> Box<dyn MutantCase> {
+        Box::new(self)
+    }
+}
+
+impl MutantCase for Mutant {
+    fn configuration(&self) -> String {
+        format!("{} {}", crate::NAME, self.bounds)
+    }
+
+    fn invariant(&self) -> &'static str {
+        self.invariant
+    }
+
+    fn exploration(&self) -> Box<dyn Exploration> {
+        open(self.bounds, Some(*self), Some(self.invariant))
+    }
+
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
+        let within = |bounds| Self { bounds, ..*self }.boxed();
+        self.bounds.smaller().map(within).collect()
+    }
+}

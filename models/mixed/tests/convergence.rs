@@ -1,0 +1,227 @@
+//! Runs both real elections with simulated time and random faults.
+//!
+//! When the faults end and a quorum runs, all running servers must serve under one leader, and keep
+//! it. That leader must be a ZooKeeper server if one runs. The invariants apply to every step.
+
+use crate::invariants;
+use crate::keepright::Stimulus;
+use crate::world::{Run, Server, Setup, Timer, World};
+use crate::zookeeper::{Disk, ZooKeeper};
+use migration::{Event, Link, POLL_INTERVAL};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore, SeedableRng};
+use stateright::actor::Actor;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use types::quorum::ServerSet;
+use types::{Epoch, ServerId, Zxid};
+
+/// The time for one delivery or disk write.
+const STEP: Duration = Duration::from_micros(200);
+/// ZooKeeper can wait for initLimit, 20 s, in each failed attempt.
+const LIMIT: Duration = Duration::from_secs(70);
+
+struct Simulation {
+    setup: Setup,
+    world: World,
+    rng: ChaCha8Rng,
+    now: Duration,
+    /// The timers of the servers. `None` is the gateway's poll.
+    timers: BTreeMap<(ServerId, Option<Timer>), Duration>,
+    log: Vec<String>,
+}
+
+impl Simulation {
+    fn new(seed: u64) -> Self {
+        let zookeeper = ZooKeeper {
+            voters: (1..=[3, 3, 5][seed as usize % 3]).map(ServerId).collect(),
+            elects: true,
+            snap: seed.is_multiple_of(2),
+            epoch_first: false,
+        };
+        let disk = Disk {
+            accepted: Epoch(1),
+            current: Epoch(1),
+            log: vec![Zxid::new(Epoch(1), 1)],
+            snapshot: Zxid::ZERO,
+        };
+        let mut world = World::default();
+        let down = |id| (id, Server::Down(disk.clone()).into());
+        world.servers = zookeeper.voters.iter().map(down).collect();
+        Self {
+            setup: Setup::new(zookeeper, None),
+            world,
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            now: Duration::ZERO,
+            timers: BTreeMap::new(),
+            log: vec![format!("seed {seed}")],
+        }
+    }
+
+    fn below(&mut self, limit: usize) -> usize {
+        self.rng.next_u32() as usize % limit
+    }
+
+    fn any_server(&mut self) -> ServerId {
+        ServerId(1 + self.below(self.world.servers.len()) as u8)
+    }
+
+    fn running(&self) -> ServerSet {
+        let servers = self.world.servers.iter();
+        let running = servers.filter(|(_, it)| !matches!(***it, Server::Down(_)));
+        running.map(|(id, _)| *id).collect()
+    }
+
+    fn act(&mut self, action: impl FnOnce(&mut Run<'_>)) {
+        let before = self.world.servers.clone();
+        let mut run = Run::new(&self.setup, &mut self.world);
+        action(&mut run);
+        let servers = run.world.servers.clone();
+        let native = servers.iter().filter(|it| it.1.is_keepright());
+        let native = ServerSet::from_iter(native.map(|(id, _)| *id));
+        for (id, server) in servers {
+            if let Server::Keepright(it) = &*server {
+                let mut links = native.union(&it.gateway.zookeeper_servers());
+                links.remove(id);
+                if it.zab.links() != Some(links) {
+                    run.stimulate(id, Stimulus::Zab(zab::Msg::Links(links)));
+                }
+            }
+        }
+        for (id, timer, time) in run.timers {
+            self.timers.remove(&(id, Some(timer)));
+            (self.timers).extend(time.map(|time| ((id, Some(timer)), self.now + time)));
+        }
+        for (id, server) in &self.world.servers {
+            if server.is_leading() != before[id].is_leading() || server.disk().accepted != before[id].disk().accepted {
+                self.log.push(format!("{:?} {}", self.now, server.describe(*id)));
+            }
+        }
+        self.world.observe();
+        // Timers repair a learner here, so the last invariant does not apply.
+        for index in 0..invariants::ALL.len() - 1 {
+            self.ensure(self.world.violation(index).is_none(), invariants::ALL[index].id);
+        }
+    }
+
+    fn ensure(&self, holds: bool, problem: &str) {
+        let servers = self.world.servers.iter().map(|(id, it)| it.describe(*id));
+        assert!(
+            holds,
+            "{}\n{problem} at {:?}:\n{}",
+            self.log[..self.log.len().min(60)].join("\n"),
+            self.now,
+            Vec::from_iter(servers).join("\n")
+        );
+    }
+
+    fn advance(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            let next = self.timers.iter().min_by_key(|(_, at)| **at);
+            let (key, at) = next.map_or((None, end), |(key, at)| (Some(*key), end.min(*at)));
+            let steps = Vec::from_iter(self.world.internal_steps());
+            if at > self.now && !steps.is_empty() {
+                let step = steps[self.below(steps.len())];
+                self.now += STEP;
+                self.act(|run| run.take(step));
+            } else if let Some(key) = key.filter(|_| at < end) {
+                self.now = self.now.max(at);
+                self.fire(key);
+            } else {
+                self.now = end;
+            }
+        }
+    }
+
+    fn fire(&mut self, (id, timer): (ServerId, Option<Timer>)) {
+        self.timers.remove(&(id, timer));
+        match timer {
+            Some(Timer::Zab(timer)) => self.act(|run| run.stimulate(id, Stimulus::Timeout(timer))),
+            Some(Timer::ZooKeeper(timer)) => self.act(|run| {
+                run.run_zookeeper(id, |it, state, out| it.on_timeout(id.into(), state, &timer, out));
+            }),
+            None => {
+                self.timers.insert((id, None), self.now + POLL_INTERVAL);
+                self.act(|run| run.stimulate(id, Stimulus::Gateway(Event::Poll)));
+            }
+        }
+    }
+
+    fn start(&mut self, id: ServerId) {
+        if let Server::Down(disk) = (*self.world.servers[&id]).clone() {
+            let is_keepright = self.below(2) == 0;
+            self.log.push(format!("{:?} start {id}, keepright: {is_keepright}", self.now));
+            self.timers.insert((id, None), self.now + POLL_INTERVAL);
+            self.act(|run| {
+                run.start(id, disk, is_keepright);
+                run.stimulate(id, Stimulus::Timeout(zab::Timer::Heartbeat));
+            });
+        }
+    }
+
+    fn inject_fault(&mut self) {
+        let (id, other) = (self.any_server(), self.any_server());
+        match self.below(6) {
+            0 => {
+                self.log.push(format!("{:?} crash {id}", self.now));
+                self.timers.retain(|(owner, _), _| *owner != id);
+                self.act(|run| drop(run.crash(id)));
+            }
+            1 if self.world.is_open(id, other) => {
+                self.log.push(format!("{:?} disconnect {id} from {other}", self.now));
+                self.act(|run| run.break_connection(id, Link::Leader(other)));
+            }
+            2 | 3 => self.start(id),
+            _ => self.write(),
+        }
+    }
+
+    fn write(&mut self) {
+        let leader = self.world.servers.iter().find(|it| it.1.can_propose());
+        if let Some((&leader, _)) = leader {
+            self.act(|run| run.write(leader));
+        }
+    }
+
+    /// Returns the leader and its epoch if the ensemble has converged.
+    fn converged(&self) -> Option<(ServerId, Epoch)> {
+        let running = || self.running().iter().map(|id| (id, &self.world.servers[&id]));
+        let (leader, server) = running().find(|(_, it)| it.can_propose())?;
+        let epoch = server.disk().current;
+        // A voter that has accepted a later epoch cannot join a ZooKeeper leader, whatever its kind.
+        let has_joined = |it: &Server| it.served().is_some() && it.disk().current == epoch;
+        let is_locked_out = |it: &Server| !server.is_keepright() && it.disk().accepted > epoch;
+        let is_right_kind = !server.is_keepright() || running().all(|(_, it)| it.is_keepright());
+        let all_serve = running().all(|(_, it)| has_joined(it) || is_locked_out(it));
+        (is_right_kind && all_serve).then_some((leader, epoch))
+    }
+}
+
+#[test]
+fn ensemble_converges_whenever_a_quorum_runs() {
+    let seeds = std::env::var("MIXED_SEEDS").map_or(150, |it| it.parse().unwrap());
+    for seed in 0..seeds {
+        let mut it = Simulation::new(seed);
+        let voters = it.setup.zookeeper.voters;
+        voters.iter().for_each(|id| it.start(id));
+        for _ in 0..25 {
+            let limit_ms = [5, 300, 1500][it.below(3)];
+            let pause = Duration::from_millis(it.below(limit_ms) as u64);
+            it.advance(pause);
+            it.inject_fault();
+        }
+        while !it.running().is_majority_of(&voters) {
+            let id = it.any_server();
+            it.start(id);
+        }
+        let (deadline, mut stable) = (it.now + LIMIT, (None, 0));
+        while stable.0.is_none() || stable.1 < 10 {
+            it.ensure(it.now < deadline, "no stable leader");
+            it.write();
+            it.advance(Duration::from_millis(400));
+            let leader = it.converged();
+            stable = (leader, u32::from(leader == stable.0) * (stable.1 + 1));
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Tests of the ZooKeeper actor, and of the elections in a mixed ensemble.
+
+mod convergence;
+mod recordings;
