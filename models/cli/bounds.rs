@@ -199,8 +199,14 @@ impl AllBounds {
         if self.shared.is_none() && self.mixed.is_none() {
             return Ok(None);
         }
-        let Bounds { writes, crashes, .. } = self.shared.unwrap_or(DEFAULT);
-        let accepted = Bounds { writes, crashes, ..DEFAULT };
+        let Bounds {
+            writes, crashes, ..
+        } = self.shared.unwrap_or(DEFAULT);
+        let accepted = Bounds {
+            writes,
+            crashes,
+            ..DEFAULT
+        };
         if self.shared.is_some_and(|shared| shared != accepted) {
             return Err(Error::usage(
                 "the mixed model accepts only --writes and --crashes of the Zab bounds; for its \

@@ -182,7 +182,11 @@ pub fn open_mixed(
     let case = case.transpose()?;
     let bounds = bounds.or(case.map(|case| case.bounds));
     let invariant = invariant.or(case.map(|case| case.invariant));
-    Ok(mixed::open(bounds.unwrap_or(mixed::BOUNDS[0]), case, invariant))
+    Ok(mixed::open(
+        bounds.unwrap_or(mixed::BOUNDS[0]),
+        case,
+        invariant,
+    ))
 }
 
 /// Builds the unbounded model, optionally with a mutant.

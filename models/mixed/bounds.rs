@@ -148,7 +148,11 @@ impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let it = self.options;
         let kinds = &"ZZZKKK"[it.keepright.into()..][..3];
-        write!(f, "{kinds} ({},{},{})", it.leaders, self.writes, self.crashes)?;
+        write!(
+            f,
+            "{kinds} ({},{},{})",
+            it.leaders, self.writes, self.crashes
+        )?;
         if it.joins > 0 {
             write!(f, " joins {}", it.joins)?;
         }

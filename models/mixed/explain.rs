@@ -17,7 +17,10 @@ impl fmt::Display for Disk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let log = Vec::from_iter(self.log.iter().map(ToString::to_string)).join(" ");
         let (accepted, current, snapshot) = (self.accepted, self.current, self.snapshot);
-        write!(f, "epochs {accepted}/{current}, [{log}], snapshot {snapshot}")
+        write!(
+            f,
+            "epochs {accepted}/{current}, [{log}], snapshot {snapshot}"
+        )
     }
 }
 
@@ -90,7 +93,11 @@ impl Server {
 
     pub(crate) fn describe(&self, id: ServerId) -> String {
         let serving = self.served().map_or("", |_| " and serves");
-        format!("s{id} {}{serving}; disk: {}", self.lane().label, self.disk())
+        format!(
+            "s{id} {}{serving}; disk: {}",
+            self.lane().label,
+            self.disk()
+        )
     }
 }
 
@@ -118,7 +125,10 @@ impl Checked for Model {
         let mut sent = Vec::new();
         for (channel @ (from, to, _), queue) in &after.world.channels {
             let earlier = before.world.channels.get(channel);
-            for item in queue.iter().filter(|it| earlier.is_none_or(|all| !all.contains(it))) {
+            for item in queue
+                .iter()
+                .filter(|it| earlier.is_none_or(|all| !all.contains(it)))
+            {
                 let item = match item {
                     Item::Packet(packet) => describe_packet(packet),
                     Item::Message(message) => message.to_string(),

@@ -72,7 +72,9 @@ impl Server {
     pub(crate) fn served(&self) -> Option<Vec<Zxid>> {
         let (mut log, committed) = match self {
             Self::ZooKeeper(state) => match &state.role {
-                Role::Leading(it) if it.is_established => return Some(it.log[..it.committed].to_vec()),
+                Role::Leading(it) if it.is_established => {
+                    return Some(it.log[..it.committed].to_vec());
+                }
                 Role::Following(it) if it.is_serving => (state.final_disk().log, it.committed),
                 _ => return None,
             },
@@ -94,7 +96,8 @@ impl World {
         let ghost = &mut self.ghost;
         for (id, server) in &self.servers {
             if let Some(epoch) = server.leads()
-                && let (other, _) = *(ghost.leaders.entry(epoch)).or_insert((*id, server.is_keepright()))
+                && let (other, _) =
+                    *(ghost.leaders.entry(epoch)).or_insert((*id, server.is_keepright()))
                 && other != *id
             {
                 let problem = format!("the servers {other} and {id} both lead epoch {epoch}");
@@ -134,7 +137,9 @@ impl World {
             2 * supporters.count() > disks.len() && !disk.log.starts_with(&self.ghost.committed)
         })?;
         let committed = &self.ghost.committed;
-        Some(format!("{committed:?} is committed, but a quorum could elect server {id} with {disk}"))
+        Some(format!(
+            "{committed:?} is committed, but a quorum could elect server {id} with {disk}"
+        ))
     }
 
     fn inexact_snapshot(&self) -> Option<String> {
@@ -148,8 +153,8 @@ impl World {
         })
     }
 
-    /// Finds a keepright learner that an established leader has admitted, but that does not keep up
-    /// with it although nothing is in flight.
+    /// Finds a keepright learner that takes part in its leader's epoch, but does not keep up although
+    /// nothing is in flight.
     fn stuck_learner(&self) -> Option<String> {
         if self.internal_steps().next().is_some() {
             return None;
@@ -159,13 +164,14 @@ impl World {
                 return None;
             };
             let leader = &self.servers[&learner.zab.following()?];
-            let is_admitted = leader.can_propose() && leader.leads() == learner.zab.epoch();
+            let is_admitted = leader.leads().is_some() && leader.leads() == learner.zab.epoch();
             let owes_ack = matches!(&**leader, Server::ZooKeeper(state)
                 if matches!(&state.role, Role::Leading(it)
                     if matches!(it.learners.get(id), Some(Learner::UpToDate(Some(_))))));
             // A keepright leader would repeat its commit on the next heartbeat.
+            let must_serve = !leader.is_keepright() && leader.can_propose();
             let has_joined = Some(learner.disk.current) == leader.leads()
-                && (leader.is_keepright() || server.served().is_some());
+                && (!must_serve || server.served().is_some());
             (is_admitted && (owes_ack || !has_joined))
                 .then(|| format!("server {id} does not keep up with its leader"))
         })
@@ -187,7 +193,12 @@ impl World {
             1 => (self.ghost.committed.last()).is_some_and(|last| {
                 leaders.contains_key(&last.epoch()) && kinds(&|epoch| *epoch >= last.epoch())
             }),
-            2 => learners.any(|it| it.disk.log.last().is_some_and(|last| last.epoch() == it.disk.current)),
+            2 => learners.any(|it| {
+                it.disk
+                    .log
+                    .last()
+                    .is_some_and(|last| last.epoch() == it.disk.current)
+            }),
             3 => learners.any(|it| it.disk.snapshot.epoch() == it.disk.current),
             _ => learners.next().is_some(),
         }

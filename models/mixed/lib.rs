@@ -19,7 +19,7 @@ mod tests;
 mod world;
 mod zookeeper;
 
-use bounds::Bounds;
+use bounds::{ANY_ORDER, Bounds};
 use explore::exploration::Exploration;
 pub use model::open;
 
@@ -33,7 +33,15 @@ pub const ABOUT: &str = "ZooKeeper and keepright servers in one ensemble during 
 /// The configurations that `check run mixed` and `check --all` search.
 pub const BOUNDS: &[Bounds] = &[
     Bounds::new(1, 2, 1, 0),
-    Bounds::new(2, 2, 1, 0),
+    Bounds::new(2, 2, 1, 0).epoch_first(),
+    Bounds::new(1, 1, 2, 1).epoch_first(),
+    Bounds::new(1, 1, 1, 0).joins(1).snap(),
+    Bounds::new(1, 1, 1, 0).overtakes(ANY_ORDER),
+    Bounds::new(2, 1, 1, 0).overtakes(ANY_ORDER),
+    Bounds::new(1, 2, 0, 0).overtakes(ANY_ORDER),
+    Bounds::new(1, 2, 0, 1).snap().replace(),
+    Bounds::new(2, 2, 0, 1).replace(),
+    Bounds::new(2, 2, 1, 0).joins(1).snap(),
 ];
 
 /// Builds the model of the unmodified code.

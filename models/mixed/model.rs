@@ -119,7 +119,8 @@ impl Model {
         let Server::ZooKeeper(state) = server else {
             return true;
         };
-        let is_old = |step: &Step| matches!(step, Step::Append(it) if it.epoch() < state.disk.current);
+        let is_old =
+            |step: &Step| matches!(step, Step::Append(it) if it.epoch() < state.disk.current);
         let is_exposed = matches!(state.role, Role::Following(_)) && state.steps.iter().any(is_old);
         !is_exposed || self.setup.bug == Some(Bug::CrashAfterEpoch)
     }
@@ -135,7 +136,10 @@ impl stateright::Model for Model {
         let is_sorted = |holders: &u8| {
             (0..2).all(|it| it + 1 == keepright || holders >> it & 1 >= holders >> (it + 1) & 1)
         };
-        (1..7).filter(is_sorted).map(|it| self.initial(it)).collect()
+        (1..7)
+            .filter(is_sorted)
+            .map(|it| self.initial(it))
+            .collect()
     }
 
     fn actions(&self, State { world, left }: &State, actions: &mut Vec<Action>) {
@@ -161,7 +165,10 @@ impl stateright::Model for Model {
                 actions.push(Action::Write(id));
             }
             if left.crashes > 0 && self.may_crash(server) {
-                actions.push(Action::Restart(id, server.is_keepright() != self.bounds.options.replace));
+                actions.push(Action::Restart(
+                    id,
+                    server.is_keepright() != self.bounds.options.replace,
+                ));
             }
         }
     }

@@ -56,7 +56,7 @@ pub const ALL: &[Mutant] = &[
     Mutant {
         name: "zookeeper_snapshot_is_committed",
         invariant: "mixed_learner_keeps_up",
-        bounds: Bounds::new(2, 2, 0, 0).joins(1).snap(),
+        bounds: Bounds::new(2, 2, 1, 0).joins(1).snap(),
         bug: Bug::SnapshotsAreCommitted,
     },
     Mutant {
@@ -146,7 +146,11 @@ impl Bug {
     }
 
     /// Returns the packet that a keepright `server` sends in place of `packet`.
-    pub(crate) fn on_send(self, mut packet: Packet<Zxids>, server: &Server) -> Option<Packet<Zxids>> {
+    pub(crate) fn on_send(
+        self,
+        mut packet: Packet<Zxids>,
+        server: &Server,
+    ) -> Option<Packet<Zxids>> {
         match (self, &mut packet, server) {
             (Self::UnderstatesLastZxid, Packet::AckEpoch { last_zxid, .. }, _) => {
                 *last_zxid = Zxid::ZERO;

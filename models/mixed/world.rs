@@ -279,7 +279,9 @@ impl<'a> Run<'a> {
         }
         let members = self.setup.zab.config.membership.clone();
         let events = match (item, self.setup.bug) {
-            (Item::Packet(packet), Some(bug)) => bug.on_receive(link, packet, &self.world.servers[&to]),
+            (Item::Packet(packet), Some(bug)) => {
+                bug.on_receive(link, packet, &self.world.servers[&to])
+            }
             (Item::Packet(packet), None) => vec![Event::Received(link, packet)],
             (Item::End, _) => vec![Event::Closed(link)],
             (Item::Message(message), _) => vec![Event::Peer(from, message)],
@@ -292,7 +294,11 @@ impl<'a> Run<'a> {
 
     /// Passes an input to the server if it runs keepright.
     pub fn stimulate(&mut self, id: ServerId, stimulus: Stimulus) {
-        if let Some(server) = self.world.servers.get_mut(&id).filter(|it| it.is_keepright())
+        if let Some(server) = self
+            .world
+            .servers
+            .get_mut(&id)
+            .filter(|it| it.is_keepright())
             && let Server::Keepright(server) = Arc::make_mut(server)
         {
             let effects = server.handle(id, &self.setup.zab, self.setup.bug, stimulus);
@@ -327,7 +333,9 @@ impl<'a> Run<'a> {
                 Command::Send(to, msg) => {
                     let to = ServerId::from_actor(to).expect("the recipient is a server");
                     match msg {
-                        Msg::Notify(it) => self.push((id, to, Lane::Election), Item::Notification(it)),
+                        Msg::Notify(it) => {
+                            self.push((id, to, Lane::Election), Item::Notification(it))
+                        }
                         Msg::Connect => drop(self.world.dialing.insert(id, to)),
                         Msg::Packet(link, packet) => self.send(id, link, packet),
                         Msg::Close(link) => self.close(id, link),
@@ -344,7 +352,12 @@ impl<'a> Run<'a> {
     }
 
     fn carry_out(&mut self, id: ServerId, effects: Vec<Effect>) {
-        let is_keepright = |run: &Self, id| run.world.servers.get(&id).is_some_and(|it| it.is_keepright());
+        let is_keepright = |run: &Self, id| {
+            run.world
+                .servers
+                .get(&id)
+                .is_some_and(|it| it.is_keepright())
+        };
         for effect in effects {
             let output = match effect {
                 Effect::Zab(Command::Send(to, zab::Msg::Peer(message))) => {
@@ -366,7 +379,9 @@ impl<'a> Run<'a> {
                 Output::ToPeer(to, message) if is_keepright(self, to) => {
                     self.push((id, to, Lane::Native), Item::Message(message));
                 }
-                Output::Notify(to, it) if self.setup.zookeeper.elects && !is_keepright(self, to) => {
+                Output::Notify(to, it)
+                    if self.setup.zookeeper.elects && !is_keepright(self, to) =>
+                {
                     self.push((id, to, Lane::Election), Item::Notification(it));
                 }
                 Output::Dial(leader) => drop(self.world.dialing.insert(id, leader)),
@@ -390,8 +405,14 @@ impl<'a> Run<'a> {
     /// directions, starting with the outgoing one.
     fn resolve(id: ServerId, link: Link) -> ((ServerId, ServerId), [Channel; 2]) {
         match link {
-            Link::Leader(to) => ((id, to), [(id, to, Lane::ToLeader), (to, id, Lane::ToLearner)]),
-            Link::Follower(to) => ((to, id), [(id, to, Lane::ToLearner), (to, id, Lane::ToLeader)]),
+            Link::Leader(to) => (
+                (id, to),
+                [(id, to, Lane::ToLeader), (to, id, Lane::ToLearner)],
+            ),
+            Link::Follower(to) => (
+                (to, id),
+                [(id, to, Lane::ToLearner), (to, id, Lane::ToLeader)],
+            ),
         }
     }
 
@@ -399,7 +420,9 @@ impl<'a> Run<'a> {
         let (connection, [outgoing, incoming]) = Self::resolve(id, link);
         // A leader that has not noticed the end of the previous connection still writes to that one.
         let is_old = |queue: &VecDeque<Item>| queue.contains(&Item::End);
-        if self.world.open.contains(&connection) && !self.world.channels.get(&incoming).is_some_and(is_old) {
+        if self.world.open.contains(&connection)
+            && !self.world.channels.get(&incoming).is_some_and(is_old)
+        {
             self.packets.push((outgoing, packet.clone()));
             self.push(outgoing, Item::Packet(packet));
         }

@@ -169,7 +169,9 @@ impl State {
 impl Step {
     fn save(&self, disk: &mut Disk) {
         match self {
-            Self::SaveHistory(log, snapshot) => (disk.log, disk.snapshot) = (log.clone(), *snapshot),
+            Self::SaveHistory(log, snapshot) => {
+                (disk.log, disk.snapshot) = (log.clone(), *snapshot)
+            }
             Self::SaveEpoch(epoch) => disk.current = *epoch,
             Self::Append(zxid) if !disk.log.contains(zxid) => disk.log.push(*zxid),
             Self::Append(_) | Self::Acknowledge(_) => {}
@@ -342,7 +344,8 @@ impl Server<'_> {
             let same = |other: &Notification| {
                 (other.leader, other.summary.current_epoch) == (it.leader, it.summary.current_epoch)
             };
-            let leads = (election.decided.get(&it.leader)).is_some_and(|it| it.state == PeerState::Leading);
+            let leads =
+                (election.decided.get(&it.leader)).is_some_and(|it| it.state == PeerState::Leading);
             let agreeing = election.decided.iter().filter(|(_, other)| same(other));
             let agreeing = Vec::from_iter(agreeing.map(|(id, _)| *id));
             if leads && self.is_quorum(agreeing.into_iter()) {
@@ -596,7 +599,10 @@ impl Server<'_> {
         if !has_promises {
             self.leader().has_promises = true;
             // The learners' threads do not wait for these steps.
-            let steps = [Step::SaveEpoch(epoch), Step::Acknowledge(Zxid::new(epoch, 0))];
+            let steps = [
+                Step::SaveEpoch(epoch),
+                Step::Acknowledge(Zxid::new(epoch, 0)),
+            ];
             self.state.steps.extend(steps);
         }
         for (id, learner) in self.leader().learners.clone() {
@@ -611,7 +617,10 @@ impl Server<'_> {
 
     /// Returns the packets for a learner whose history ends at `last`.
     fn synchronization(&mut self, last: Zxid, epoch: Epoch) -> Vec<Packet<Zxids>> {
-        let (started, snap) = (self.state.started.max(self.state.disk.snapshot), self.config.snap);
+        let (started, snap) = (
+            self.state.started.max(self.state.disk.snapshot),
+            self.config.snap,
+        );
         let leader = self.leader();
         let (committed, outstanding) = leader.log.split_at(leader.committed);
         let newest = committed.last().copied().unwrap_or_default();
@@ -620,7 +629,9 @@ impl Server<'_> {
         let (first, after) = match common {
             _ if last == applied => (Packet::Diff, last),
             Some(common) if last > newest && last.counter() > 0 => (Packet::Trunc(common), common),
-            Some(common) if !snap && (common == last || last.counter() == 0) => (Packet::Diff, last),
+            Some(common) if !snap && (common == last || last.counter() == 0) => {
+                (Packet::Diff, last)
+            }
             Some(common) if !snap && common.epoch() == last.epoch() => {
                 (Packet::Trunc(common), common)
             }
@@ -632,7 +643,12 @@ impl Server<'_> {
                 (Packet::Snap(Arc::new(Snapshot { zxid, state })), zxid)
             }
         };
-        let proposal = |zxid: &Zxid| Packet::Proposal(Entry { zxid: *zxid, txn: () });
+        let proposal = |zxid: &Zxid| {
+            Packet::Proposal(Entry {
+                zxid: *zxid,
+                txn: (),
+            })
+        };
         let mut packets = vec![first];
         for zxid in committed.iter().filter(|zxid| **zxid > after) {
             packets.extend([proposal(zxid), Packet::Commit(*zxid)]);
@@ -655,7 +671,10 @@ impl Server<'_> {
         }
         leader.acks.entry(zxid).or_default().insert(from);
         let acks = leader.acks.clone();
-        let has_quorum = |server: &Self, zxid| acks.get(&zxid).is_some_and(|it| server.is_quorum(it.iter()));
+        let has_quorum = |server: &Self, zxid| {
+            acks.get(&zxid)
+                .is_some_and(|it| server.is_quorum(it.iter()))
+        };
         if !has_quorum(self, start) || !acks[&start].contains(self.me) {
             return;
         }
@@ -696,7 +715,8 @@ impl Server<'_> {
     /// Sends a packet to the learners that have received NEWLEADER, and returns them.
     fn broadcast(&mut self, packet: &Packet<Zxids>) -> ServerSet {
         let learners = self.leader().learners.iter();
-        let learners = learners.filter(|(_, it)| !matches!(it, Learner::Introduced(_) | Learner::Reported(_)));
+        let learners =
+            learners.filter(|(_, it)| !matches!(it, Learner::Introduced(_) | Learner::Reported(_)));
         let learners = ServerSet::from_iter(learners.map(|(id, _)| *id));
         for id in learners.iter() {
             self.send(Link::Follower(id), packet.clone());

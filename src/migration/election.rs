@@ -240,7 +240,11 @@ impl Election {
     /// Returns the vote for a keepright `leader` that is not established yet. It may need a ZooKeeper
     /// server that is still counting votes, and that server does not count its own toward a quorum
     /// of followers.
-    fn lasting_vote<P: Payload>(&self, host: &impl Host<P>, leader: ServerId) -> Option<Notification> {
+    fn lasting_vote<P: Payload>(
+        &self,
+        host: &impl Host<P>,
+        leader: ServerId,
+    ) -> Option<Notification> {
         let (me, state) = (host.id(), host.state());
         if state.serving() || self.peers.contains_key(&leader) {
             return None;
@@ -250,7 +254,11 @@ impl Election {
             return votes.find(|vote| vote.leader == leader);
         }
         let summary = state.summary();
-        votes.next().map(|any| Notification { leader, summary, ..any })
+        votes.next().map(|any| Notification {
+            leader,
+            summary,
+            ..any
+        })
     }
 
     /// Returns the best vote for a ZooKeeper server, unless a keepright server is ahead of it.

@@ -119,7 +119,12 @@ pub fn models() -> Vec<ModelEntry> {
     let ids = disk::invariants::ALL.map(|ids| ids.id).to_vec();
     models.push(ModelEntry::new(disk::NAME, disk::ABOUT, disk::BOUNDS, ids));
     let ids = mixed::invariants::ALL.map(|ids| ids.id).to_vec();
-    models.push(ModelEntry::new(mixed::NAME, mixed::ABOUT, mixed::BOUNDS, ids));
+    models.push(ModelEntry::new(
+        mixed::NAME,
+        mixed::ABOUT,
+        mixed::BOUNDS,
+        ids,
+    ));
     for kind in protocols::ALL.iter() {
         let ids = kind.invariants.iter().map(|i| i.id).collect();
         models.push(ModelEntry {

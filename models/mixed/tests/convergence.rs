@@ -93,14 +93,20 @@ impl Simulation {
             (self.timers).extend(time.map(|time| ((id, Some(timer)), self.now + time)));
         }
         for (id, server) in &self.world.servers {
-            if server.is_leading() != before[id].is_leading() || server.disk().accepted != before[id].disk().accepted {
-                self.log.push(format!("{:?} {}", self.now, server.describe(*id)));
+            if server.is_leading() != before[id].is_leading()
+                || server.disk().accepted != before[id].disk().accepted
+            {
+                self.log
+                    .push(format!("{:?} {}", self.now, server.describe(*id)));
             }
         }
         self.world.observe();
         // Timers repair a learner here, so the last invariant does not apply.
         for index in 0..invariants::ALL.len() - 1 {
-            self.ensure(self.world.violation(index).is_none(), invariants::ALL[index].id);
+            self.ensure(
+                self.world.violation(index).is_none(),
+                invariants::ALL[index].id,
+            );
         }
     }
 
@@ -139,7 +145,9 @@ impl Simulation {
         match timer {
             Some(Timer::Zab(timer)) => self.act(|run| run.stimulate(id, Stimulus::Timeout(timer))),
             Some(Timer::ZooKeeper(timer)) => self.act(|run| {
-                run.run_zookeeper(id, |it, state, out| it.on_timeout(id.into(), state, &timer, out));
+                run.run_zookeeper(id, |it, state, out| {
+                    it.on_timeout(id.into(), state, &timer, out)
+                });
             }),
             None => {
                 self.timers.insert((id, None), self.now + POLL_INTERVAL);
@@ -151,7 +159,10 @@ impl Simulation {
     fn start(&mut self, id: ServerId) {
         if let Server::Down(disk) = (*self.world.servers[&id]).clone() {
             let is_keepright = self.below(2) == 0;
-            self.log.push(format!("{:?} start {id}, keepright: {is_keepright}", self.now));
+            self.log.push(format!(
+                "{:?} start {id}, keepright: {is_keepright}",
+                self.now
+            ));
             self.timers.insert((id, None), self.now + POLL_INTERVAL);
             self.act(|run| {
                 run.start(id, disk, is_keepright);
@@ -169,7 +180,8 @@ impl Simulation {
                 self.act(|run| drop(run.crash(id)));
             }
             1 if self.world.is_open(id, other) => {
-                self.log.push(format!("{:?} disconnect {id} from {other}", self.now));
+                self.log
+                    .push(format!("{:?} disconnect {id} from {other}", self.now));
                 self.act(|run| run.break_connection(id, Link::Leader(other)));
             }
             2 | 3 => self.start(id),
@@ -186,7 +198,11 @@ impl Simulation {
 
     /// Returns the leader and its epoch if the ensemble has converged.
     fn converged(&self) -> Option<(ServerId, Epoch)> {
-        let running = || self.running().iter().map(|id| (id, &self.world.servers[&id]));
+        let running = || {
+            self.running()
+                .iter()
+                .map(|id| (id, &self.world.servers[&id]))
+        };
         let (leader, server) = running().find(|(_, it)| it.can_propose())?;
         let epoch = server.disk().current;
         // A voter that has accepted a later epoch cannot join a ZooKeeper leader, whatever its kind.

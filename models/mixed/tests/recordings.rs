@@ -19,7 +19,9 @@ fn replay(recording: &str, epoch_first: bool) -> String {
         epoch_first,
     };
     let (setup, mut world) = (Setup::new(zookeeper, None), World::default());
-    world.servers = SERVERS.map(|id| (id, Server::Down(Disk::default()).into())).into();
+    world.servers = SERVERS
+        .map(|id| (id, Server::Down(Disk::default()).into()))
+        .into();
     let (mut run, mut text) = (Run::new(&setup, &mut world), String::new());
     for command in recording.lines().filter(|line| !line.starts_with(' ')) {
         let mut words = command.split(' ');
@@ -45,7 +47,9 @@ fn replay(recording: &str, epoch_first: bool) -> String {
         }
         let mut sent = BTreeMap::<Channel, Vec<String>>::new();
         for (channel, packet) in run.packets.drain(..) {
-            sent.entry(channel).or_default().push(describe_packet(&packet));
+            sent.entry(channel)
+                .or_default()
+                .push(describe_packet(&packet));
         }
         text += &format!("{command}\n");
         for ((from, to, _), packets) in sent {
@@ -57,7 +61,9 @@ fn replay(recording: &str, epoch_first: bool) -> String {
 
 /// Sorts the ACKs of each line, because ZooKeeper sends them from two threads.
 fn normalize(text: &str) -> Vec<Vec<&str>> {
-    let lines = text.lines().map(|line| Vec::from_iter(line.split([',', ':'])));
+    let lines = text
+        .lines()
+        .map(|line| Vec::from_iter(line.split([',', ':'])));
     let sorted = lines.map(|mut packets| {
         packets.sort_by_key(|it| it.starts_with(" ACK ").then_some(*it));
         packets
