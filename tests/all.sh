@@ -35,6 +35,7 @@ parts=(
     "regressions: python3 tests/regressions/run.py"
     "seeds: simulate --runs 10000"
     "kills: tests/kill/kill9.sh 200"
+    "migration: tests/migration/run.sh"
     "fuzzing: tests/fuzz/run.sh"
     "mutation-zab: mutate"
     "mutation-verification: mutate --crate verification"

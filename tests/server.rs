@@ -27,6 +27,8 @@ mod failover;
 mod http;
 #[path = "server/kerberos.rs"]
 mod kerberos;
+#[path = "server/migration.rs"]
+mod migration;
 #[path = "server/move_leader.rs"]
 mod move_leader;
 #[path = "server/operators.rs"]

@@ -10,7 +10,7 @@
 //! The gateway does not count votes. A ZooKeeper server opens its quorum port only when it has won,
 //! so the gateway dials the likely winner until it accepts.
 //!
-//! Spec: `spec/20-migration.md`.
+//! Spec: `spec/21-migration.md`.
 
 use crate::{Host, Input, Notification, Output, PeerState, Problem};
 use std::collections::BTreeMap;
@@ -59,13 +59,21 @@ impl Election {
         members: Membership,
     ) {
         let voting = |members: Membership| members.with_observers(ServerSet::EMPTY);
-        let peer = Peer {
+        let mut peer = Peer {
             is_voter: host.membership().voters.contains(id),
             has_other_voters: voting(members) != voting(host.membership().clone()),
             latest: Some(notification),
             silent_polls: 0,
         };
-        let before = self.peers.insert(id, peer);
+        // A follower reports its leader for a while after that leader has resigned or failed. It is
+        // about to vote, so this is not its response yet.
+        let is_leaving = notification.state == PeerState::Following
+            && !self.peers.contains_key(&notification.leader);
+        let before = self.peers.get(&id).copied();
+        if is_leaving && before.is_none_or(|it| it.latest.is_none()) {
+            (peer.latest, peer.silent_polls) = (None, before.map_or(0, |it| it.silent_polls));
+        }
+        self.peers.insert(id, peer);
         if peer.has_other_voters && before.is_none_or(|it| !it.has_other_voters) {
             host.emit(Output::Warn(Problem::OtherVoters(id)));
         }

@@ -5,7 +5,7 @@
 
 use crate::invariants;
 use crate::keepright::Stimulus;
-use crate::world::{Run, Server, Setup, Timer, World};
+use crate::world::{Internal, Item, Run, Server, Setup, Timer, World};
 use crate::zookeeper::{Disk, ZooKeeper};
 use migration::{Event, Link, POLL_INTERVAL};
 use rand_chacha::ChaCha8Rng;
@@ -28,6 +28,9 @@ struct Simulation {
     now: Duration,
     /// The timers of the servers. `None` is the gateway's poll.
     timers: BTreeMap<(ServerId, Option<Timer>), Duration>,
+    /// Whether the end of a connection arrives after everything else. A real ZooKeeper follower needs
+    /// about 100 ms to shut down, and reports its old leader meanwhile.
+    notices_late: bool,
     log: Vec<String>,
 }
 
@@ -54,6 +57,7 @@ impl Simulation {
             rng: ChaCha8Rng::seed_from_u64(seed),
             now: Duration::ZERO,
             timers: BTreeMap::new(),
+            notices_late: seed % 4 < 2,
             log: vec![format!("seed {seed}")],
         }
     }
@@ -126,7 +130,10 @@ impl Simulation {
         while self.now < end {
             let next = self.timers.iter().min_by_key(|(_, at)| **at);
             let (key, at) = next.map_or((None, end), |(key, at)| (Some(*key), end.min(*at)));
-            let steps = Vec::from_iter(self.world.internal_steps());
+            let mut steps = Vec::from_iter(self.world.internal_steps());
+            if self.notices_late && !steps.iter().all(|it| self.is_end(it)) {
+                steps.retain(|it| !self.is_end(it));
+            }
             if at > self.now && !steps.is_empty() {
                 let step = steps[self.below(steps.len())];
                 self.now += STEP;
@@ -138,6 +145,10 @@ impl Simulation {
                 self.now = end;
             }
         }
+    }
+
+    fn is_end(&self, step: &Internal) -> bool {
+        matches!(step, Internal::Deliver(it) if self.world.channels[it][0] == Item::End)
     }
 
     fn fire(&mut self, (id, timer): (ServerId, Option<Timer>)) {
@@ -230,6 +241,9 @@ fn ensemble_converges_whenever_a_quorum_runs() {
         while !it.running().is_majority_of(&voters) {
             let id = it.any_server();
             it.start(id);
+        }
+        if !it.world.servers.values().any(|it| it.is_keepright()) {
+            continue; // The outcome would depend only on the ZooKeeper actor.
         }
         let (deadline, mut stable) = (it.now + LIMIT, (None, 0));
         while stable.0.is_none() || stable.1 < 10 {

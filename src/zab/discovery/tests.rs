@@ -257,3 +257,43 @@ fn learner_with_transactions_of_the_proposed_epoch_is_compatible() {
     assert_eq!(join(&mut server, proposal), StepOutcome::Handled);
     assert!(server.state.diverged.is_empty());
 }
+
+#[test]
+fn observer_forces_a_later_epoch_only_if_it_considers_itself_a_voter() {
+    let proposed = |is_voter| {
+        let mut server = TestServer::new();
+        server.zab.config.membership = Membership::majority(set(&[1])).with_observers(set(&[3]));
+        server.step().lead(Round::default());
+        let info = FollowerInfo {
+            accepted_epoch: Epoch(5),
+            is_voter,
+        };
+        let _ = server.step().on_follower_info(ServerId(3), info);
+        server.state.epoch()
+    };
+    assert_eq!(proposed(false), Some(Epoch(1)));
+    assert_eq!(proposed(true), Some(Epoch(6)));
+}
+
+#[test]
+fn leader_notifies_a_voter_that_only_a_reported_history_lists() {
+    let mut server = TestServer::new();
+    server.step().lead(Round::default());
+    let info = FollowerInfo::new(Epoch(1));
+    let _ = server.step().on_follower_info(ServerId(2), info);
+    let _ = server.step().on_saved(1);
+    let newer = history(&[PROPOSE_9, ACTIVATE]);
+    let report = AckEpoch {
+        epoch: Epoch(2),
+        current_epoch: Epoch(1),
+        last_zxid: newer.last_zxid(),
+        promise: true,
+        lineage: Lineage::default(),
+        disk_state: DiskState::Intact,
+        incarnation: 0,
+        newer: Some(Box::new(newer.whole())),
+    };
+    let _ = server.step().on_ack_epoch(ServerId(2), report);
+    server.step().notify_rivals();
+    assert_eq!(server.sent().count(), 2, "the servers 3 and 9");
+}

@@ -102,6 +102,23 @@ fn writes_continue_without_an_election_when_the_mtu_shrinks() {
     }
 }
 
+/// Losses of small packets hide the black hole from quinn's own detection.
+#[test]
+fn writes_resume_soon_if_the_mtu_shrinks_during_heavy_loss() {
+    for seed in 1..=8 {
+        let mut ensemble = Ensemble::with_client(NETWORK, seed);
+        ensemble.run_ms(1000);
+        let usual = ensemble.world.network.clone();
+        ensemble.world.network.delay = Duration::from_millis(70);
+        ensemble.world.network.loss = 250;
+        ensemble.run_ms(2000);
+        ensemble.world.network = usual;
+        ensemble.world.network.delay = Duration::from_millis(10);
+        ensemble.world.network.mtu = ensemble.sids().map(|sid| (sid, 1232)).collect();
+        ensemble.assert_replicated_within(20_000, 3000);
+    }
+}
+
 #[test]
 fn nat_rebinding_causes_no_election() {
     // Only the last ensemble has a key.
