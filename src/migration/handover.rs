@@ -4,7 +4,11 @@
 //! 2. The leader sends its history, and then each committed transaction. An established leader
 //!    keeps serving clients during this step, which is the long one.
 //! 3. When the server acknowledges NEWLEADER, the leader stops proposing and sends the rest.
-//! 4. The leader sends UPTODATE, waits for the response, and resigns.
+//! 4. The leader sends UPTODATE, waits until the server has logged everything, and resigns.
+//!
+//! The leader sends COMMIT only for the initial history, which must be durable before the epoch. The
+//! server applies the rest from its log when it leaves. ZooKeeper 3.8.0 can corrupt its tree if it
+//! is still applying commits at that time.
 //!
 //! Zab never receives an acknowledgement from a ZooKeeper server. A keepright leader therefore
 //! commits only with a quorum of keepright servers, and never handles ZooKeeper's requests.
@@ -21,7 +25,10 @@ use zab::{
 };
 
 /// The number of polls for which a leader waits for a ZooKeeper server while it cannot serve.
-const MAX_WAITING_POLLS: u8 = 3;
+const MAX_WAITING_POLLS: u8 = 4;
+/// The number of polls for which a follower may apply commits after UPTODATE. It does not report
+/// when it has finished.
+const APPLYING_POLLS: u8 = 2;
 
 /// The ZooKeeper servers that are connected to this server's quorum port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -39,6 +46,10 @@ struct Follower {
     stage: Stage,
     /// The zxid at which the follower's history ends after all packets so far.
     last: Zxid,
+    /// Whether the last packet with a transaction was a proposal that is not yet acknowledged.
+    owes_ack: bool,
+    /// Whether the follower may apply commits only after UPTODATE.
+    may_be_applying: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,6 +68,8 @@ enum Stage {
     Synchronized,
     /// The leader has sent UPTODATE.
     UpToDate,
+    /// The follower has acknowledged UPTODATE, this many polls ago.
+    Finishing(u8),
 }
 
 impl Handover {
@@ -102,6 +115,8 @@ impl Handover {
                     epoch: accepted_epoch,
                     stage: Stage::Waiting,
                     last: Zxid::ZERO,
+                    owes_ack: false,
+                    may_be_applying: false,
                 };
                 self.followers.insert(id, follower);
             }
@@ -115,11 +130,7 @@ impl Handover {
                 (it.stage, it.last) = (Stage::Reported, last_zxid);
                 self.must_resign |= !it.report(host, id, current_epoch);
             }
-            (Some(it), Packet::Ack(zxid)) if it.stage >= Stage::Synchronizing => match it.stage {
-                _ if zxid != start_of(it.epoch) => {}
-                Stage::Synchronizing => it.stage = Stage::Synchronized,
-                stage => self.must_resign |= stage == Stage::UpToDate,
-            },
+            (Some(it), Packet::Ack(zxid)) if it.stage >= Stage::Synchronizing => it.on_ack(zxid),
             _ => {
                 host.emit(Output::Warn(Problem::Unexpected(id)));
                 self.on_closed(host, id);
@@ -136,6 +147,11 @@ impl Handover {
 
     /// Limits the time for which a ZooKeeper server can keep this leader from serving.
     pub(crate) fn on_poll<P: Payload>(&mut self, host: &mut impl Host<P>, has_looking_voter: bool) {
+        for follower in self.followers.values_mut() {
+            if let Stage::Finishing(polls) = &mut follower.stage {
+                *polls = polls.saturating_add(1);
+            }
+        }
         let is_deserted = is_prospective(host) && self.followers.is_empty() && has_looking_voter;
         let is_paused = self.is_finishing() && host.state().serving();
         self.waiting_polls = u8::from(is_deserted || is_paused) * (self.waiting_polls + 1);
@@ -160,6 +176,7 @@ impl Handover {
                 Role::Following(_) => false,
                 Role::Leading(_) => follower.advance(host, id, synchronized),
             };
+            self.must_resign |= stays && follower.is_finished();
             if !stays {
                 self.on_closed(host, id);
             }
@@ -168,6 +185,28 @@ impl Handover {
 }
 
 impl Follower {
+    fn on_ack(&mut self, zxid: Zxid) {
+        match self.stage {
+            Stage::Synchronizing if zxid == start_of(self.epoch) => {
+                self.stage = Stage::Synchronized
+            }
+            Stage::UpToDate if zxid == start_of(self.epoch) => self.stage = Stage::Finishing(0),
+            // Only releases that apply commits late acknowledge them.
+            _ if zxid.epoch() < self.epoch => self.may_be_applying = true,
+            _ => self.owes_ack &= zxid != self.last,
+        }
+    }
+
+    /// Returns whether the follower has the whole history, and can safely leave.
+    fn is_finished(&self) -> bool {
+        let polls = if self.may_be_applying {
+            APPLYING_POLLS
+        } else {
+            0
+        };
+        self.stage >= Stage::Finishing(polls) && !self.owes_ack
+    }
+
     /// Sends the packets that the leader's state allows. Returns `false` if the follower cannot
     /// continue.
     fn advance<P: Payload>(
@@ -203,8 +242,9 @@ impl Follower {
             }
             let end = broadcast.initial.max(state.committed());
             for entry in history.after(self.last).take_while(|it| it.zxid <= end) {
-                packets.extend([Packet::Proposal(entry.clone()), Packet::Commit(entry.zxid)]);
-                self.last = entry.zxid;
+                (self.last, self.owes_ack) = (entry.zxid, entry.zxid > broadcast.initial);
+                packets.push(Packet::Proposal(entry.clone()));
+                packets.extend((!self.owes_ack).then_some(Packet::Commit(entry.zxid)));
             }
             // The follower serves clients after UPTODATE, so a quorum must have all of its history.
             let holders = broadcast.acked.keys().copied().chain([host.id()]);
@@ -213,6 +253,8 @@ impl Follower {
             let is_complete = history.last_zxid() <= end && host.membership().is_quorum(&holders);
             if self.stage == Stage::Reported {
                 self.stage = Stage::Synchronizing;
+                // Without a later ACK to wait for, the follower's release remains unknown.
+                self.may_be_applying = matches!(packets.last(), Some(Packet::Commit(_)));
                 packets.push(Packet::NewLeader(self.epoch));
             } else if self.stage == Stage::Synchronized && is_complete {
                 self.stage = Stage::UpToDate;

@@ -13,6 +13,7 @@ use members::{Endpoint, Members};
 use migration::wire::{self, Decoder, Frame, WireError};
 use migration::{Event, Link, POLL_INTERVAL, Packet};
 use service::ZooKeeper;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
@@ -74,11 +75,13 @@ struct Context {
     read_timeout: Duration,
     queue: mpsc::UnboundedSender<runtime::Event>,
     /// The accepted connections that wait for the event loop.
-    accepted: std::cell::RefCell<Vec<(Key, Open, Vec<Event<ZooKeeper>>)>>,
+    accepted: RefCell<Vec<Accepted>>,
 }
 
 /// An open connection with the bytes that were read ahead.
 type Open = (Stream, Decoder);
+/// A connection that a caller has opened, and the events from its first message.
+type Accepted = (Key, Open, Vec<Event<ZooKeeper>>);
 
 /// This server's connections to ZooKeeper servers.
 pub(crate) struct Ports {
