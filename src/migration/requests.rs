@@ -14,7 +14,7 @@
 
 use crate::wire;
 use jute::codec::Writer;
-use jute::{Request, opcode};
+use jute::{CreateMode, Request, opcode};
 use service::PeerMsg;
 use service::replica::read_index::{RoundId, RoundStep};
 use service::requests::classify::{Operation, Submission, Write};
@@ -115,8 +115,14 @@ fn request(operation: &Operation) -> Request {
             path,
             data,
             acl,
-            mode,
-            with_stat: false,
+            // Flags that were invalid for the client's opcode could be valid for another one.
+            mode: match mode {
+                CreateMode::Other(_) => CreateMode::Other(-1),
+                mode => mode,
+            },
+            // This selects the opcode createContainer. With the opcode create, ZooKeeper would
+            // create a persistent znode, and log the digest of a container.
+            with_stat: mode == CreateMode::Container,
         },
         Operation::Delete { path, version } => Request::Delete { path, version },
         Operation::SetData {
@@ -131,5 +137,29 @@ fn request(operation: &Operation) -> Request {
         Operation::SetAcl { path, acl, version } => Request::SetAcl { path, acl, version },
         Operation::Check { path, version } => Request::Check { path, version },
         Operation::Keeper(write) => Request::KeeperWrite(write),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_create_mode_is_forwarded_with_its_opcode() {
+        for (mode, opcode, flags) in [
+            (CreateMode::Ephemeral, opcode::CREATE, 1),
+            (CreateMode::Container, opcode::CREATE_CONTAINER, 4),
+            (CreateMode::Other(0), opcode::CREATE, -1),
+        ] {
+            let create = Operation::Create {
+                path: "/a".to_owned(),
+                data: Default::default(),
+                acl: Default::default(),
+                mode,
+            };
+            let bytes = encode(7, &request(&create));
+            assert_eq!(bytes[4..8], opcode.to_be_bytes(), "{mode:?}");
+            assert!(bytes.ends_with(&i32::to_be_bytes(flags)), "{mode:?}");
+        }
     }
 }

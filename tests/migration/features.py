@@ -7,7 +7,8 @@ import time
 
 from kazoo import exceptions
 from kazoo.client import KazooClient
-from kazoo.security import make_acl, make_digest_acl
+from kazoo.protocol.serialization import Create2
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 LIMIT_S = 60
 
@@ -32,6 +33,12 @@ def raises(error):
     raise AssertionError(f"expected {error.__name__}")
 
 
+class CreateContainer(Create2):
+    """The request that Curator sends for the parent of a lock. kazoo lacks it."""
+
+    type = 19
+
+
 def check(servers, sid):
     """Send requests to the keepright server `sid`, and compare the results with the leader's."""
     root, leader = f"/features-{sid}", servers.host(servers.leader())
@@ -53,6 +60,11 @@ def check(servers, sid):
         transaction.check(root, 7)
         errors = [exceptions.RolledBackError, exceptions.BadVersionError]
         assert list(map(type, transaction.commit())) == errors
+
+        # A client cannot see that a znode is a container, but the digest depends on it.
+        result = own.handler.async_result()
+        own._call(CreateContainer(f"{root}-container", b"", OPEN_ACL_UNSAFE, 4), result)
+        assert result.get(LIMIT_S)[0] == f"{root}-container"
 
         # The leader checks ACLs, so the request must carry the connection's identities.
         own.create(f"{root}/private", acl=[make_digest_acl("user", "word", all=True)])

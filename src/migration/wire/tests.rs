@@ -144,7 +144,7 @@ fn unsupported_input_has_a_precise_error() {
 
 proptest! {
     #[test]
-    fn damaged_input_never_causes_a_panic(
+    fn corrupt_input_never_causes_a_panic(
         changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..6),
         piece in 1..200_usize,
     ) {
