@@ -44,6 +44,9 @@ pub(crate) fn recover(config: &mut Config, file: ConfigFile) -> Result<Recovered
         tracing::warn!(%note, "recovery warning");
     }
     bootstrap::resolve_disk_state(config, &mut dir)?;
+    if config.service.is_migrating {
+        dir.allow_provisional_snapshots();
+    }
     let loading = dir.loading();
     Ok(Recovered {
         storage: dir.storage().clone(),

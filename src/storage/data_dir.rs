@@ -57,6 +57,13 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         self.store.saved()
     }
 
+    /// Lets a save replace a snapshot that includes transactions which the new history lacks. A
+    /// ZooKeeper leader can send such a snapshot. Otherwise that save fails with
+    /// [`StorageError::BelowSnapshot`].
+    pub fn allow_provisional_snapshots(&mut self) {
+        self.store.provisional_snapshots = true;
+    }
+
     /// Durably records whether this disk is intact, new or wiped. Recovery alone cannot always
     /// determine that.
     ///

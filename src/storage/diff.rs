@@ -26,8 +26,7 @@ pub(crate) fn diff<P: Payload>(previous: &History<P>, next: &History<P>) -> LogC
     if next.contains(last) {
         return LogChange::Append(last);
     }
-    // A snapshot from ZooKeeper may include transactions that the next history lacks.
-    match common(previous, next).filter(|zxid| *zxid >= previous.snapshot().zxid) {
+    match common(previous, next) {
         Some(zxid) => LogChange::Truncate(zxid),
         None => LogChange::Replace(next.snapshot().zxid),
     }

@@ -69,6 +69,8 @@ pub(crate) struct Store<P: Payload, C> {
     /// The history before that snapshot. The log writer drops it on another thread, because freeing
     /// 100,000 transactions and the old snapshot would delay writes.
     pub(crate) outdated: Option<History<P>>,
+    /// Whether a snapshot may include transactions that a later history lacks.
+    pub(crate) provisional_snapshots: bool,
 }
 
 impl<P: Payload, C: Codec<P>> Store<P, C> {
@@ -92,6 +94,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             buffer: Vec::new(),
             snapshot_due: None,
             outdated: None,
+            provisional_snapshots: false,
         })
     }
 
@@ -186,7 +189,14 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             let epoch = epoch_file(self.layout.accepted_epoch(), next.accepted_epoch);
             self.write_mark(next.accepted_epoch, self.end, Some(epoch))?;
         }
-        let change = diff(&self.saved.history, &next.history);
+        let change = match diff(&self.saved.history, &next.history) {
+            LogChange::Truncate(to)
+                if self.provisional_snapshots && to < self.saved.history.snapshot().zxid =>
+            {
+                LogChange::Replace(next.history.snapshot().zxid)
+            }
+            change => change,
+        };
         let after = match change {
             LogChange::Append(after) => after,
             LogChange::Truncate(to) => {
