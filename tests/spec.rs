@@ -229,7 +229,7 @@ fn mutant_cases() -> Vec<Case> {
 const TABULATED: [&str; 2] = ["disk", "mixed"];
 
 fn tabulated_cases(model: &str) -> Vec<Case> {
-    let source = read(&format!("models/{model}/mutants.rs"));
+    let source = read(format!("models/{model}/mutants.rs"));
     let parse = |row: &str| Case {
         name: between(row, "name: \"", "\"").to_owned(),
         mutant: between(row, "name: \"", "\"").to_owned(),
@@ -240,7 +240,7 @@ fn tabulated_cases(model: &str) -> Vec<Case> {
 
 /// Returns the (invariant, witness) pairs of such a model.
 fn tabulated_invariants(model: &str) -> Vec<(String, String)> {
-    let source = read(&format!("models/{model}/invariants.rs"));
+    let source = read(format!("models/{model}/invariants.rs"));
     let ids = quoted(between(&source, "pub const ALL", "\n];"), '"');
     let pair = |ids: &[&str]| (ids[0].to_owned(), ids[1].to_owned());
     ids.chunks(2).map(pair).collect()

@@ -131,9 +131,9 @@ impl World {
             Server::ZooKeeper(state) => (id, state.final_disk()),
             other => (id, other.disk().clone()),
         }));
-        let recency = |disk: &Disk| (disk.current, disk.last());
+        let summary = |disk: &Disk| (disk.current, disk.last());
         let (id, disk) = disks.iter().find(|(_, disk)| {
-            let supporters = disks.iter().filter(|(_, it)| recency(it) <= recency(disk));
+            let supporters = disks.iter().filter(|(_, it)| summary(it) <= summary(disk));
             2 * supporters.count() > disks.len() && !disk.log.starts_with(&self.ghost.committed)
         })?;
         let committed = &self.ghost.committed;

@@ -54,7 +54,7 @@ pub const ALL: &[Mutant] = &[
         bug: Bug::CommitsEarly,
     },
     Mutant {
-        name: "zookeeper_snapshot_is_committed",
+        name: "snap_counts_as_committed",
         invariant: "mixed_learner_keeps_up",
         bounds: Bounds::new(2, 2, 1, 0).joins(1).snap(),
         bug: Bug::SnapshotsAreCommitted,
@@ -66,13 +66,13 @@ pub const ALL: &[Mutant] = &[
         bug: Bug::KeepsFuzzySnapshots,
     },
     Mutant {
-        name: "cumulative_ack_to_zookeeper",
+        name: "gateway_skips_acks",
         invariant: "mixed_learner_keeps_up",
         bounds: Bounds::new(1, 1, 2, 0),
         bug: Bug::AcksAreCumulative,
     },
     Mutant {
-        name: "newer_zookeeper_follower_ignored",
+        name: "newer_follower_ignored",
         invariant: "mixed_committed_survives",
         bounds: Bounds::new(1, 1, 0, 0),
         bug: Bug::IgnoresNewerFollower,
@@ -84,19 +84,19 @@ pub const ALL: &[Mutant] = &[
         bug: Bug::UnderstatesLastZxid,
     },
     Mutant {
-        name: "ack_to_zookeeper_before_saved",
+        name: "gateway_acks_before_save",
         invariant: "mixed_durable_before_sent",
         bounds: Bounds::new(1, 1, 0, 0),
         bug: Bug::SavesAreInstant,
     },
     Mutant {
-        name: "voters_differ_from_zookeeper",
+        name: "other_voters_ignored",
         invariant: "mixed_one_leader_per_epoch",
         bounds: Bounds::new(1, 2, 0, 0),
         bug: Bug::HasOtherVoters,
     },
     Mutant {
-        name: "zookeeper_crashes_after_epoch",
+        name: "follower_crash_after_epoch",
         invariant: "mixed_committed_survives",
         bounds: Bounds::new(1, 1, 0, 1).epoch_first(),
         bug: Bug::CrashAfterEpoch,

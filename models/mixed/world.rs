@@ -45,6 +45,10 @@ impl Setup {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the world keeps each server in an `Arc`"
+)]
 pub enum Server {
     ZooKeeper(zookeeper::State),
     Keepright(Keepright),
@@ -215,7 +219,7 @@ impl<'a> Run<'a> {
     /// Makes the server leave its role, and lead or follow `leader`.
     pub fn assign(&mut self, id: ServerId, leader: ServerId) {
         if !self.world.servers[&id].is_keepright() {
-            return self.tell_zookeeper(id, id, Msg::Elected(leader));
+            return self.send_to_actor(id, id, Msg::Elected(leader));
         }
         if self.world.servers[&leader].is_keepright() {
             return self.stimulate(id, Stimulus::Elected(leader));
@@ -238,7 +242,7 @@ impl<'a> Run<'a> {
 
     pub fn write(&mut self, leader: ServerId) {
         self.stimulate(leader, Stimulus::Zab(zab::Msg::Propose(())));
-        self.tell_zookeeper(leader, leader, Msg::Write);
+        self.send_to_actor(leader, leader, Msg::Write);
     }
 
     pub fn take(&mut self, step: Internal) {
@@ -247,11 +251,11 @@ impl<'a> Run<'a> {
                 let leader = self.world.dialing.remove(&id).expect("the server dials");
                 self.world.open.insert((id, leader));
                 self.stimulate(id, Stimulus::Gateway(Event::Connected(leader)));
-                self.tell_zookeeper(id, leader, Msg::Connect);
+                self.send_to_actor(id, leader, Msg::Connect);
             }
             Internal::Work(id) => {
                 self.stimulate(id, Stimulus::Saved);
-                self.tell_zookeeper(id, id, Msg::Work);
+                self.send_to_actor(id, id, Msg::Work);
             }
             Internal::Deliver(channel) => {
                 let mut queue = self.world.channels.remove(&channel).unwrap_or_default();
@@ -271,9 +275,9 @@ impl<'a> Run<'a> {
         };
         if !self.world.servers[&to].is_keepright() {
             return match item {
-                Item::Packet(packet) => self.tell_zookeeper(to, from, Msg::Packet(link, packet)),
-                Item::End => self.tell_zookeeper(to, from, Msg::Close(link)),
-                Item::Notification(it) => self.tell_zookeeper(to, from, Msg::Notify(it)),
+                Item::Packet(packet) => self.send_to_actor(to, from, Msg::Packet(link, packet)),
+                Item::End => self.send_to_actor(to, from, Msg::Close(link)),
+                Item::Notification(it) => self.send_to_actor(to, from, Msg::Notify(it)),
                 Item::Message(_) => {}
             };
         }
@@ -307,7 +311,7 @@ impl<'a> Run<'a> {
     }
 
     /// Passes a message to the server if it runs ZooKeeper.
-    fn tell_zookeeper(&mut self, id: ServerId, from: ServerId, msg: Msg) {
+    fn send_to_actor(&mut self, id: ServerId, from: ServerId, msg: Msg) {
         self.run_zookeeper(id, |actor, state, out| {
             actor.on_msg(id.into(), state, from.into(), msg, out);
         });

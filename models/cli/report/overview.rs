@@ -31,6 +31,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("service", "sessions, znodes and watches"),
     ("replica", "whole servers with clients and elections"),
     ("disk", "power losses, corruption and recovery"),
+    ("mixed", "ensembles with ZooKeeper servers"),
 ];
 
 fn subject(model: &str) -> Option<&'static str> {

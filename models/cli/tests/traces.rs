@@ -513,6 +513,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "service",
         "replica",
         "disk",
+        "mixed",
     ]
     .into_iter();
     assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());
