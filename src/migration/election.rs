@@ -99,7 +99,7 @@ impl Election {
     /// Repeats this server's notification, and ends a round in which no candidate can win.
     pub(crate) fn on_poll<P: Payload>(&mut self, host: &mut impl Host<P>) {
         if !self.was_looking {
-            return;
+            return self.query_unreached(host);
         }
         self.sent.clear();
         let native = native_vote(host).map(|vote| (vote.leader, vote.into()));
@@ -126,6 +126,18 @@ impl Election {
             peer.silent_polls = (peer.silent_polls + 1).min(MAX_SILENT_POLLS + 1);
             peer.latest
                 .take_if(|_| peer.silent_polls > MAX_SILENT_POLLS);
+        }
+    }
+
+    /// Queries the members to which this server has no link. A ZooKeeper server that has a leader
+    /// does not open a connection by itself.
+    fn query_unreached<P: Payload>(&self, host: &mut impl Host<P>) {
+        let members = host.membership().voters.union(&host.membership().observers);
+        let reached = host.state().links().unwrap_or(members);
+        let mut unreached = members.difference(&reached.union(&self.servers()));
+        unreached.remove(host.id());
+        for id in unreached.iter() {
+            host.emit(Output::Notify(id, query(host.id())));
         }
     }
 
@@ -213,12 +225,7 @@ impl Election {
     fn own<P: Payload>(&self, host: &impl Host<P>) -> Notification {
         let (me, state) = (host.id(), host.state());
         let is_voter = host.membership().voters.contains(me);
-        let query = Notification {
-            state: PeerState::Looking,
-            leader: me,
-            summary: StateSummary::default(),
-            round: QUERY_ROUND,
-        };
+        let query = query(me);
         if let Some(leader) = state.leader(me) {
             return self.lasting_vote(host, leader).unwrap_or(Notification {
                 state: role(state, is_voter),
@@ -295,6 +302,16 @@ impl Election {
 
     fn has_conflict(&self) -> bool {
         self.voters().any(|(_, peer)| peer.has_other_voters)
+    }
+}
+
+/// Returns a notification that only asks for a response.
+fn query(me: ServerId) -> Notification {
+    Notification {
+        state: PeerState::Looking,
+        leader: me,
+        summary: StateSummary::default(),
+        round: QUERY_ROUND,
     }
 }
 

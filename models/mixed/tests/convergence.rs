@@ -1,7 +1,8 @@
 //! Runs both real elections with simulated time and random faults.
 //!
 //! When the faults end and a quorum runs, all running servers must serve under one leader, and keep
-//! it. That leader must be a ZooKeeper server if one runs. The invariants apply to every step.
+//! it. That leader must be a ZooKeeper server if one runs, and each keepright server must know which
+//! servers run ZooKeeper. The invariants apply to every step.
 
 use crate::invariants;
 use crate::keepright::Stimulus;
@@ -195,6 +196,11 @@ impl Simulation {
                     .push(format!("{:?} disconnect {id} from {other}", self.now));
                 self.act(|run| run.break_connection(id, Link::Leader(other)));
             }
+            1 if self.world.servers[&id].is_keepright() => {
+                self.log
+                    .push(format!("{:?} {id} loses the votes of {other}", self.now));
+                self.act(|run| run.stimulate(id, Stimulus::Gateway(Event::Disconnected(other))));
+            }
             2 | 3 => self.start(id),
             _ => self.write(),
         }
@@ -221,7 +227,13 @@ impl Simulation {
         let is_locked_out = |it: &Server| !server.is_keepright() && it.disk().accepted > epoch;
         let is_right_kind = !server.is_keepright() || running().all(|(_, it)| it.is_keepright());
         let all_serve = running().all(|(_, it)| has_joined(it) || is_locked_out(it));
-        (is_right_kind && all_serve).then_some((leader, epoch))
+        let zookeeper = running().filter(|(_, it)| !it.is_keepright());
+        let zookeeper = ServerSet::from_iter(zookeeper.map(|(id, _)| id));
+        let are_known = running().all(|(_, it)| match &**it {
+            Server::Keepright(it) => it.gateway.zookeeper_servers() == zookeeper,
+            _ => true,
+        });
+        (is_right_kind && all_serve && are_known).then_some((leader, epoch))
     }
 }
 

@@ -76,6 +76,8 @@ struct Context {
     queue: mpsc::UnboundedSender<runtime::Event>,
     /// The accepted connections that wait for the event loop.
     accepted: RefCell<Vec<Accepted>>,
+    /// The last error of each connection. A server that is down fails alike at every poll.
+    errors: RefCell<BTreeMap<Key, String>>,
 }
 
 /// An open connection with the bytes that were read ahead.
@@ -105,6 +107,7 @@ impl Ports {
             read_timeout: config.tick_time * config.init_limit,
             queue,
             accepted: Default::default(),
+            errors: Default::default(),
         });
         for is_election in [true, false] {
             let mut own = context.address(config.my_id, is_election)?;
@@ -290,6 +293,7 @@ impl Task {
                 Some(open) => open,
                 None => (self.dial().await?, Decoder::default()),
             };
+            self.context.errors.borrow_mut().remove(&self.key);
             let (reader, writer) = tokio::io::split(stream);
             tokio::select! {
                 ended = self.receive(reader, decoder) => ended,
@@ -297,7 +301,10 @@ impl Task {
             }
         };
         if let Err(error) = exchange.await {
-            log(&format!("server {}", self.peer()), &error);
+            let previous = (self.context.errors.borrow_mut()).insert(self.key, error.to_string());
+            if previous != Some(error.to_string()) {
+                log(&format!("server {}", self.peer()), &error);
+            }
         }
         let key = self.key;
         self.call(move |server| end_connection(server, key)).await;
