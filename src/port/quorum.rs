@@ -35,6 +35,8 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
     let mut digest = format!("{:#x} at {:#x}", quorum.digest, quorum.applied.0);
     if let Some(mismatch) = quorum.mismatch {
         digest += &format!(", DIFFERS since {:#x}", mismatch.zxid.0);
+    } else if quorum.migration.is_some() && quorum.has_digests {
+        digest += ", agrees";
     }
     line("Digest", &digest);
     match quorum.migration {
@@ -158,6 +160,7 @@ mod tests {
             search: None,
             applied: Zxid(7),
             digest: 0xabc,
+            has_digests: true,
             mismatch: Some(Mismatch {
                 zxid: Zxid(5),
                 own: 1,

@@ -11,6 +11,10 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Role, Search};
 
+/// The number of transactions that are searched for a digest. ZooKeeper logs none for a failed
+/// request.
+const RECENT_TXNS: usize = 1000;
+
 /// One server's current view of the membership and of replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumStatus {
@@ -42,6 +46,8 @@ pub struct QuorumStatus {
     pub applied: Zxid,
     /// The digest of the tree.
     pub digest: u64,
+    /// Whether recent transactions have the leader's digest, so that a mismatch would be detected.
+    pub has_digests: bool,
     /// The mismatch, if the tree differs from that of other servers.
     pub mismatch: Option<Mismatch>,
     /// The active membership.
@@ -123,6 +129,11 @@ impl Replica {
             }
         };
         let diverged = zab.diverged().iter().map(|(sid, d)| (*sid, d.divergence));
+        let applied = zab
+            .storage()
+            .history
+            .newest_first(state.service().applied());
+        let mut digests = applied.take(RECENT_TXNS).filter_map(|it| it.txn.digest);
         QuorumStatus {
             sid: self.config().sid,
             ensemble: zab.storage().ensemble(),
@@ -138,6 +149,7 @@ impl Replica {
             search: zab.search(),
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
+            has_digests: digests.next().is_some(),
             mismatch: state.service().mismatch(),
             migration: self.config().is_migrating.then(|| {
                 Secret::of(state.service().tree())

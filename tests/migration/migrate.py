@@ -169,6 +169,7 @@ def round_trip(options, version, order, kills=False, tls=False):
             check_digests(servers)
         for sid in order:
             step(servers, load, sid, FINAL)
+            assert servers.migration_status()["obstacles"], "a rollback is still reported as safe"
         print(f"\npassed: {load.check()} writes", flush=True)
 
 

@@ -59,16 +59,17 @@ class Mixed(Ensemble):
         self.kinds[sid] = kind
         self.start(sid)
 
-    def migration_status(self):
-        command = [self.binary, "migrate", "status", self.hosts, "--json"]
+    def migration_status(self, *options):
+        command = [self.binary, "migrate", "status", self.hosts, "--json", *options]
         return json.loads(subprocess.run(command, capture_output=True, timeout=60).stdout)
 
     def wait_safe(self, limit=120):
         """Wait until `keepright migrate status` allows the next step, and return its report."""
         deadline = time.monotonic() + limit
+        options = ["--finalize"] if FINAL in self.kinds.values() else []
         while True:
             self.wait_serving(limit)
-            status = self.migration_status()
+            status = self.migration_status(*options)
             if not status["obstacles"]:
                 return status
             assert time.monotonic() < deadline, f"{status['obstacles']}; logs are in {self.dir}"

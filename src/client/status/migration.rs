@@ -13,12 +13,23 @@ const SUPPORTED_VERSIONS: [&str; 2] = ["3.8.", "3.9."];
 /// The number of transactions by which a server may be behind the leader.
 const MAX_LAG: u64 = 1000;
 
+/// The kind of step whose safety is in question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// One server is replaced, in either direction, and a rollback remains possible.
+    Replace,
+    /// `zookeeperPeers` is removed from one server.
+    Finalize,
+}
+
 /// The state of a migration.
 #[derive(Clone, Debug, Serialize)]
 pub struct MigrationStatus {
     /// The state of each server.
     pub servers: Vec<MigratingServer>,
-    /// The reasons why no server may be replaced now.
+    /// Whether a return to ZooKeeper needs a full stop.
+    pub is_final: bool,
+    /// The reasons why the step is not safe now.
     pub obstacles: Vec<String>,
     /// The description of the next step, unless there is an obstacle.
     pub next_step: Option<String>,
@@ -30,6 +41,8 @@ pub struct MigratingServer {
     /// The server's general status.
     #[serde(flatten)]
     pub status: ServerStatus,
+    /// Whether it reports `zookeeperPeers=true`, or `None` if it is not known to run keepright.
+    pub zookeeper_peers: Option<bool>,
     /// Whether its tree equals the leader's, or `None` if they cannot be compared.
     pub digests_agree: Option<bool>,
 }
@@ -42,8 +55,8 @@ struct Responses {
 }
 
 impl MigrationStatus {
-    /// Asks the servers of `ensemble` for their digests and settings.
-    pub async fn query(ensemble: EnsembleStatus, options: &QueryOptions) -> Self {
+    /// Asks the servers of `ensemble` for their digests and settings, and evaluates `step`.
+    pub async fn query(ensemble: EnsembleStatus, options: &QueryOptions, step: Step) -> Self {
         let queries = ensemble.servers.iter().map(async |server| {
             let mut responses = Responses::default();
             if let Some(address) = &server.address {
@@ -56,39 +69,92 @@ impl MigrationStatus {
             responses
         });
         let responses = join_all(queries).await;
-        Self::new(ensemble, &responses)
+        Self::new(&ensemble, &responses, step)
     }
 
-    fn new(ensemble: EnsembleStatus, responses: &[Responses]) -> Self {
+    fn new(ensemble: &EnsembleStatus, responses: &[Responses], step: Step) -> Self {
         let all = || ensemble.servers.iter().zip(responses);
         let leader = all().find(|(server, _)| server.role == Role::Leader);
         let servers = Vec::from_iter(all().map(|(server, own)| MigratingServer {
             status: server.clone(),
+            zookeeper_peers: is_keepright(server, own).then(|| own.quor.contains("Migration: ")),
             digests_agree: compare(server, own, leader.map(|(_, it)| it)),
         }));
-        let zookeeper = || ensemble.servers.iter().filter(|it| is_zookeeper(it));
-        let is_mixed = zookeeper().next().is_some();
-        let mut obstacles = Vec::from_iter(zookeeper().filter_map(unsupported_version));
+        let has_finalized = |(server, own): (&ServerStatus, &Responses)| {
+            let lacks_key = own.quor.starts_with("Server: ") && !own.quor.contains("Migration: ");
+            own.quor.contains("Migration: final") || (lacks_key && server.role == Role::Leader)
+        };
+        let mut status = Self {
+            servers,
+            is_final: all().any(has_finalized),
+            obstacles: Vec::new(),
+            next_step: None,
+        };
+        let mut obstacles = Vec::from_iter(status.zookeeper().filter_map(unsupported_version));
+        obstacles.extend(status.obstacles_to(step));
         if ensemble.health != Health::Healthy {
-            obstacles.push(format!(
-                "the ensemble is not healthy ({})",
-                ensemble.summary
-            ));
+            let summary = &ensemble.summary;
+            obstacles.push(format!("the ensemble is not healthy ({summary})"));
         }
-        for (server, own) in servers.iter().zip(responses) {
-            obstacles.extend(obstacle(server, own, is_mixed));
-        }
-        let has_voter = zookeeper().any(|it| it.role != Role::Observer);
+        obstacles.extend(status.servers.iter().filter_map(obstacle));
+        let has_voter = status.zookeeper().any(|it| it.role != Role::Observer);
         if has_voter && leader.is_some_and(|(it, _)| !is_zookeeper(it)) {
             obstacles.push("keepright is still handing the leadership to ZooKeeper".to_owned());
         }
-        let next_step = obstacles
-            .is_empty()
-            .then(|| next_step(&ensemble, responses));
-        Self {
-            servers,
-            obstacles,
-            next_step,
+        status.next_step = obstacles.is_empty().then(|| status.describe(step));
+        status.obstacles = obstacles;
+        status
+    }
+
+    fn zookeeper(&self) -> impl Iterator<Item = &ServerStatus> {
+        (self.servers.iter().map(|it| &it.status)).filter(|it| is_zookeeper(it))
+    }
+
+    /// Returns the keepright servers on which `zookeeperPeers` has this value.
+    fn with_key(&self, value: bool) -> impl Iterator<Item = &ServerStatus> {
+        let servers = self.servers.iter();
+        (servers.filter(move |it| it.zookeeper_peers == Some(value))).map(|it| &it.status)
+    }
+
+    fn obstacles_to(&self, step: Step) -> Vec<String> {
+        let lacks_key = |server: &ServerStatus| {
+            format!(
+                "{} does not report zookeeperPeers=true, so it cannot follow ZooKeeper, and it \
+                 would finalize the migration as a leader; set the key, and allow the command quor",
+                server.name()
+            )
+        };
+        let remains = |it: &ServerStatus| format!("{} still runs ZooKeeper", it.name());
+        match step {
+            Step::Replace if self.is_final => vec![
+                "the migration is final, so ZooKeeper would reject the newer sessions; a rollback \
+                 needs a full stop"
+                    .to_owned(),
+            ],
+            Step::Replace => self.with_key(false).map(lacks_key).collect(),
+            Step::Finalize => self.zookeeper().map(remains).collect(),
+        }
+    }
+
+    fn describe(&self, step: Step) -> String {
+        // Only a ZooKeeper leader can serve a ZooKeeper observer, and stopping a leader causes an
+        // election.
+        let order = |it: &&ServerStatus| (it.role != Role::Observer, it.role == Role::Leader);
+        let next = match step {
+            Step::Replace => self.zookeeper().min_by_key(order),
+            Step::Finalize => self.with_key(true).min_by_key(order),
+        };
+        match (step, next.map(ServerStatus::name)) {
+            (Step::Replace, Some(next)) => format!(
+                "Safe: replace one server, in either direction. To go forward, replace {next} next."
+            ),
+            (Step::Replace, None) => "Safe: all servers run keepright. To roll back, replace a \
+                voter by ZooKeeper. To finalize, run this command with --finalize."
+                .to_owned(),
+            (Step::Finalize, Some(next)) => {
+                format!("Safe: remove zookeeperPeers from {next}, and restart it.")
+            }
+            (Step::Finalize, None) => "Done: no server has zookeeperPeers set.".to_owned(),
         }
     }
 }
@@ -106,6 +172,11 @@ fn is_zookeeper(server: &ServerStatus) -> bool {
     (server.version.as_ref()).is_some_and(|version| version.starts_with("ZooKeeper"))
 }
 
+/// A server without a leader reports no version, but only keepright responds to `quor`.
+fn is_keepright(server: &ServerStatus, own: &Responses) -> bool {
+    (server.version.is_some() && !is_zookeeper(server)) || own.quor.starts_with("Server: ")
+}
+
 /// Returns whether a server's tree equals the leader's.
 fn compare(server: &ServerStatus, own: &Responses, leader: Option<&Responses>) -> Option<bool> {
     if own.quor.contains("DIFFERS") {
@@ -114,7 +185,7 @@ fn compare(server: &ServerStatus, own: &Responses, leader: Option<&Responses>) -
     let (own_log, leader_log) = (digest_log(&own.hash), digest_log(&leader?.hash));
     let mut common = own_log.iter().rev();
     let latest = common.find_map(|(zxid, digest)| Some(leader_log.get(zxid)? == digest));
-    let compares_itself = server.role == Role::Leader || own.quor.contains("Quorum: yes");
+    let compares_itself = server.role == Role::Leader || own.quor.contains(", agrees");
     latest.or(compares_itself.then_some(true))
 }
 
@@ -125,43 +196,17 @@ fn digest_log(hash: &str) -> BTreeMap<u64, &str> {
     entries.collect()
 }
 
-fn obstacle(server: &MigratingServer, own: &Responses, is_mixed: bool) -> Option<String> {
+fn obstacle(server: &MigratingServer) -> Option<String> {
     let (status, name) = (&server.status, server.status.name());
-    let is_keepright = status.version.is_some() && !is_zookeeper(status);
     Some(if server.digests_agree == Some(false) {
         format!("the tree of {name} differs from the leader's; stop it, and reset its data")
     } else if let Some(note) = &status.note {
         format!("{name}: {note}")
     } else if status.lag > Some(MAX_LAG) {
         format!("{name} is still catching up")
-    } else if is_mixed && own.quor.contains("Migration: final") {
-        "the migration was finalized, so ZooKeeper rejects the newer sessions".to_owned()
-    } else if is_mixed && is_keepright && !own.quor.contains("Migration: ") {
-        format!("{name} does not report zookeeperPeers=true; set it, and allow the command quor")
     } else {
         return None;
     })
-}
-
-fn next_step(ensemble: &EnsembleStatus, responses: &[Responses]) -> String {
-    // Only a ZooKeeper leader can serve a ZooKeeper observer, and replacing it causes an election.
-    let zookeeper = ensemble.servers.iter().filter(|it| is_zookeeper(it));
-    let next = zookeeper.min_by_key(|it| (it.role != Role::Observer, it.role == Role::Leader));
-    let all = |line| responses.iter().all(|it| it.quor.contains(line));
-    let any = |line| responses.iter().any(|it| it.quor.contains(line));
-    match next {
-        Some(next) => format!(
-            "Safe: replace one server, in either direction. To go forward, replace {} next.",
-            next.name()
-        ),
-        None if all("Migration: reversible") => "Safe: all servers run keepright. Replace one by \
-            ZooKeeper to roll back, or remove zookeeperPeers from one server at a time to finalize."
-            .to_owned(),
-        None if any("Migration: ") => {
-            "Safe: remove zookeeperPeers from the next server, and restart it.".to_owned()
-        }
-        None => "The migration is final: no server has zookeeperPeers set.".to_owned(),
-    }
 }
 
 #[cfg(test)]
@@ -169,10 +214,12 @@ mod tests {
     use super::*;
 
     const ZOOKEEPER: (&str, &str) = ("ZooKeeper 3.9.5", "");
-    const KEEPRIGHT: (&str, &str) = ("keepright 0.1.0", "Quorum: yes\nMigration: reversible\n");
+    const KEEPRIGHT: (&str, &str) = ("keepright 0.1.0", "Migration: reversible\n, agrees");
+    const WITHOUT_KEY: (&str, &str) = (KEEPRIGHT.0, "Server: 1\n");
+    const FINAL: (&str, &str) = (KEEPRIGHT.0, "Migration: final\n");
 
     /// Returns the status of servers with these versions and responses. The first one leads.
-    fn status(servers: [(&str, &str); 3], hashes: [&str; 3]) -> MigrationStatus {
+    fn status(servers: [(&str, &str); 3], hashes: [&str; 3], step: Step) -> MigrationStatus {
         let statuses = (1..).zip(servers).map(|(id, (version, _))| ServerStatus {
             id: Some(id),
             role: if id == 1 {
@@ -180,19 +227,19 @@ mod tests {
             } else {
                 Role::Follower
             },
-            version: Some(version.to_owned()),
+            version: Some(version.to_owned()).filter(|it| !it.is_empty()),
             ..ServerStatus::default()
         });
         let responses = [0, 1, 2].map(|index| Responses {
             quor: servers[index].1.to_owned(),
             hash: hashes[index].to_owned(),
         });
-        MigrationStatus::new(EnsembleStatus::new(statuses.collect()), &responses)
+        MigrationStatus::new(&EnsembleStatus::new(statuses.collect()), &responses, step)
     }
 
     #[test]
     fn leader_is_replaced_last() {
-        let status = status([ZOOKEEPER, KEEPRIGHT, ZOOKEEPER], [""; 3]);
+        let status = status([ZOOKEEPER, KEEPRIGHT, ZOOKEEPER], [""; 3], Step::Replace);
         assert!(status.next_step.unwrap().contains("replace server 3 next"));
         let digests = status.servers.iter().map(|it| it.digests_agree);
         assert_eq!(Vec::from_iter(digests), [Some(true), Some(true), None]);
@@ -200,28 +247,52 @@ mod tests {
 
     #[test]
     fn each_danger_is_an_obstacle() {
-        let differs = (KEEPRIGHT.0, "Digest: 0x1 at 0x2, DIFFERS since 0x2\n");
+        let differs = (KEEPRIGHT.0, "DIFFERS since 0x2\nMigration: reversible\n");
         let cases = [
             ([ZOOKEEPER, differs, ZOOKEEPER], "tree of server 2 differs"),
             ([ZOOKEEPER, ("ZooKeeper 3.7.2", ""), KEEPRIGHT], "3.7.2"),
             ([KEEPRIGHT, KEEPRIGHT, ZOOKEEPER], "still handing"),
             ([ZOOKEEPER, (KEEPRIGHT.0, ""), KEEPRIGHT], "zookeeperPeers"),
             (
-                [ZOOKEEPER, (KEEPRIGHT.0, "Migration: final"), KEEPRIGHT],
-                "finalized",
+                [ZOOKEEPER, ("", WITHOUT_KEY.1), ZOOKEEPER],
+                "zookeeperPeers",
             ),
+            (
+                [KEEPRIGHT, KEEPRIGHT, WITHOUT_KEY],
+                "server 3 does not report",
+            ),
+            ([ZOOKEEPER, FINAL, KEEPRIGHT], "is final"),
+            ([FINAL; 3], "is final"),
+            ([WITHOUT_KEY; 3], "is final"),
         ];
         for (servers, expected) in cases {
-            let status = status(servers, [""; 3]);
+            let status = status(servers, [""; 3], Step::Replace);
             assert!(status.obstacles[0].contains(expected), "{status:?}");
             assert_eq!(status.next_step, None);
         }
     }
 
     #[test]
+    fn finalization_needs_keepright_on_all_servers() {
+        let step = |servers| status(servers, [""; 3], Step::Finalize);
+        let early = step([ZOOKEEPER, KEEPRIGHT, KEEPRIGHT]);
+        assert_eq!(early.obstacles, ["server 1 still runs ZooKeeper"]);
+        let begun = step([KEEPRIGHT, WITHOUT_KEY, KEEPRIGHT]);
+        assert!(begun.next_step.unwrap().contains("from server 3"));
+        assert!(step([WITHOUT_KEY; 3]).next_step.unwrap().contains("Done"));
+    }
+
+    #[test]
+    fn server_that_has_compared_no_digest_does_not_agree() {
+        let silent = (KEEPRIGHT.0, "Quorum: yes\nMigration: reversible\n");
+        let status = status([ZOOKEEPER, silent, ZOOKEEPER], [""; 3], Step::Replace);
+        assert_eq!(status.servers[1].digests_agree, None);
+    }
+
+    #[test]
     fn zookeeper_followers_are_compared_at_the_latest_common_zxid() {
         let hashes = ["80: 1\n100: 2\n", "80: 1\n", "80: 1\n100: 3\n180: 4\n"];
-        let status = status([ZOOKEEPER; 3], hashes);
+        let status = status([ZOOKEEPER; 3], hashes, Step::Replace);
         let digests = status.servers.iter().map(|it| it.digests_agree);
         assert_eq!(
             Vec::from_iter(digests),
