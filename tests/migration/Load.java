@@ -6,6 +6,7 @@ import java.util.concurrent.atomic.AtomicLong;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.StandardLockInternalsDriver;
 import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.CreateMode;
@@ -15,6 +16,7 @@ import org.apache.zookeeper.data.Stat;
 /** The Curator clients of the migration test. `Load` in migrate.py describes their work. */
 public class Load {
     static final String COUNTER = "/load/curator-counter";
+    static final String LOCK = "/load/curator-lock";
     static volatile boolean stopped;
     static long pauseMs;
 
@@ -96,8 +98,27 @@ public class Load {
         writes++;
     }
 
+    /** Works around findings/curator-protected-create-returns-null.sh. */
+    static class Driver extends StandardLockInternalsDriver {
+        @Override
+        public String createsTheLock(CuratorFramework session, String path, byte[] data) throws Exception {
+            String created = super.createsTheLock(session, path, data);
+            if (created != null) {
+                return created;
+            }
+            long own = session.getZookeeperClient().getZooKeeper().getSessionId();
+            for (String child : session.getChildren().forPath(LOCK)) {
+                Stat stat = session.checkExists().forPath(LOCK + "/" + child);
+                if (stat != null && stat.getEphemeralOwner() == own) {
+                    return LOCK + "/" + child;
+                }
+            }
+            return createsTheLock(session, path, data);
+        }
+    }
+
     void lock() throws Exception {
-        var lock = new InterProcessMutex(session, "/load/curator-lock");
+        var lock = new InterProcessMutex(session, LOCK, new Driver());
         lock.acquire();
         var stat = new Stat();
         session.getData().storingStatIn(stat).forPath(COUNTER);
