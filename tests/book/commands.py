@@ -52,6 +52,8 @@ MUST_FINISH = r"--(save|results|checkpoint|resume|hosts)\b|^check (merge|explain
 REPLACEMENTS = {
     r"(?<= )/(backup|etc|tmp|usr|var)/": r"\1/",
     r"^(keepright (status|shell))$": r"\1 one",
+    # The ensemble has never run ZooKeeper, so no rollback is safe.
+    r"^(keepright migrate status [^ ]+)$": r"\1 --finalize",
     r"nc localhost": "nc one",
     r"(?<=[ /])(one|collector)(\.example\.org)?\b(?!\.)": "127.0.0.11",
     r",two\b": ",127.0.0.12",

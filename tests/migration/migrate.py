@@ -121,13 +121,20 @@ def running(servers, prepare=lambda: None):
 
 def check_digests(servers):
     """Check that no server has found a mismatch, and that all agree at a recent zxid."""
+
+    def mismatches(sid):
+        return float(servers.metrics(sid)["zk_digest_mismatches_count"])
+
+    # ZooKeeper reports false mismatches while it replays transactions over a ZooKeeper leader's fuzzy
+    # snapshot. A tree that really differs raises the count with every write.
+    before = {it: mismatches(it) if servers.kinds[it] == ZOOKEEPER else 0 for it in servers.ids}
     with connected(servers.hosts) as session:
         # Every server logs its digest at each 128th zxid.
         for result in [session.set_async("/load", b"") for _ in range(256)]:
             result.get(LIMIT_S)
     for sid in servers.ids:
-        mismatches = servers.metrics(sid)["zk_digest_mismatches_count"]
-        assert float(mismatches) == 0, f"server {sid} has found {mismatches} digest mismatches"
+        found = mismatches(sid) - before[sid]
+        assert found == 0, f"server {sid} has found {found} digest mismatches"
     status = servers.wait_safe()
     assert all(it["digests_agree"] for it in status["servers"]), status
 
