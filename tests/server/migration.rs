@@ -29,7 +29,7 @@ fn keepright_servers_serve_alone_and_allow_a_rollback() {
     server.wait_until(|it| it.log().matches("ZooKeeper connection failed").count() == 2);
 
     let (is_safe, text) = run(&ensemble, &["migrate", "status"]);
-    assert!(is_safe && text.contains("to roll back"), "{text}");
+    assert!(is_safe && text.contains("To roll back"), "{text}");
     let (has_moved, text) = run(&ensemble, &["move-leader"]);
     assert!(!has_moved && text.contains("during a migration"), "{text}");
 }
