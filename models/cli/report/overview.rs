@@ -92,7 +92,8 @@ pub fn scope(runs: &[Run]) -> String {
     );
     format!(
         "Bounds of the largest search of each model. The numbers are (servers, writes, timeouts, \
-         crashes),\nand for the service (servers, elections, crashes, reconnects, expirations):\n{}\n{}\n",
+         crashes),\nfor the service (servers, elections, crashes, reconnects, expirations),\n\
+         for disk (devices, writes, crashes), and for mixed (elections, writes, crashes):\n{}\n{}\n",
         largest.collect::<String>(),
         wrapped("Assumptions: ", 2, &assumptions)
     )
