@@ -1,15 +1,29 @@
 #!/bin/sh
-# Compares this build with ZooKeeper 3.9.5, ZooKeeper 3.8 and etcd. It prints the table of
-# docs/src/operators/performance.md, draws a chart, and takes ten minutes.
-#   benches/compare/run.sh [OPTION...]
-# It takes the options of `cargo bench -p keepright --bench servers -- requests`, and installs Java,
-# both ZooKeeper versions, etcd-server and linux-perf if they are missing. Requires root.
+# Compares this build with ZooKeeper 3.9.5. It prints the main tables of
+# docs/src/operators/performance.md, draws their chart, and takes twenty minutes.
+#   benches/compare/run.sh [plain] [tls] [table]     all three parts if none is given
+# It installs Java, ZooKeeper and linux-perf if they are missing. Requires root.
 set -eu
 cd "$(dirname "$0")/../.."
-for need in etcd:etcd-server perf:linux-perf; do
-    if ! command -v "${need%:*}" > /dev/null; then
-        echo "installing Debian's package ${need#*:}" >&2
-        apt-get install -y -qq --no-install-recommends "${need#*:}" > /dev/null
-    fi
+if ! command -v perf > /dev/null; then
+    echo "installing Debian's package linux-perf" >&2
+    apt-get install -y -qq --no-install-recommends linux-perf > /dev/null
+fi
+measure() {
+    cargo bench --quiet -p keepright --bench servers -- requests --zookeeper --rounds 5 --seconds 5 "$@"
+}
+[ $# -gt 0 ] || set -- plain tls table
+for part; do
+    case "$part" in
+        plain)
+            measure --bare --chart docs/src/operators/requests.svg \
+                --loads set:1x1,set:16x1,set:16x100,mix:16x100,get:16x100,create:16x100
+            ;;
+        tls) measure --tls --loads set:16x100,mix:16x100 ;;
+        table) measure --idle 5 --open-loop --loads table:16x100 ;;
+        *)
+            echo "unknown part $part: expected plain, tls or table" >&2
+            exit 64
+            ;;
+    esac
 done
-exec cargo bench --quiet -p keepright --bench servers -- requests --zookeeper=3.9,3.8 --etcd --bare --chart docs/src/operators/requests.svg "$@"

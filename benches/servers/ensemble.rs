@@ -3,8 +3,9 @@
 
 use super::etcd;
 use super::load::{Clients, Load};
-use super::program::{Kind, Program};
+use super::program::{Kind, Program, tls_file};
 use super::zookeeper;
+use client::{Connector, load::Pattern};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::error::Error;
@@ -36,6 +37,9 @@ pub struct Shape {
     /// datagrams are as small as on a real network
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
     peers_at: Ipv4Addr,
+    /// Use mutual TLS for the clients and between the servers (keepright and ZooKeeper only)
+    #[arg(long)]
+    pub tls: bool,
 }
 
 impl Shape {
@@ -44,12 +48,18 @@ impl Shape {
         voters: 1,
         observers: 0,
         peers_at: Ipv4Addr::LOCALHOST,
+        tls: false,
     };
 }
 
 impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Voters: {}, observers: {}", self.voters, self.observers)
+        let tls = if self.tls { ", with TLS" } else { "" };
+        write!(
+            f,
+            "Voters: {}, observers: {}{tls}",
+            self.voters, self.observers
+        )
     }
 }
 
@@ -59,6 +69,8 @@ pub struct Member {
     pub votes: bool,
     pub home: PathBuf,
     pub clients: SocketAddr,
+    /// The address for TLS clients, if the ensemble uses TLS.
+    pub secure: Option<SocketAddr>,
     pub peers: SocketAddr,
     pub elections: u16,
 }
@@ -79,6 +91,7 @@ impl Ensemble {
             votes: id <= shape.voters,
             home: dir.path().join(format!("server-{id}")),
             clients: (Ipv4Addr::LOCALHOST, free_port()).into(),
+            secure: shape.tls.then(|| (Ipv4Addr::LOCALHOST, free_port()).into()),
             peers: (shape.peers_at, free_port()).into(),
             elections: free_port(),
         };
@@ -147,8 +160,21 @@ impl Ensemble {
 
     /// Starts a load, with the clients spread over the servers.
     pub fn start_load(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
+        let secure = Vec::from_iter(self.members.iter().filter_map(|member| member.secure));
         Ok(match self.program.kind {
-            Kind::Plain | Kind::WithKey | Kind::Bare => Box::new(load.start(&self.addresses())?),
+            Kind::Etcd | Kind::Bare
+                if !secure.is_empty() || load.workload.pattern == Pattern::Table =>
+            {
+                return Err("only keepright and ZooKeeper support TLS and the table load".into());
+            }
+            _ if !secure.is_empty() => {
+                let [ca, cert] =
+                    ["ca.pem", "client.pem"].map(|name| tls::Store::new(name, tls_file(name)));
+                Box::new(load.start(&secure, &Connector::with_tls(&ca, Some(&cert))?)?)
+            }
+            Kind::Plain | Kind::WithKey | Kind::Bare => {
+                Box::new(load.start(&self.addresses(), &Connector::default())?)
+            }
             Kind::Etcd => Box::new(etcd::start(&load.workload, &self.addresses())?),
         })
     }

@@ -148,7 +148,7 @@ impl Client {
                     },
                 )
                 .await?;
-            } else if workload.creates {
+            } else if workload.pattern == client::load::Pattern::Creates {
                 self.put(format!("{key}-{:010}", CREATED.fetch_add(1, Relaxed)))
                     .await?;
             } else {

@@ -1,6 +1,6 @@
 //! The loads of the benchmarks. They use the closed-loop clients of `keepright bench`.
 
-use client::load::{LoadTest, Workload};
+use client::load::{LoadTest, Pattern, Workload};
 use client::{ConnectString, Connector};
 use hdrhistogram::Histogram;
 use members::Endpoint;
@@ -11,12 +11,13 @@ use std::str::FromStr;
 
 /// The default size of a value.
 const DEFAULT_DATA_BYTES: usize = 100;
-/// The kinds of load: the name, the percentage of reads, and whether writes create znodes.
-const KINDS: [(&str, u8, bool); 4] = [
-    ("set", 0, false),
-    ("get", 100, false),
-    ("mix", 90, false),
-    ("create", 0, true),
+/// The kinds of load: the name, the percentage of reads, and the pattern.
+const KINDS: [(&str, u8, Pattern); 5] = [
+    ("set", 0, Pattern::Sets),
+    ("get", 100, Pattern::Sets),
+    ("mix", 90, Pattern::Sets),
+    ("create", 0, Pattern::Creates),
+    ("table", 0, Pattern::Table),
 ];
 
 /// A load, written as `KIND:CLIENTSxIN_FLIGHT[:BYTES]`, for example `set:16x100:1000`.
@@ -35,8 +36,23 @@ pub trait Clients {
 }
 
 impl Load {
+    /// Returns this load with a fixed number of requests per second (open loop).
+    pub fn at_rate(&self, rate: u32) -> Self {
+        Self {
+            name: format!("{self} at {rate}/s"),
+            workload: Workload {
+                rate: Some(rate),
+                ..self.workload.clone()
+            },
+        }
+    }
+
     /// Starts clients that use ZooKeeper's protocol.
-    pub fn start(&self, servers: &[SocketAddr]) -> Result<LoadTest, Box<dyn Error>> {
+    pub fn start(
+        &self,
+        servers: &[SocketAddr],
+        connector: &Connector,
+    ) -> Result<LoadTest, Box<dyn Error>> {
         let servers = servers.iter().map(|address| Endpoint {
             host: address.ip().to_string(),
             port: address.port(),
@@ -45,11 +61,7 @@ impl Load {
             servers: servers.collect(),
             chroot: String::new(),
         };
-        Ok(LoadTest::start(
-            &self.workload,
-            &target,
-            &Connector::default(),
-        )?)
+        Ok(LoadTest::start(&self.workload, &target, connector)?)
     }
 }
 
@@ -72,7 +84,7 @@ impl FromStr for Load {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let workload = workload(text).ok_or(
-            "expected KIND:CLIENTSxIN_FLIGHT[:BYTES], such as set:16x100; kinds: set, get, mix, create",
+            "expected KIND:CLIENTSxIN_FLIGHT[:BYTES], such as set:16x100; kinds: set, get, mix, create, table",
         )?;
         let name = text.to_owned();
         Ok(Self { name, workload })
@@ -82,14 +94,14 @@ impl FromStr for Load {
 fn workload(text: &str) -> Option<Workload> {
     let mut parts = text.splitn(3, ':');
     let kind = parts.next()?;
-    let (_, reads, creates) = KINDS.into_iter().find(|(name, ..)| *name == kind)?;
+    let (_, reads, pattern) = KINDS.into_iter().find(|(name, ..)| *name == kind)?;
     let (clients, outstanding) = parts.next()?.split_once('x')?;
     let count = |text: &str| text.parse().ok().filter(|count| *count > 0);
     Some(Workload {
         clients: count(clients)?,
         outstanding: count(outstanding)?,
         read_percent: reads,
-        creates,
+        pattern,
         data_bytes: parts
             .next()
             .map_or(Ok(DEFAULT_DATA_BYTES), str::parse)

@@ -140,11 +140,25 @@ impl Program {
     }
 }
 
+/// Returns the path of one of the keys and certificates for tests.
+pub fn tls_file(name: &str) -> PathBuf {
+    support::root().join("tests/tls").join(name)
+}
+
 fn zoo_cfg(own: &Member, members: &[Member]) -> String {
     let keys =
         "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false";
     let (dir, port) = (own.home.display(), own.clients.port());
     let mut text = format!("{keys}\ndataDir={dir}\nclientPort={port}\n");
+    if let Some(secure) = own.secure {
+        let [key, ca] = ["server.pem", "ca.pem"].map(|name| tls_file(name).display().to_string());
+        text += "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n";
+        text += &format!("secureClientPort={}\nsslQuorum=true\n", secure.port());
+        for prefix in ["ssl", "ssl.quorum"] {
+            text +=
+                &format!("{prefix}.keyStore.location={key}\n{prefix}.trustStore.location={ca}\n");
+        }
+    }
     for member in members.iter().filter(|_| members.len() > 1) {
         let role = if member.votes {
             "participant"

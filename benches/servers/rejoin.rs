@@ -47,11 +47,11 @@ fn measure(ensemble: &mut Ensemble, load: &Load) -> Result<String, Box<dyn Error
         .position(|server| follows(*server).unwrap_or(false));
     let follower = follower.ok_or("the ensemble has no follower")?;
     others.remove(follower);
-    let clients = Box::new(load.start(&others)?);
+    let clients = Box::new(load.start(&others, &client::Connector::default())?);
     std::thread::sleep(BEFORE);
     let before = Clients::stop(clients)?;
     ensemble.wipe(follower)?;
-    let clients = Box::new(load.start(&others)?);
+    let clients = Box::new(load.start(&others, &client::Connector::default())?);
     let took = ensemble.restart_member(follower)?.as_secs_f64();
     let meanwhile = Clients::stop(clients)?;
     let times = [

@@ -44,10 +44,16 @@ pub struct Options {
     /// Also measure this build with these numbers of client threads
     #[arg(long, value_delimiter = ',')]
     threads: Vec<u8>,
-    /// The loads, as KIND:CLIENTSxIN_FLIGHT[:BYTES]. KIND is set, get, mix (90% gets) or create.
-    /// BYTES defaults to 100
+    /// The loads, as KIND:CLIENTSxIN_FLIGHT[:BYTES]. KIND is set, get, mix (90% gets), create or
+    /// table (multis, ephemeral sequential creates, watches and listings). BYTES defaults to 100
     #[arg(long, value_delimiter = ',', default_value = LOADS)]
     loads: Vec<Load>,
+    /// Repeat each load in an open loop, at half of the rate that the slowest ensemble has reached
+    #[arg(long)]
+    open_loop: bool,
+    /// After the warm-up, measure the CPU time of the idle ensembles in rounds of this many seconds
+    #[arg(long, value_name = "SECONDS")]
+    idle: Option<u64>,
     /// How often each ensemble is measured under each load
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
@@ -99,7 +105,9 @@ fn measure(ensemble: &Ensemble, load: &Load, seconds: f64) -> Result<Sample, Box
 /// Runs a short version of the benchmark, as a test.
 pub fn smoke_test() -> Result<(), Box<dyn Error>> {
     let short = "requests --bare --rounds 1 --seconds 0.2 --warm-up 0 --loads create:2x2";
-    compare(&Options::parse_from(short.split(' ')))
+    compare(&Options::parse_from(short.split(' ')))?;
+    let table = "requests --tls --open-loop --rounds 1 --seconds 0.2 --warm-up 0 --loads table:2x9";
+    compare(&Options::parse_from(table.split(' ')))
 }
 
 pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
@@ -121,12 +129,15 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         let (load, share) = (load.parse()?, options.warm_up / WARM_UP_LOADS.len() as f64);
         Rounds::of(&ensembles, 1, |ensemble| measure(ensemble, &load, share))?;
     }
+    if let Some(seconds) = options.idle {
+        compare_idle(&ensembles, rounds, Duration::from_secs(seconds))?;
+    }
     println!("{shape}; medians (minimum to maximum) of {rounds} rounds of {seconds} s\n");
     println!(
         "| load | servers | requests/s | speedup of this build | median ms | p99 ms | CPU µs per request | fsyncs per 1,000 | system calls per 1,000 | MB |"
     );
     println!("{}|", "| --- ".repeat(10));
-    let mut groups = Vec::new();
+    let (mut groups, mut latencies) = (Vec::new(), Vec::new());
     for load in &options.loads {
         // Counting slows down system calls, so it gets a separate round. That round also warms the
         // servers up for this load.
@@ -142,15 +153,58 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         }
         let bars =
             (0..ensembles.len()).map(|index| samples.summary(index, |sample| sample.per_second));
+        if options.open_loop {
+            let slowest = bars.clone().map(|bar| bar.median).fold(f64::MAX, f64::min);
+            latencies.push(load.at_rate((slowest / 2.0) as u32));
+        }
         groups.push(Group {
             name: load.to_string(),
             bars: bars.collect(),
         });
     }
+    for load in latencies {
+        compare_latency(&ensembles, &load, options)?;
+    }
     if let Some(file) = &options.chart {
         let names: Vec<&str> = ensembles.iter().map(Ensemble::name).collect();
         std::fs::write(support::root().join(file), chart::draw(&names, &groups))?;
     }
+    Ok(())
+}
+
+/// Prints the latencies under a load with a fixed rate.
+fn compare_latency(all: &[Ensemble], load: &Load, options: &Options) -> Result<(), Box<dyn Error>> {
+    let samples = Rounds::of(all, options.rounds, |it| measure(it, load, options.seconds))?;
+    println!("\n| {load} | median ms | p99 ms | p99 of this build, relative |");
+    println!("{}|", "| --- ".repeat(4));
+    for (index, ensemble) in all.iter().enumerate() {
+        println!(
+            "| {} | {:.1} | {:.1} | {:.2} |",
+            ensemble.name(),
+            samples.summary(index, |sample| sample.median),
+            samples.summary(index, |sample| sample.p99),
+            samples.ratio(index, |sample| sample.p99),
+        );
+    }
+    Ok(())
+}
+
+/// Prints the CPU time that each ensemble uses without clients.
+fn compare_idle(all: &[Ensemble], rounds: u16, time: Duration) -> Result<(), Box<dyn Error>> {
+    let samples = Rounds::of(all, rounds, |ensemble| {
+        let before = ensemble.cpu_time()?;
+        sleep(time);
+        Ok((ensemble.cpu_time()? - before).div_duration_f64(time) * 100.0)
+    })?;
+    println!("| idle servers | % of one core | this build, relative |\n| --- | --- | --- |");
+    for (index, ensemble) in all.iter().enumerate() {
+        let (own, ratio) = (
+            samples.summary(index, |it| *it),
+            samples.ratio(index, |it| *it),
+        );
+        println!("| {} | {own:.1} | {ratio:.1} |", ensemble.name());
+    }
+    println!();
     Ok(())
 }
 

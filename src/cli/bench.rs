@@ -74,7 +74,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         clients: options.clients,
         outstanding: options.outstanding,
         read_percent: options.reads,
-        creates: false,
+        pattern: client::load::Pattern::Sets,
         data_bytes: options.size as usize,
         rate: options.rate,
     };

@@ -1,9 +1,10 @@
 //! A load generator that measures the throughput and latency of an ensemble.
 //!
 //! `keepright bench` and the benchmarks in `benches/servers` use it. Each client reads and writes
-//! its own ephemeral znode, so a test leaves no data behind unless [`Workload::creates`] is set.
+//! its own ephemeral znode, so a test leaves no data behind with [`Pattern::Sets`].
 
 mod results;
+mod table;
 mod worker;
 
 pub use results::Results;
@@ -32,13 +33,27 @@ pub struct Workload {
     pub outstanding: u16,
     /// The percentage of requests that are reads. The others are writes.
     pub read_percent: u8,
-    /// Whether each write creates a persistent znode. Use this only with disposable ensembles.
-    pub creates: bool,
+    /// The kind of requests.
+    pub pattern: Pattern,
     /// The size of each znode's data.
     pub data_bytes: usize,
     /// The total number of requests per second, sent whether or not replies arrive (open loop).
     /// With `None`, a client sends a new request for each reply (closed loop).
     pub rate: Option<u32>,
+}
+
+/// The kind of requests in a load test. All but [`Self::Sets`] leave persistent znodes behind, so
+/// use them only with disposable ensembles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pattern {
+    /// Each write sets the data of the client's znode.
+    Sets,
+    /// Each write creates a persistent sequential znode.
+    Creates,
+    /// Each client imitates the inserts into a replicated table of a database such as ClickHouse,
+    /// with multis, ephemeral sequential znodes, watches and listings. Three of four requests are
+    /// reads, regardless of [`Workload::read_percent`].
+    Table,
 }
 
 /// The phase that all clients of a test are in.

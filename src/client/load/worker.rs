@@ -4,7 +4,8 @@
 //! the server. It never sends a request twice.
 
 use super::results::Recorder;
-use super::{Phase, Workload};
+use super::table::Table;
+use super::{Pattern, Phase, Workload};
 use crate::connector::Stream;
 use crate::requests::{create_with_mode, get_data, set_data};
 use crate::wire::{self, CONNECT_TIMEOUT, Credentials, take_frame, with_timeout};
@@ -34,6 +35,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const RECEIVE_BUFFER_BYTES: usize = 32 << 10;
 /// Replies arrive in the order of the requests, so all requests can use the same xid.
 const XID: i32 = 1;
+/// The xid of a watch event.
+const EVENT_XID: i32 = -1;
 
 pub(super) struct Worker {
     workload: Workload,
@@ -45,6 +48,8 @@ pub(super) struct Worker {
     create_frame: Vec<u8>,
     read_frame: Vec<u8>,
     write_frame: Vec<u8>,
+    /// The source of the requests, if they are not always the same two.
+    table: Option<Table>,
     /// Grows by the read percentage with each request. A request is a read when this reaches 100.
     read_credit: u8,
     /// With a fixed rate: the delay before the first request, and the interval between requests.
@@ -68,7 +73,7 @@ impl Worker {
         count: u32,
     ) -> Self {
         let data = || vec![b'x'; workload.data_bytes];
-        let write = if workload.creates {
+        let write = if workload.pattern == Pattern::Creates {
             create_with_mode(format!("{path}-"), data(), CreateMode::PersistentSequential)
         } else {
             set_data(path, data())
@@ -87,6 +92,8 @@ impl Worker {
             create_frame: encode_request(XID, &create),
             read_frame: encode_request(XID, &get_data(path)),
             write_frame: encode_request(XID, &write),
+            table: (workload.pattern == Pattern::Table)
+                .then(|| Table::new(format!("{path}-table"), data())),
             read_credit: 0,
             schedule: interval.map(|interval| (interval * index, interval * count)),
             next_due: None,
@@ -229,6 +236,11 @@ impl Worker {
                 (None, _) if self.in_flight.len() < self.workload.outstanding.max(1).into() => now,
                 _ => break,
             };
+            if let Some((request, is_read)) = self.table.as_mut().map(Table::next_request) {
+                unsent.extend_from_slice(&encode_request(XID, &request));
+                self.in_flight.push_back((due, is_read));
+                continue;
+            }
             self.read_credit += self.workload.read_percent.min(100);
             let is_read = self.read_credit >= 100;
             if is_read {
@@ -253,7 +265,10 @@ impl Worker {
         recorder: &mut Recorder,
     ) -> io::Result<()> {
         while let Some(message) = take_frame(received)? {
-            let (_, _, error) = decode_reply_header(&message).map_err(io::Error::other)?;
+            let (xid, _, error) = decode_reply_header(&message).map_err(io::Error::other)?;
+            if xid == EVENT_XID {
+                continue;
+            }
             let (due, is_read) = self.in_flight.pop_front().ok_or(ErrorKind::InvalidData)?;
             match error {
                 0 => recorder.on_success(now, due, is_read),
