@@ -23,13 +23,19 @@ pub struct Aggregate {
 
 impl Aggregate {
     /// Records a sample.
+    #[inline]
     pub fn add(&mut self, value: u64) {
+        self.add_many(value, 1);
+    }
+
+    #[inline]
+    fn add_many(&mut self, value: u64, count: u64) {
         if self.count == 0 || value < self.min {
             self.min = value;
         }
         self.max = self.max.max(value);
-        self.sum = self.sum.saturating_add(value);
-        self.count += 1;
+        self.sum = self.sum.saturating_add(value.saturating_mul(count));
+        self.count += count;
     }
 
     /// Returns the mean, or 0 if there are no samples.
@@ -54,6 +60,15 @@ impl Distribution {
             self.recent.pop_front();
         }
         self.recent.push_back(value);
+    }
+
+    /// Records `count` equal samples. `count` must not be 0.
+    pub(crate) fn add_many(&mut self, value: u64, count: u64) {
+        self.all.add_many(value, count);
+        let count = count.min(WINDOW_SAMPLES as u64) as usize;
+        self.recent
+            .drain(..(self.recent.len() + count).saturating_sub(WINDOW_SAMPLES));
+        self.recent.resize(self.recent.len() + count, value);
     }
 
     /// Returns quantiles of the recent samples, or `None` if there are no samples. The quantiles

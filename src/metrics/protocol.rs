@@ -131,6 +131,26 @@ enum SyncMode {
     Snap,
 }
 
+/// Transactions with consecutive zxids and the same timestamp.
+#[derive(Debug)]
+struct Run {
+    first: Zxid,
+    last: Zxid,
+    time: i64,
+}
+
+/// Appends a transaction to the last run, or starts a new run.
+fn track(runs: &mut VecDeque<Run>, zxid: Zxid, time: i64) {
+    match runs.back_mut() {
+        Some(run) if run.time == time && run.last.0 == zxid.0 - 1 => run.last = zxid,
+        _ => runs.push_back(Run {
+            first: zxid,
+            last: zxid,
+            time,
+        }),
+    }
+}
+
 /// Derives the protocol metrics from the actor's state after each event loop iteration.
 #[derive(Debug)]
 pub struct ProtocolTracker {
@@ -145,7 +165,7 @@ pub struct ProtocolTracker {
     begin: Zxid,
     /// The transactions that have not passed every stage, with their timestamps. Looking them up in
     /// the history at each stage would dominate the tracker's cost.
-    in_flight: VecDeque<(Zxid, i64)>,
+    in_flight: VecDeque<Run>,
     /// The learners that are synchronizing.
     learners: BTreeMap<ServerId, (Epoch, SyncMode)>,
 }
@@ -204,7 +224,7 @@ impl ProtocolTracker {
             }
             (None, Some(positions)) => {
                 let entries = between(history, positions.completed(), positions.last);
-                self.in_flight = entries.map(|entry| (entry.zxid, entry.txn.time)).collect();
+                entries.for_each(|entry| track(&mut self.in_flight, entry.zxid, entry.txn.time));
             }
             (_, None) => self.in_flight.clear(),
             (Some(_), Some(_)) => {}
@@ -271,46 +291,47 @@ impl ProtocolTracker {
     ) {
         let (phase, metrics) = (self.phase, &mut self.metrics);
         for Entry { zxid, txn } in between(history, from.last, to.last) {
-            self.in_flight.push_back((*zxid, txn.time));
-            match phase {
-                Phase::Leading => {
-                    metrics.proposed += 1;
-                    metrics.proposals.add(txn.body.weight() as u64);
-                    let is_end = matches!(txn.body, TxnBody::CloseSession { .. });
-                    metrics.expired_sessions += u64::from(is_end && txn.cxid == NO_CXID);
-                }
-                // An observer receives only committed transactions.
-                Phase::Observing => {}
-                Phase::Following | Phase::Looking | Phase::Joining => {
-                    metrics.proposals_received += 1;
-                    record_age(&mut metrics.proposal_latency, now, txn.time);
-                }
+            track(&mut self.in_flight, *zxid, txn.time);
+            if phase == Phase::Leading {
+                metrics.proposed += 1;
+                metrics.proposals.add(txn.body.weight() as u64);
+                let is_end = matches!(txn.body, TxnBody::CloseSession { .. });
+                metrics.expired_sessions += u64::from(is_end && txn.cxid == NO_CXID);
             }
         }
-        let in_flight = &self.in_flight;
-        let passed = |after: Zxid, through: Zxid| {
-            let first = in_flight.partition_point(|(zxid, _)| *zxid <= after);
-            let passed = in_flight.range(first..);
-            let passed = passed.take_while(move |(zxid, _)| *zxid <= through);
-            passed.map(|(_, time)| *time)
-        };
-        if phase != Phase::Observing {
-            for time in passed(from.durable, to.durable) {
-                record_age(&mut metrics.durable, now, time);
+        // Records the age of each transaction in a range of zxids, and returns their number.
+        let record = |ages: &mut Distribution, after: Zxid, through: Zxid| -> u64 {
+            let runs = self
+                .in_flight
+                .range(self.in_flight.partition_point(|run| run.last <= after)..);
+            let mut total = 0;
+            for run in runs.take_while(|run| after < through && run.first <= through) {
+                let count = run.last.min(through).0 - after.0.max(run.first.0 - 1);
+                total += count;
+                // Activations, no-ops and the creation of the ensemble's secret have no timestamp.
+                if run.time > 0 {
+                    ages.add_many(
+                        u64::try_from(now.saturating_sub(run.time)).unwrap_or(0),
+                        count,
+                    );
+                }
             }
+            total
+        };
+        // An observer receives only committed transactions.
+        if phase == Phase::Following {
+            metrics.proposals_received += record(&mut metrics.proposal_latency, from.last, to.last);
+        }
+        if phase != Phase::Observing {
+            record(&mut metrics.durable, from.durable, to.durable);
         }
         let (count, ages) = match phase {
             Phase::Leading => (&mut metrics.committed, &mut metrics.quorum),
             _ => (&mut metrics.commits_received, &mut metrics.commit_latency),
         };
-        for time in passed(from.committed, to.committed) {
-            *count += 1;
-            record_age(ages, now, time);
-        }
-        for time in passed(from.applied, to.applied) {
-            record_age(&mut metrics.applied, now, time);
-        }
-        let arrived = |(zxid, _): &(Zxid, i64)| *zxid <= to.completed();
+        *count += record(ages, from.committed, to.committed);
+        record(&mut metrics.applied, from.applied, to.applied);
+        let arrived = |run: &Run| run.last <= to.completed();
         while self.in_flight.front().is_some_and(arrived) {
             self.in_flight.pop_front();
         }
@@ -362,12 +383,4 @@ pub fn between(
     let entries = (after < through).then(|| history.after(after));
     let entries = entries.into_iter().flatten();
     entries.take_while(move |entry| entry.zxid <= through)
-}
-
-/// Records the age of a transaction in milliseconds. Skips transactions whose timestamp `made` is
-/// 0: membership activations, no-ops, and the transaction that sets the ensemble's secret.
-fn record_age(of: &mut Distribution, now: i64, made: i64) {
-    if made > 0 {
-        of.add(u64::try_from(now.saturating_sub(made)).unwrap_or(0));
-    }
 }
