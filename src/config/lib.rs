@@ -96,6 +96,9 @@ pub struct Config {
     pub snap_count: u32,
     /// The bytes of transactions between two snapshots (`snapSizeLimitInKb`). 0 means no limit.
     pub snap_size_limit: u64,
+    /// Whether the size of the tree determines how often snapshot files are written. This is the
+    /// case unless `snapCount` or `snapSizeLimitInKb` is set.
+    pub snapshots_by_size: bool,
     /// The compression of new snapshots (`snapshot.compression.method`).
     pub snapshot_compression: Compression,
     /// The number of snapshots that a purge keeps, with their logs (`autopurge.snapRetainCount`).

@@ -245,6 +245,10 @@ impl Parser {
             min_session_timeout: Duration::from_millis(least),
             max_session_timeout: Duration::from_millis(most),
             snap_count: self.get_or("snapCount", 100_000),
+            snapshots_by_size: self
+                .text("snapCount")
+                .or(self.text("snapSizeLimitInKb"))
+                .is_none(),
             snap_size_limit: self.get_or::<u64>("snapSizeLimitInKb", 4 << 20) << 10,
             snapshot_compression: Compression::from_name(&compression).unwrap_or_default(),
             purge: match self.get::<u64>("autopurge.purgeInterval") {

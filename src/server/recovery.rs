@@ -15,6 +15,12 @@ use tokio::sync::mpsc::UnboundedSender;
 use zab::{DiskState, Snapshot, Storage};
 use znode::Tree;
 
+/// The most that a restart has to replay because snapshots were deferred. These transactions stay in
+/// memory until the server serves again.
+///
+/// Departs from ZooKeeper: D189 in `spec/deviations.toml`.
+const MAX_REPLAY_BYTES: usize = 256 << 20;
+
 /// The queue for the log writer's events, each with the time at which it occurred.
 type LogEvents = UnboundedSender<(Instant, LogEvent)>;
 
@@ -48,6 +54,9 @@ pub(crate) fn recover(config: &mut Config, file: ConfigFile) -> Result<Recovered
         dir.allow_provisional_snapshots();
     }
     let loading = dir.loading();
+    if config.snapshots_by_size {
+        dir.defer_snapshots(MAX_REPLAY_BYTES);
+    }
     Ok(Recovered {
         storage: dir.storage().clone(),
         end: dir.take_final_state(),

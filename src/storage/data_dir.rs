@@ -47,6 +47,14 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         })
     }
 
+    /// Writes a snapshot file only when the transactions since the previous one weigh as much as
+    /// the snapshot, or `max_bytes`. A large tree is then not written continuously, but recovery
+    /// may have to replay that many bytes. With the default of 0, every snapshot is written. The
+    /// first one after a start is always written.
+    pub fn defer_snapshots(&mut self, max_bytes: usize) {
+        self.store.max_deferred_bytes = max_bytes;
+    }
+
     /// Takes the state after the last transaction, if recovery computed it while checking digests.
     pub fn take_final_state(&mut self) -> Option<Snapshot<P::Snapshot>> {
         self.end.take()

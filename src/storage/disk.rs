@@ -21,13 +21,17 @@ use std::os::unix::fs::FileExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A large file is flushed each time this many bytes were written. A flush waits for all data that
 /// the device has received, so without this limit a flush of the log could wait for a whole
 /// snapshot.
 const MAX_UNFLUSHED_BYTES: usize = 1 << 20;
+
+/// The longest pause of a [paced](Disk::paced) write.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs all changes to the data directories.
 #[derive(Clone, Debug, Default)]
@@ -35,8 +39,8 @@ pub(crate) struct Disk {
     /// The data directories, which must not be moved or replaced. They are held open, so that their
     /// inode numbers cannot be reused.
     pinned_dirs: Arc<[(PathBuf, File)]>,
-    /// Whether this handle pauses after each flush, to leave the device to the log writer.
-    is_shared: bool,
+    /// The length of the pause after each flush of a large file, relative to the work before it.
+    pacing: Option<Arc<AtomicU32>>,
     pub(crate) limits: Limits,
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) faults: Option<Arc<Faults>>,
@@ -110,10 +114,10 @@ impl Disk {
         if self.is_simulated() { Ok(()) } else { step() }
     }
 
-    /// Returns a handle for writing large files in the background. After each flush it sleeps for
-    /// as long as the flush took, so that the log writer can use the device.
-    pub(crate) fn shared(mut self) -> Self {
-        self.is_shared = !self.is_simulated();
+    /// Returns a handle for writing large files in the background. It pauses `factor` times as
+    /// long as it works, which leaves the device and the processor to other threads.
+    pub(crate) fn paced(mut self, factor: &Arc<AtomicU32>) -> Self {
+        self.pacing = (!self.is_simulated()).then(|| Arc::clone(factor));
         self
     }
 
@@ -239,6 +243,7 @@ impl Disk {
                 path,
                 length: 0,
                 unflushed: 0,
+                resumed: None,
             };
             let mut buffer = BufWriter::with_capacity(1 << 18, appender);
             content(&mut buffer)?;
@@ -408,6 +413,8 @@ struct Appender<'a> {
     length: u64,
     /// The number of bytes written since the last flush.
     unflushed: usize,
+    /// The end of the last pause.
+    resumed: Option<Instant>,
 }
 
 impl Write for Appender<'_> {
@@ -416,12 +423,13 @@ impl Write for Appender<'_> {
         self.length += bytes.len() as u64;
         self.unflushed += bytes.len();
         if self.unflushed >= MAX_UNFLUSHED_BYTES {
-            let begun = Instant::now();
+            let begun = self.resumed.unwrap_or_else(Instant::now);
             self.disk.flush(&self.file, self.path)?;
             self.unflushed = 0;
-            if self.disk.is_shared {
-                thread::sleep(begun.elapsed());
+            if let Some(factor) = &self.disk.pacing {
+                thread::sleep(MAX_PAUSE.min(factor.load(Ordering::Relaxed) * begun.elapsed()));
             }
+            self.resumed = Some(Instant::now());
         }
         Ok(bytes.len())
     }

@@ -1,9 +1,9 @@
-//! Reduces each save to its difference from the previous one, usually a single new transaction.
+//! Reduces each save to its difference from the previous one, usually some new transactions.
 //!
 //! The actor saves its whole state each time, and that is what the model checker explores. While
 //! such a save exists, it shares the tail of the history with the actor, which must then copy the
-//! tail to append to it. The log writer would also have to compare histories. If only one
-//! transaction is new, the event loop therefore passes on just that transaction.
+//! tail to append to it. The log writer would also have to compare histories. If a save only
+//! appends transactions, the event loop therefore passes on just those.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -13,8 +13,8 @@ use zab::{DiskState, Entry, Lineage, Payload, Storage};
 /// A save as the log writer receives it. Each save builds on the previous one.
 #[derive(Debug)]
 pub enum Save<P: Payload> {
-    /// One transaction was appended, and nothing else changed.
-    Next(Entry<P::Txn>),
+    /// Transactions were appended, and nothing else changed.
+    Append(Vec<Entry<P::Txn>>),
     /// The complete state to make durable.
     Whole(Box<Storage<P>>),
 }
@@ -60,17 +60,12 @@ impl Saves {
     /// Returns the save that makes `storage` durable, given the states passed before.
     pub fn next<P: Payload>(&mut self, storage: Storage<P>) -> Save<P> {
         let history = &storage.history;
-        let entries = history.entries();
-        let before = match entries.len() {
-            0 | 1 => history.start(),
-            count => entries[count - 2].zxid,
-        };
         if let Some(last) = &mut self.last
-            && *last == Summary::of(&storage, before)
-            && let Some(entry) = entries.last()
+            && *last == Summary::of(&storage, last.last_zxid)
+            && history.contains(last.last_zxid)
         {
-            last.last_zxid = entry.zxid;
-            return Save::Next(entry.clone());
+            let before = std::mem::replace(&mut last.last_zxid, history.last_zxid());
+            return Save::Append(history.after(before).cloned().collect());
         }
         self.last = Some(Summary::of(&storage, history.last_zxid()));
         storage.into()
@@ -83,14 +78,14 @@ mod tests {
     use crate::tests::{Numbers, Op, Script, script, snapshot_at};
 
     #[test]
-    fn only_a_single_appended_transaction_is_saved_incrementally() {
+    fn only_appended_transactions_are_saved_incrementally() {
         let ops = [
             (Op::Append(1), false),
             (Op::Append(1), true),
             (Op::Append(1), true),
             (Op::AcceptEpoch, false),
             (Op::Append(1), true),
-            (Op::Append(2), false),
+            (Op::Append(2), true),
             (Op::TruncateAndAppend(1, 1), false),
             (Op::Append(1), true),
             (Op::Compact(1, 0), false),
@@ -99,7 +94,7 @@ mod tests {
         let (mut saves, mut script) = (Saves::default(), Script::new());
         for (index, (op, is_next)) in ops.into_iter().enumerate() {
             let save = saves.next(script.step(op));
-            assert_eq!(matches!(save, Save::Next(_)), is_next, "{index}: {op:?}");
+            assert_eq!(matches!(save, Save::Append(_)), is_next, "{index}: {op:?}");
         }
     }
 
@@ -126,7 +121,7 @@ mod tests {
             saves.next(script.step(Op::Append(1)));
             change(&mut script.storage);
             let save = saves.next(script.step(Op::Append(1)));
-            assert_eq!(matches!(save, Save::Next(_)), index == 0, "{index}");
+            assert_eq!(matches!(save, Save::Append(_)), index == 0, "{index}");
         }
     }
 }

@@ -18,12 +18,16 @@ use crate::worker::Worker;
 use metrics::Distribution;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use types::Zxid;
 use zab::{Payload, Snapshot};
+
+/// The snapshot thread pauses this many times as long as it works. The factor falls to 1 while
+/// another snapshot is due, and to 0 while a thread waits for it.
+const PAUSE_FACTOR: u32 = 4;
 
 /// Writes a snapshot file atomically and durably.
 pub(crate) fn write<P: Payload, C: Codec<P>>(
@@ -121,7 +125,10 @@ fn purge_or_log(layout: &Layout, disk: &Disk) {
 
 /// The handle of the thread that writes periodic snapshots and purges old files.
 pub(crate) struct SnapshotWriter<S> {
-    worker: Worker<Job<S>>,
+    worker: Worker<Job>,
+    pending: Arc<Pending<S>>,
+    /// Drops large values. On the snapshot thread, they would accumulate during a long write.
+    cleaner: Worker<Box<dyn Send>>,
     pub(crate) status: Arc<Status>,
 }
 
@@ -130,14 +137,19 @@ pub(crate) struct SnapshotWriter<S> {
 pub(crate) struct Status {
     /// The durations of snapshot writes, in milliseconds.
     pub(crate) times: Mutex<Distribution>,
-    /// The number of queued snapshots.
-    waiting: AtomicUsize,
 }
 
-enum Job<S> {
-    Write(Snapshot<S>),
-    /// Drops a large value that is no longer needed.
-    Drop(Box<dyn Send>),
+/// The next snapshot to write, and the pace of the current write.
+struct Pending<S> {
+    /// Only the newest snapshot is kept, because each one holds an old version of the state.
+    snapshot: Mutex<Option<Snapshot<S>>>,
+    /// The thread pauses this many times as long as it works.
+    pause_factor: Arc<AtomicU32>,
+}
+
+enum Job {
+    /// Writes the pending snapshot.
+    Write,
     /// Signals when all earlier jobs are done.
     Wait(Sender<()>),
 }
@@ -150,27 +162,56 @@ impl<S: Send + 'static> SnapshotWriter<S> {
     ) -> io::Result<Self> {
         let status = Arc::<Status>::default();
         let shared = Arc::clone(&status);
-        let run = move |jobs| work(&layout, &codec, &disk, &jobs, &shared);
-        Worker::spawn("snapshot", run).map(|worker| Self { worker, status })
+        let pause_factor = Arc::new(AtomicU32::new(PAUSE_FACTOR));
+        let disk = disk.paced(&pause_factor);
+        let snapshot = Mutex::new(None);
+        let pending = Arc::new(Pending {
+            snapshot,
+            pause_factor,
+        });
+        let source = Arc::clone(&pending);
+        let run = move |jobs| work(&layout, &codec, &disk, &jobs, &source, &shared);
+        Ok(Self {
+            worker: Worker::spawn("snapshot", run)?,
+            cleaner: Worker::spawn("cleaner", |values| values.iter().for_each(drop))?,
+            pending,
+            status,
+        })
     }
 
     /// Queues a snapshot. The thread skips it if a newer one is queued before the write starts.
     pub(crate) fn write(&self, snapshot: Snapshot<S>) {
-        self.status.waiting.fetch_add(1, Ordering::Relaxed);
-        self.worker.send(Job::Write(snapshot));
+        let mut slot = self
+            .pending
+            .snapshot
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        self.pending.pause_factor.store(1, Ordering::Relaxed);
+        match slot.replace(snapshot) {
+            Some(skipped) => self.drop_in_background(skipped),
+            None => self.worker.send(Job::Write),
+        }
     }
 
-    /// Drops a large value on the snapshot thread, so that the caller does not wait for it.
+    /// Drops a large value on another thread, so that the caller does not wait for it.
     pub(crate) fn drop_in_background(&self, outdated: impl Send + 'static) {
-        self.worker.send(Job::Drop(Box::new(outdated)));
+        self.cleaner.send(Box::new(outdated));
     }
 
     /// Blocks until all queued jobs are done.
     pub(crate) fn wait(&self) {
         let (done, wait) = channel();
+        self.pending.pause_factor.store(0, Ordering::Relaxed);
         self.worker.send(Job::Wait(done));
         // An error means that the thread has exited, so no job is pending either.
         let _ = wait.recv();
+    }
+}
+
+impl<S> Drop for SnapshotWriter<S> {
+    fn drop(&mut self) {
+        // Dropping the worker waits for the current write.
+        self.pending.pause_factor.store(0, Ordering::Relaxed);
     }
 }
 
@@ -179,8 +220,9 @@ fn work<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     disk: &Disk,
-    jobs: &Receiver<Job<P::Snapshot>>,
-    Status { times, waiting }: &Status,
+    jobs: &Receiver<Job>,
+    pending: &Pending<P::Snapshot>,
+    Status { times }: &Status,
 ) {
     let interval = match layout.purge {
         Purge::Every(interval) => {
@@ -192,15 +234,24 @@ fn work<P: Payload, C: Codec<P>>(
     let mut purged = Instant::now();
     loop {
         match jobs.recv_timeout(interval.saturating_sub(purged.elapsed())) {
-            // Under heavy load a newer snapshot may already be queued. It supersedes this one.
-            Ok(Job::Write(_)) if waiting.fetch_sub(1, Ordering::Relaxed) > 1 => {}
-            Ok(Job::Write(snapshot)) => {
-                if let Some(took) = write_and_purge(layout, codec, disk, &snapshot) {
+            Ok(Job::Write) => {
+                let mut slot = pending
+                    .snapshot
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner);
+                let (snapshot, order) = (slot.take(), Ordering::Relaxed);
+                // No other snapshot is due now, but a thread may still be waiting.
+                let _ = pending
+                    .pause_factor
+                    .compare_exchange(1, PAUSE_FACTOR, order, order);
+                drop(slot);
+                if let Some(snapshot) = snapshot
+                    && let Some(took) = write_and_purge(layout, codec, disk, &snapshot)
+                {
                     let mut times = times.lock().unwrap_or_else(PoisonError::into_inner);
                     times.add(took.as_millis() as u64);
                 }
             }
-            Ok(Job::Drop(outdated)) => drop(outdated),
             // The receiver may have been dropped.
             Ok(Job::Wait(done)) => drop(done.send(())),
             Err(RecvTimeoutError::Timeout) => {

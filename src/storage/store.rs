@@ -71,6 +71,10 @@ pub(crate) struct Store<P: Payload, C> {
     pub(crate) outdated: Option<History<P>>,
     /// Whether a snapshot may include transactions that a later history lacks.
     pub(crate) provisional_snapshots: bool,
+    /// The limit of [`DataDir::defer_snapshots`](crate::DataDir::defer_snapshots), in bytes.
+    pub(crate) max_deferred_bytes: usize,
+    /// The size of the transactions since the last snapshot file, or `usize::MAX` if it is unknown.
+    logged_bytes: usize,
 }
 
 impl<P: Payload, C: Codec<P>> Store<P, C> {
@@ -95,6 +99,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             snapshot_due: None,
             outdated: None,
             provisional_snapshots: false,
+            max_deferred_bytes: 0,
+            logged_bytes: usize::MAX,
         })
     }
 
@@ -130,9 +136,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let mut count = 0;
         for save in saves {
             match save {
-                Save::Next(entry) => {
-                    self.log(&entry)?;
-                    self.saved.history.append(entry.zxid, entry.txn);
+                Save::Append(entries) => {
+                    for entry in entries {
+                        self.log(&entry)?;
+                        self.saved.history.append(entry.zxid, entry.txn);
+                    }
                 }
                 Save::Whole(storage) => {
                     let change = diff(&self.saved.history, &storage.history);
@@ -170,9 +178,12 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Appends a transaction to the log without flushing it.
     fn log(&mut self, entry: &Entry<P::Txn>) -> Result<(), StorageError> {
-        let codec = &self.codec;
+        let (codec, start) = (&self.codec, self.buffer.len());
         append_record(&mut self.buffer, |bytes| codec.encode_entry(entry, bytes));
         self.end = entry.zxid;
+        // The weight includes the overhead in memory, but only the record includes every field.
+        let bytes = P::weight(&entry.txn).max(self.buffer.len() - start);
+        self.logged_bytes = self.logged_bytes.saturating_add(bytes);
         if self.log.is_none() {
             self.log = Some(Segment::begin(&self.disk, self.layout.log(entry.zxid))?);
         }
@@ -308,20 +319,24 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.write_mark(self.mark.accepted, kept, None)
     }
 
-    /// Returns the new snapshot to write, if there is one. In that case the log continues in a new
-    /// file, so that the old file can be purged later. Call it after a flush.
+    /// Returns the new snapshot to write, unless there is none or it is deferred. After each new
+    /// snapshot the log continues in a new file, so that the old one can be purged later.
+    /// Call it after a flush.
     pub(crate) fn snapshot_due(&mut self) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
-        let due = self.snapshot_due.take();
-        if due.is_none() {
+        let Some(due) = self.snapshot_due.take() else {
             return Ok(None);
-        }
+        };
         // The mark may still be at the start of the log file. Once the snapshot covers that zxid,
         // the loss of the file would go unnoticed, although the file extends beyond the snapshot.
         self.raise_mark()?;
         if let Some(ended) = self.log.take() {
             ended.file.ensure_at(&ended.path)?;
         }
-        Ok(due)
+        if self.logged_bytes < P::snapshot_weight(&due.state).min(self.max_deferred_bytes) {
+            return Ok(None);
+        }
+        self.logged_bytes = 0;
+        Ok(Some(due))
     }
 
     fn write_buffer(&mut self) -> Result<(), StorageError> {
@@ -361,7 +376,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     fn replace(&mut self, next: &Storage<P>) -> Result<(), StorageError> {
         let snapshot = next.history.snapshot();
         self.log = None;
-        self.snapshot_due = None;
+        (self.snapshot_due, self.logged_bytes) = (None, 0);
         let incoming = self.layout.incoming();
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
         self.lower_marks(snapshot.zxid)?;
@@ -382,6 +397,25 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 #[cfg(test)]
 mod tests {
     use crate::tests::{Op, Script, layout, open, scratch, write};
+
+    #[test]
+    fn snapshot_is_deferred_until_the_log_reaches_its_size_or_the_limit() {
+        let dir = scratch();
+        let (layout, mut script) = (layout(&dir), Script::new());
+        let mut store = open(&layout).unwrap().store;
+        store.max_deferred_bytes = 80;
+        // Each transaction adds 29 bytes to the log, and one byte to the snapshot.
+        let newest = [40, 1, 1, 99, 1, 1, 1].map(|count| {
+            (1..count).for_each(|_| drop(script.step(Op::Append(1))));
+            let mut save = script.step(Op::Append(1));
+            let last = save.history.last_zxid();
+            let snapshot = crate::tests::snapshot_at(&save.history, last);
+            save.history.compact(snapshot, usize::MAX, last);
+            assert_eq!(write(&mut store, &[save], 1), 1);
+            layout.list_snapshots().unwrap().pop().unwrap().0.counter()
+        });
+        assert_eq!(newest, [40, 40, 42, 141, 141, 141, 144]);
+    }
 
     #[test]
     fn full_log_file_is_followed_by_a_new_one() {

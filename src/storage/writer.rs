@@ -58,7 +58,7 @@ where
         report: impl FnMut(LogEvent) + Send + 'static,
     ) -> std::io::Result<Self> {
         let mut store = dir.store;
-        let (layout, disk) = (store.layout.clone(), store.disk.clone().shared());
+        let (layout, disk) = (store.layout.clone(), store.disk.clone());
         let snapshots = SnapshotWriter::spawn(layout, store.codec.clone(), disk)?;
         let status = Arc::clone(&snapshots.status);
         let run = move |saves| write_log(&mut store, &saves, &snapshots, report);
@@ -84,7 +84,11 @@ where
                 let mut saved = memory.lock().unwrap_or_else(PoisonError::into_inner);
                 for save in batch {
                     match save {
-                        Save::Next(entry) => saved.history.append(entry.zxid, entry.txn),
+                        Save::Append(entries) => {
+                            for entry in entries {
+                                saved.history.append(entry.zxid, entry.txn);
+                            }
+                        }
                         Save::Whole(storage) => *saved = *storage,
                     }
                 }

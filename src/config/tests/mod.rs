@@ -367,6 +367,7 @@ fn directories_are_created_by_default() {
 fn snapshot_and_purge_keys_match_zookeeper() {
     let with = |lines: &str| load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None);
     let defaults = with("").unwrap();
+    assert!(defaults.snapshots_by_size);
     assert_eq!(defaults.snap_count, 100_000);
     assert_eq!(defaults.snap_size_limit, 4 << 30);
     assert_eq!(defaults.snapshot_compression, Compression::None);
@@ -377,6 +378,7 @@ fn snapshot_and_purge_keys_match_zookeeper() {
     );
     let config = config.unwrap();
     assert_eq!(config.snap_size_limit, 102_400);
+    assert!(!config.snapshots_by_size);
     assert_eq!(config.snapshot_compression, Compression::Snappy);
     let day = Duration::from_secs(86_400);
     assert_eq!(

@@ -40,6 +40,10 @@ pub(crate) struct Numbers;
 impl Payload for Numbers {
     type Txn = u64;
     type Snapshot = Vector<(Zxid, u64)>;
+
+    fn snapshot_weight(state: &Self::Snapshot) -> usize {
+        state.len()
+    }
 }
 
 #[derive(Clone)]
