@@ -458,19 +458,27 @@ fn every_snake_case_name_in_the_spec_exists_in_the_source() {
     );
 
     let mutants = declared_mutants();
-    let is_defined = |name: &str| {
-        let definitions = [
-            format!("fn {name}("),
-            format!("fn {name}<"),
-            format!("{name}: "),
-            format!("\"{name}\""),
-            format!("let {name} = "),
-        ];
-        mutants.contains(name)
-            || definitions
-                .iter()
-                .any(|definition| source.contains(definition))
-    };
+    // One pass over the source is much faster than a search for each name.
+    let (mut defined, mut start) = (BTreeSet::new(), 0);
+    for (end, byte) in source.bytes().enumerate() {
+        if !byte.is_ascii_alphanumeric() && byte != b'_' {
+            let forms = [
+                ("fn ", "("),
+                ("fn ", "<"),
+                ("", ": "),
+                ("\"", "\""),
+                ("let ", " = "),
+            ];
+            let matches = |(before, after)| {
+                source[..start].ends_with(before) && source[end..].starts_with(after)
+            };
+            if start < end && forms.into_iter().any(matches) {
+                defined.insert(&source[start..end]);
+            }
+            start = end + 1;
+        }
+    }
+    let is_defined = |name: &str| mutants.contains(name) || defined.contains(name);
     let missing: Vec<_> = names.into_iter().filter(|name| !is_defined(name)).collect();
     assert!(missing.is_empty(), "the source does not define {missing:?}");
 }
