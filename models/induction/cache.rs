@@ -127,7 +127,7 @@ impl StepCache {
             Input::Arrives(number) => handle(server, &[Deliver(self.envelope(number))]),
             Input::Elected(leader) => handle(server, &[Local(Msg::Elected(leader))]),
             // A transaction is the id of the leader that proposed it.
-            Input::Write => handle(server, &[Local(Msg::Propose(id.0))]),
+            Input::Write => handle(server, &[Local(Msg::Propose(vec![id.0]))]),
             Input::Fires(timer) => handle(server, &[Timeout(timer)]),
             Input::AllTimeouts => {
                 let timers = others(id).map(Timer::Peer).chain([Timer::Establish]);

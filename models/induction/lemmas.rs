@@ -517,12 +517,16 @@ fn proposal_is_valid(facts: &Facts, envelope: &Envelope) -> bool {
     let Message::Propose(m) = &envelope.message else {
         return true;
     };
-    let (ghost, zxid) = (&facts.ghost, m.entry.zxid);
+    // This model proposes one transaction at a time.
+    let [entry] = &*m.batch else {
+        return false;
+    };
+    let (ghost, zxid) = (&facts.ghost, entry.zxid);
     ghost.has_started(envelope.src, m.epoch)
         && zxid.epoch() == m.epoch
         && ghost.is_known(zxid)
         && ghost.before(zxid) == m.after
-        && ghost.txn(zxid) == m.entry.txn
+        && ghost.txn(zxid) == entry.txn
 }
 
 fn ack_is_valid(facts: &Facts, envelope: &Envelope) -> bool {

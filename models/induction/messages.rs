@@ -79,7 +79,7 @@ fn of_leader(facts: &Facts, epoch: Epoch) -> Option<Vec<Message<Writes>>> {
             all.push(Message::Propose(Proposal {
                 epoch,
                 after,
-                entry: Entry { zxid, txn },
+                batch: Entry { zxid, txn }.into(),
             }));
         }
     }

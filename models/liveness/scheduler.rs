@@ -635,7 +635,7 @@ impl<'a> RoundRunner<'a> {
             Event::Links(links) => handle(Input::Local(Msg::Links(links))),
             Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
             Event::Report(report) => handle(Input::Local(report.input())),
-            Event::Write(txn) => handle(Input::Local(Msg::Propose(txn))),
+            Event::Write(txn) => handle(Input::Local(Msg::Propose(vec![txn]))),
             Event::Deliver(envelope) => handle(Input::Deliver(envelope.get())),
             Event::Fire(timer) => handle(Input::Timeout(timer)),
         };

@@ -108,7 +108,7 @@ fn with_a_write_at(model: &Environment, ensemble: &RoundState, leader: ServerId)
     let mut ensemble = ensemble.clone();
     let member = &mut ensemble.members[usize::from(leader.0) - 1];
     let process = &member.process.get().process;
-    let written = model.handle(leader, process, &[Input::Local(Msg::Propose(1))]);
+    let written = model.handle(leader, process, &[Input::Local(Msg::Propose(vec![1]))]);
     let (step, has_effect) = written.expect("the leader is up");
     assert!(has_effect, "it is established");
     member.process = model.intern_process(step.process);

@@ -286,7 +286,9 @@ impl Replicated {
         };
         let requests: Vec<&Request> = match (&message, step) {
             (Message::Forward(forward), _) => vec![&forward.request],
-            (Message::Zab(zab::Message::Propose(it)), _) => it.entry.txn.iter().collect(),
+            (Message::Zab(zab::Message::Propose(it)), _) => {
+                it.batch.iter().flat_map(|entry| &entry.txn).collect()
+            }
             (_, Some(Difference::Diff { entries, .. } | Difference::Snap { entries, .. })) => {
                 entries.iter().flat_map(|entry| &entry.txn).collect()
             }

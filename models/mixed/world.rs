@@ -241,7 +241,7 @@ impl<'a> Run<'a> {
     }
 
     pub fn write(&mut self, leader: ServerId) {
-        self.stimulate(leader, Stimulus::Zab(zab::Msg::Propose(())));
+        self.stimulate(leader, Stimulus::Zab(zab::Msg::Propose(vec![()])));
         self.send_to_actor(leader, leader, Msg::Write);
     }
 

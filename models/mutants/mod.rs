@@ -16,7 +16,9 @@ use crate::bugs::case::{Case, case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Weights};
 use crate::zab::catalogue::FORGOTTEN_EPOCH;
-use crate::zab::features::{DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE};
+use crate::zab::features::{
+    BATCHES, DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
+};
 use explore::exploration::MutantCase;
 use verification::Mutant;
 
@@ -227,6 +229,9 @@ pub const ALL: &[Case] = &[
     case("keep_own_history", Mutant::KeepOwnHistory)
         .within("zab", Bounds::new(3, 2, 1, 0))
         .violates("primary_integrity"),
+    case("batch_overlap_logged", Mutant::BatchOverlapLogged)
+        .within("zab", Bounds::new(2, 1, 0, 0).with(BATCHES))
+        .violates("history_consistency"),
     case("gap_accepted", Mutant::GapAccepted)
         .within("zab", Bounds::new(3, 2, 0, 0))
         .violates("local_primary_order"),

@@ -60,6 +60,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
             // Each server can start epochs alone, and this search has never been seen to finish.
             // The mutant has another case.
             ("election", Mutant::HalfIsQuorum) => return None,
+            _ if case.bounds.batches => return None, // This model has no batches.
             ("election", _) => Bounds::ELECTION,
             // Sorting runs by epoch assumes that no server returns to an earlier epoch or reports
             // before its saves are durable. These mutants break that assumption.

@@ -222,8 +222,8 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
             format!("NewLeader {epoch}"),
             "The leader has sent the complete initial history of this epoch.",
         ),
-        Message::Propose(zab::Proposal { entry, .. }) => (
-            format!("Propose {}", Writes::describe(&entry.txn)),
+        Message::Propose(zab::Proposal { batch, .. }) => (
+            format!("Propose {}", describe_batch(batch)),
             "The leader asks the follower to append this transaction to its log.",
         ),
         Message::Ack(zab::Ack { zxid, .. }) => (
@@ -238,11 +238,15 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
             format!("Fetch after {after}"),
             "A learner asks the leader for transactions that it lacks.",
         ),
-        Message::Inform(zab::Inform { entry, .. }) => (
-            format!("Inform {}", Writes::describe(&entry.txn)),
+        Message::Inform(zab::Proposal { batch, .. }) => (
+            format!("Inform {}", describe_batch(batch)),
             "The leader sends a committed transaction to a non-voting server.",
         ),
     }
+}
+
+fn describe_batch(batch: &zab::Batch<u8>) -> String {
+    Vec::from_iter(batch.iter().map(|entry| Writes::describe(&entry.txn))).join(" ")
 }
 
 /// Describes each invariant of the model, with its text from `spec/invariants.toml`.

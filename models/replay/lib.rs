@@ -376,8 +376,8 @@ fn entries(input: &Input) -> &[Entry<Arc<Txn>>] {
         return &[];
     };
     match message {
-        Message::Propose(zab::Proposal { entry, .. })
-        | Message::Inform(zab::Inform { entry, .. }) => std::slice::from_ref(entry),
+        Message::Propose(zab::Proposal { batch, .. })
+        | Message::Inform(zab::Proposal { batch, .. }) => batch,
         Message::Sync(sync) => entries_of(&sync.step),
         Message::AckEpoch(ack) => ack.newer.as_deref().map_or(&[], entries_of),
         _ => &[],

@@ -114,6 +114,15 @@ impl Model {
         if let Some((server, id)) = status.connection.filter(|_| status.is_open) {
             if status.sent < script.ops.len() && status.waiting < script.window.into() {
                 all.push(Action::Client(client, server, Request::Next));
+                let count = (script.ops.len() - status.sent)
+                    .min(usize::from(script.window) - status.waiting);
+                if scenario.pipelines && count > 1 {
+                    all.push(Action::Client(
+                        client,
+                        server,
+                        Request::Pipeline(count as u8),
+                    ));
+                }
                 let choices = (0..scenario.choices.len()).filter(|_| status.sent == 0);
                 all.extend(
                     choices.map(|it| Action::Client(client, server, Request::Choice(it as u8))),

@@ -104,6 +104,7 @@ const BASE: Scenario = Scenario {
     drops_obsolete: false,
     pending_saves: false,
     batches: false,
+    pipelines: false,
     suspects: Suspects::LostLeader,
     moves: false,
     pings: false,
@@ -551,6 +552,29 @@ pub const ALL: &[Scenario] = &[
         ticking: &[1],
         faults: &[(Reconnect, 1), (Tick, 4)],
         ..BASE
+    },
+    Scenario {
+        name: "pipelines",
+        about: "pipelined writes are forwarded, proposed and saved in batches",
+        configure: |service, zab| (service.share_interval, zab.max_batch_bytes) = (2, usize::MAX),
+        workload: clients(&[client(1, 3).sends(&[WRITE, READ, WRITE])]),
+        unreliable: PROPOSALS,
+        pending_saves: true,
+        pipelines: true,
+        faults: &[(Crash, 1), (Timeout, 1)],
+        ..PAIR
+    },
+    Scenario {
+        name: "split_batch",
+        about: "a batch of writes is longer than the rest of the epoch",
+        configure: |service, zab| {
+            (service.share_interval, zab.max_batch_bytes, zab.max_counter) = (1, usize::MAX, 2)
+        },
+        workload: clients(&[client(1, 4).sends(&[WRITE, WRITE, WRITE, READ])]),
+        unreliable: kinds::ACKS,
+        pipelines: true,
+        faults: &[],
+        ..PAIR
     },
     Scenario {
         name: "origins",

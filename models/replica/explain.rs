@@ -37,6 +37,7 @@ impl fmt::Debug for Action {
                 let verb = match request {
                     Request::Connect => "connects to",
                     Request::Next => "sends its next request to",
+                    Request::Pipeline(_) => "sends several requests to",
                     Request::Choice(_) => "sends a reconfiguration to",
                     Request::Ping => "pings",
                 };
@@ -213,6 +214,7 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
                 let ops = scenario.workload.clients[client].ops;
                 let label = match (request, ops[..world.status(client).sent].last()) {
                     (Request::Next, Some(op)) => short(&describe_op(op)),
+                    (Request::Pipeline(count), _) => format!("{count} requests"),
                     (Request::Choice(index), _) => {
                         short(&describe_op(&scenario.choices[usize::from(index)]))
                     }

@@ -44,6 +44,8 @@ pub enum Request {
     Connect,
     /// The next operation of the client's script.
     Next,
+    /// This number of next operations, which the server handles in one step.
+    Pipeline(u8),
     /// The scenario's choice with this index, instead of the next operation.
     Choice(u8),
     /// A ping.
@@ -123,6 +125,7 @@ impl Model {
         let code = match request {
             Request::Connect => 0,
             Request::Next => 1,
+            Request::Pipeline(count) => 512 + u32::from(count),
             Request::Ping => 2,
             Request::Choice(index) => 3 + u32::from(index),
         };
@@ -133,6 +136,9 @@ impl Model {
             let mut inputs = match request {
                 Request::Connect => clients.connect(workload, client, server),
                 Request::Next => vec![clients.send(workload, client, last_zxid(&observer.log))],
+                Request::Pipeline(count) => (0..count)
+                    .map(|_| clients.send(workload, client, last_zxid(&observer.log)))
+                    .collect(),
                 Request::Choice(index) => {
                     let mut input = clients.send(workload, client, last_zxid(&observer.log));
                     if let ClientInput::Request { request, .. } = &mut input {
@@ -150,12 +156,16 @@ impl Model {
             }
             let connection = clients.status(client).connection;
             let (_, id) = connection.expect("a client that sends has a connection");
-            let send = |input| self.input(server, Input::Client(usize::from(id) as u64, input));
+            let send =
+                |inputs| self.input(server, Input::from_client(usize::from(id) as u64, inputs));
             let observer = Observer {
                 clients: intern(&cache.clients, clients),
                 ..observer.get().clone()
             };
-            let inputs = inputs.into_iter().map(send).collect();
+            let inputs = match request {
+                Request::Pipeline(_) => vec![send(inputs)],
+                _ => inputs.into_iter().map(|input| send(vec![input])).collect(),
+            };
             leak((intern(&cache.observers, observer), inputs))
         })
     }

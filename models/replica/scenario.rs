@@ -46,6 +46,8 @@ pub struct Scenario {
     pub(crate) pending_saves: bool,
     /// Whether a leader can handle further inputs before it acknowledges forwarded writes.
     pub(crate) batches: bool,
+    /// Whether a client can send as many requests as its window allows in one input.
+    pub(crate) pipelines: bool,
     pub(crate) suspects: Suspects,
     /// Whether a client can move to another server while its connection works.
     pub(crate) moves: bool,

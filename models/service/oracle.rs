@@ -136,9 +136,11 @@ impl Replication for Oracle<'_> {
         EnsembleStatus::default()
     }
 
-    fn propose(&mut self, txn: Txn) {
-        if let Some(zxid) = self.next_zxid() {
-            self.copy.history.append(zxid, Arc::new(txn));
+    fn propose(&mut self, txns: Vec<Arc<Txn>>) {
+        for txn in txns {
+            if let Some(zxid) = self.next_zxid() {
+                self.copy.history.append(zxid, txn);
+            }
         }
     }
 

@@ -14,7 +14,6 @@ use service::replication::{Replication, settle};
 use service::requests::view::is_plain_read;
 use service::{ClientInput, Config, Effect, Env, Service, ZooKeeper};
 use stateright::actor::Id;
-use std::sync::Arc;
 use std::time::Duration;
 use types::{ServerId, Zxid};
 use zab::{History, Payload, Snapshot};
@@ -235,7 +234,7 @@ fn take(server: &mut Server, env: &mut Env, input: Input) {
                     me: server.id,
                     copy,
                 }
-                .propose(Arc::unwrap_or_clone(txn));
+                .propose(vec![txn]);
             }
         }
         Input::Looks => copy.role = BelievedRole::Looking,

@@ -190,6 +190,7 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
         por: false,
         weights: Weights::EQUAL,
         reconfigure: None,
+        batches: false,
         max_counter: *rng.pick(&[1, 3, u32::MAX, u32::MAX, u32::MAX, u32::MAX]),
     };
     if bounds.writes > 0 && rng.one_in(6) {

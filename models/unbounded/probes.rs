@@ -88,15 +88,15 @@ pub fn probes(state: &State<Writes>) -> Vec<Message<Writes>> {
         }
         let duplicate = logged.map(|entry| (previous, entry.clone()));
         for (after, entry) in duplicate.into_iter().chain([(last, next)]) {
-            all.push(Message::Inform(zab::Inform {
+            all.push(Message::Inform(zab::Proposal {
                 epoch,
                 after,
-                entry: entry.clone(),
+                batch: entry.clone().into(),
             }));
             all.push(Message::Propose(zab::Proposal {
                 epoch,
                 after,
-                entry,
+                batch: entry.into(),
             }));
         }
     }

@@ -200,6 +200,8 @@ mutants! {
         LateJoinerStaleCommit,
         /// A follower appends a duplicate proposal again.
         ProposalTwice,
+        /// A follower appends a whole batch, although it already has the first transaction.
+        BatchOverlapLogged,
         /// A restarted server takes both of its epochs from the last transaction in its log.
         EpochsFromLog,
         /// A prospective leader sets its current epoch as soon as it proposes the epoch.

@@ -180,9 +180,9 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 };
                 least > *epoch || (current >= *epoch && !is_new)
             }
-            Message::Propose(zab::Proposal { epoch, entry, .. })
-            | Message::Inform(zab::Inform { epoch, entry, .. }) => {
-                let has_it = grows && to.durable.last_zxid >= entry.zxid;
+            Message::Propose(zab::Proposal { epoch, batch, .. })
+            | Message::Inform(zab::Proposal { epoch, batch, .. }) => {
+                let has_it = grows && to.durable.last_zxid >= batch.last_zxid();
                 least > *epoch || (current >= *epoch && has_it)
             }
             // An Ack may reactivate a learner that the leader has dropped, as FollowerInfo may.
@@ -407,6 +407,7 @@ impl Mutant {
             self,
             Self::EpochBeforeHistory
                 | Self::ProposalTwice
+                | Self::BatchOverlapLogged
                 | Self::TruncateToCommitted
                 | Self::RemovedDropsLog
                 | Self::SnapshotKeepsLog

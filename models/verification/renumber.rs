@@ -150,11 +150,11 @@ impl Erased<'_> {
             }
             Message::Propose(m) => {
                 self.position(&mut m.epoch, &mut m.after);
-                m.entry = self.entry(&m.entry)?;
+                m.batch = self.batch(&m.batch)?;
             }
             Message::Inform(m) => {
                 self.position(&mut m.epoch, &mut m.after);
-                m.entry = self.entry(&m.entry)?;
+                m.batch = self.batch(&m.batch)?;
             }
             Message::Fetch(m) => {
                 self.position(&mut m.epoch, &mut m.after);
@@ -378,6 +378,13 @@ impl Erased<'_> {
         for entry in entries {
             self.zxid(&mut entry.zxid);
         }
+    }
+
+    fn batch(&self, batch: &zab::Batch<u8>) -> Option<zab::Batch<u8>> {
+        let [entry] = &**batch else {
+            panic!("a model that renumbers must propose one transaction at a time");
+        };
+        self.entry(entry).map(Into::into)
     }
 
     /// Returns a renumbered transaction, or `None` if it is in the removed prefix.

@@ -48,6 +48,9 @@ pub struct Bounds {
     /// the first lost save partly written. Without this flag, saves are durable at once
     #[arg(long, default_value_t = false)]
     pub pending_saves: bool,
+    /// Make each write a batch of two transactions. A follower can receive or save only its first
+    #[arg(long, default_value_t = false)]
+    pub batches: bool,
     /// Number of malformed votes that are in the network at the start, each addressed to a
     /// different server (at most half of --servers)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
@@ -359,6 +362,7 @@ impl Bounds {
             link_failures: 0,
             snapshots: 0,
             pending_saves: false,
+            batches: false,
             malformed_votes: 0,
             max_counter: u32::MAX,
             unreduced: false,
@@ -467,6 +471,7 @@ impl Bounds {
             ("max-counter", "counter", counter),
             ("weights", "weights", weights),
             ("reconfigure", "reconfigure", reconfigure),
+            ("batches", "batches", switch(self.batches)),
             ("pending-saves", "pending", switch(self.pending_saves)),
             ("unreduced", "unreduced", switch(self.unreduced)),
             ("por", "por", switch(self.por)),

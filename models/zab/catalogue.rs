@@ -251,6 +251,14 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 1, 1, 0).with(DISK_ERROR).with_por(),
             Bounds::new(2, 2, 2, 0).with(PENDING | WEIGHTS),
             Bounds::new(2, 2, 0, 0).with(SNAPSHOT | DISK_ERROR | COUNTER),
+            // Batches, of which a server can receive, save or commit only a part.
+            Bounds::new(3, 1, 0, 0).with(BATCHES),
+            Bounds::new(2, 1, 1, 1).with(BATCHES | PENDING),
+            Bounds::new(1, 2, 0, 0).with(BATCHES | OBSERVER | SNAPSHOT),
+            Bounds {
+                max_counter: 3,
+                ..Bounds::new(2, 2, 0, 0).with(BATCHES)
+            },
             // Snapshots.
             Bounds::new(3, 2, 1, 0).with(SNAPSHOT),
             Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING),

@@ -23,6 +23,8 @@ pub const WEIGHTS: u16 = 1 << 8;
 /// The first write is a reconfiguration. It adds a server to an ensemble of one, removes the second
 /// server of two, or removes the first server of three.
 pub const RECONFIG: u16 = 1 << 9;
+/// Each write is a batch of two transactions.
+pub const BATCHES: u16 = 1 << 10;
 
 impl Bounds {
     /// Adds the selected features.
@@ -37,6 +39,7 @@ impl Bounds {
         self.outages += has(features, OUTAGE) as u8;
         self.disk_errors += has(features, DISK_ERROR) as u8;
         self.pending_saves |= has(features, PENDING);
+        self.batches |= has(features, BATCHES);
         if has(features, COUNTER) {
             self.max_counter = 1;
         }

@@ -170,12 +170,20 @@ impl Environment {
     ) -> Self {
         let setting = if bounds.unreduced {
             setting.unreduced()
+        } else if bounds.batches {
+            // A retransmission can start or end within a batch, so it may be a new message. The
+            // reductions that omit heartbeats and old Acks assume that it is only a duplicate.
+            Setting {
+                symmetry: setting.symmetry,
+                ..setting.unreduced()
+            }
         } else {
             setting
         };
         let mut config = Config {
             bootstrap: setting.bootstrap,
             max_counter: bounds.max_counter,
+            max_batch_bytes: if bounds.batches { 2 } else { 1 },
             retain: 0,
             elections: setting.elections,
             strict_reconfig: setting.strict_reconfig,

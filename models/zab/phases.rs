@@ -120,7 +120,7 @@ impl Environment {
             // What a learner knows to be committed affects no quorum, but multiplies the states.
             Message::Commit(_) => false,
             // An activation that this exchange triggers may reach any server first, or none.
-            Message::Propose(proposal) => proposal.entry.zxid <= end,
+            Message::Propose(proposal) => proposal.batch.last_zxid() <= end,
             _ => true,
         };
         let mut phase = Phase::new(self, memory, world);

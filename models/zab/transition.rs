@@ -157,7 +157,13 @@ impl Environment {
                 process.persist(mutant, save);
                 local(&process, Msg::Saved(1))
             }
-            Action::Write(_) => local(process, Msg::Propose(self.next_write(state?, budget))),
+            Action::Write(_) => {
+                // The first transaction of a batch gets a number above those of all writes.
+                let first = || (2 * self.bounds.writes - budget.writes + 1).min(100);
+                let mut txns = Vec::from_iter(self.bounds.batches.then(first));
+                txns.push(self.next_write(state?, budget));
+                local(process, Msg::Propose(txns))
+            }
             Action::Snapshot(_) => {
                 let zxid = state?.committed();
                 let state = invariants::delivered(state?).into_iter().cloned().collect();

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | [`Storage`] | Everything that survives a crash: the two epochs, the history and its lineage. |
 //! | [`History`] | The transactions in zxid order, of which the oldest may be in a snapshot. |
+//! | [`Batch`] | Consecutive transactions that travel in one message. |
 //! | [`Difference`] | A step that brings one history closer to another: DIFF, TRUNC or SNAP. |
 //! | [`VoterConfig`] | The voters that follow from the membership changes in a history. |
 //! | [`Lineage`] | The epochs that wrote a history, which show whether two histories diverge. |
@@ -16,6 +17,7 @@
 // The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod batch;
 pub mod display;
 mod entries;
 pub mod lineage;
@@ -23,7 +25,8 @@ mod log;
 mod membership;
 mod storage;
 
+pub use batch::Batch;
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
-pub use log::{Difference, Entry, History, Payload, Snapshot, retained};
+pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
 pub use membership::{Change, VoterConfig};
 pub use storage::{DiskState, DurableMark, StateSummary, Storage};

@@ -7,7 +7,7 @@
 
 use crate::entries::Entries;
 use crate::membership::{Change, MembershipLog};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
@@ -62,6 +62,17 @@ pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
     }
 }
 
+/// A payload whose transactions and snapshots can be serialized, as those of a real server must.
+pub trait Serializable:
+    Payload<Txn: Serialize + DeserializeOwned, Snapshot: Serialize + DeserializeOwned>
+{
+}
+
+impl<P> Serializable for P where
+    P: Payload<Txn: Serialize + DeserializeOwned, Snapshot: Serialize + DeserializeOwned>
+{
+}
+
 /// A transaction with its zxid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry<T> {
@@ -90,10 +101,7 @@ pub struct Snapshot<S> {
 /// The history holds an entry for every transaction after `start`. The entries before the snapshot
 /// are retained so that a learner that is slightly behind does not need the whole snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: crate::Serializable")]
 pub struct History<P: Payload> {
     start: Zxid,
     entries: Entries<P::Txn>,
@@ -313,10 +321,7 @@ impl<P: Payload> History<P> {
 /// DIFF and TRUNC name the zxid at which they start. A receiver whose history ends elsewhere
 /// ignores them, which protects it from delayed and duplicated steps.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: crate::Serializable")]
 pub enum Difference<P: Payload> {
     /// Appends transactions.
     Diff {

@@ -12,10 +12,7 @@ use types::{Epoch, EpochId, ServerId, Zxid};
 /// Cloning is O(1). The runtime keeps the previous value and compares it with the next one to find
 /// out what it has to write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: crate::Serializable")]
 pub struct Storage<P: Payload> {
     /// The highest epoch that this server has promised to a leader (the paper's `f.p`).
     pub accepted_epoch: Epoch,

@@ -11,6 +11,9 @@ use thiserror::Error;
 use types::Zxid;
 use znode::{Acl, AuthId, Data, DataRef, ErrorCode, Perms, SessionId, Stat};
 
+/// The capacity that is reserved for a message. Most messages fit without another allocation.
+const TYPICAL_MESSAGE_BYTES: usize = 256;
+
 /// The reason why a record could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
@@ -75,6 +78,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the number of bytes that remain.
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.at
     }
@@ -83,6 +87,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if fewer than `len` bytes remain.
+    #[inline]
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
         if len > self.remaining() {
             return Err(DecodeError::Truncated {
@@ -125,6 +130,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the input is truncated.
+    #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         let mut array = [0; 4];
         array.copy_from_slice(self.take(4)?);
@@ -135,6 +141,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the input is truncated.
+    #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         let mut array = [0; 8];
         array.copy_from_slice(self.take(8)?);
@@ -145,6 +152,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the input is truncated or the value is less than -1.
+    #[inline]
     pub fn length(&mut self) -> Result<usize, DecodeError> {
         Ok(self.length_or_null()?.unwrap_or(0))
     }
@@ -172,6 +180,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the input is truncated or the length is invalid.
+    #[inline]
     pub fn buffer(&mut self) -> Result<Bytes, DecodeError> {
         Ok(Bytes::copy_from_slice(self.slice()?))
     }
@@ -252,6 +261,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the input is truncated.
+    #[inline]
     pub fn zxid(&mut self) -> Result<Zxid, DecodeError> {
         Ok(Zxid(self.i64()? as u64))
     }
@@ -260,6 +270,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the input is truncated.
+    #[inline]
     pub fn session(&mut self) -> Result<SessionId, DecodeError> {
         Ok(SessionId(self.i64()?))
     }
@@ -333,9 +344,7 @@ impl Writer {
     /// Starts a message, which is a record with a four-byte length prefix. Finish it with
     /// [`Self::into_message`].
     pub fn message() -> Self {
-        /// The initial capacity, which fits most replies with a stat and some data.
-        const INITIAL_CAPACITY_BYTES: usize = 256;
-        Self::message_of(INITIAL_CAPACITY_BYTES)
+        Self::message_of(TYPICAL_MESSAGE_BYTES)
     }
 
     /// Like [`Self::message`], but reserves `size` bytes.
@@ -343,6 +352,16 @@ impl Writer {
         let mut bytes = Vec::with_capacity(size);
         bytes.extend_from_slice(&[0; 4]);
         Self { bytes }
+    }
+
+    /// Appends a length prefix to `bytes`, followed by everything that `content` writes.
+    pub(super) fn append_message(bytes: &mut Vec<u8>, content: impl FnOnce(&mut Self)) {
+        bytes.reserve(TYPICAL_MESSAGE_BYTES);
+        let (start, mut writer) = (bytes.len(), Self::after(std::mem::take(bytes)));
+        content(writer.i32(0));
+        *bytes = writer.bytes;
+        let length = as_length(bytes.len() - start - 4);
+        bytes[start..start + 4].copy_from_slice(&length.to_be_bytes());
     }
 
     /// Returns the encoded bytes.
@@ -373,29 +392,34 @@ impl Writer {
     }
 
     /// Writes one byte.
+    #[inline]
     pub fn u8(&mut self, value: u8) -> &mut Self {
         self.bytes.push(value);
         self
     }
 
     /// Writes a big-endian 32-bit integer.
+    #[inline]
     pub fn i32(&mut self, value: i32) -> &mut Self {
         self.bytes.extend_from_slice(&value.to_be_bytes());
         self
     }
 
     /// Writes a big-endian 64-bit integer.
+    #[inline]
     pub fn i64(&mut self, value: i64) -> &mut Self {
         self.bytes.extend_from_slice(&value.to_be_bytes());
         self
     }
 
     /// Writes a length or a count.
+    #[inline]
     pub fn length(&mut self, length: usize) -> &mut Self {
         self.i32(as_length(length))
     }
 
     /// Writes a buffer with its length.
+    #[inline]
     pub fn buffer(&mut self, value: &[u8]) -> &mut Self {
         self.length(value.len());
         self.bytes.extend_from_slice(value);
@@ -447,11 +471,13 @@ impl Writer {
     }
 
     /// Writes a zxid.
+    #[inline]
     pub fn zxid(&mut self, zxid: Zxid) -> &mut Self {
         self.i64(zxid.0 as i64)
     }
 
     /// Writes a session id.
+    #[inline]
     pub fn session(&mut self, session: SessionId) -> &mut Self {
         self.i64(session.0)
     }

@@ -24,8 +24,8 @@ pub use codec::DecodeError;
 pub use keeper::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed};
 pub use records::*;
 pub use reply::{
-    decode_connect_response, decode_event, decode_reply, decode_reply_header, encode_children,
-    encode_connect_response, encode_event, encode_reply,
+    append_reply, decode_connect_response, decode_event, decode_reply, decode_reply_header,
+    encode_children, encode_connect_response, encode_event, encode_reply,
 };
 pub use request::{
     Dialect, decode_connect, decode_request, decode_request_in, encode_connect, encode_request,

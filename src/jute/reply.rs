@@ -54,13 +54,20 @@ pub fn decode_connect_response(message: &[u8]) -> Result<ConnectResponse, Decode
 /// Encodes the reply to a request. As in ZooKeeper, a failed multi has the error code 0 in its
 /// header, and its results contain the errors.
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
-    let mut writer = Writer::message();
-    writer.i32(reply.xid).zxid(reply.zxid);
-    match &reply.result {
-        Ok(response) => encode_response(response, writer.error(None)),
-        Err(error) => writer.error(Some(*error)),
-    };
-    writer.into_message()
+    let mut bytes = Vec::new();
+    append_reply(&mut bytes, reply);
+    bytes
+}
+
+/// Appends the message of [`encode_reply`] to `bytes`.
+pub fn append_reply(bytes: &mut Vec<u8>, reply: &Reply) {
+    Writer::append_message(bytes, |writer| {
+        writer.i32(reply.xid).zxid(reply.zxid);
+        match &reply.result {
+            Ok(response) => encode_response(response, writer.error(None)),
+            Err(error) => writer.error(Some(*error)),
+        };
+    });
 }
 
 /// Encodes [`Response::Children`] from borrowed names, or [`Response::ChildrenAndStat`] if `stat`

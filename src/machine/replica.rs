@@ -239,7 +239,12 @@ impl Replica {
         let last = state.proposed.get(&process).copied().unwrap_or(0);
         if forward.after <= last && last < id.number {
             state.proposed.insert(process, id.number);
-            self.to_zab(state, self.me, Msg::Propose(Some(forward.request)), out);
+            self.to_zab(
+                state,
+                self.me,
+                Msg::Propose(vec![Some(forward.request)]),
+                out,
+            );
         }
     }
 

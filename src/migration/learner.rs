@@ -340,7 +340,7 @@ impl<P: Replay> Connection<P> {
         let proposal = Proposal {
             epoch,
             after,
-            entry,
+            batch: entry.into(),
         };
         self.pass_on(host, Message::Propose(proposal));
         // Zab drops proposals while its disk is too far behind, and ZooKeeper never repeats one.

@@ -114,7 +114,7 @@ fn request(operation: &Operation) -> Request {
         } => Request::Create {
             path,
             data,
-            acl,
+            acl: acl.to_vec(),
             // Flags that were invalid for the client's opcode could be valid for another one.
             mode: match mode {
                 CreateMode::Other(_) => CreateMode::Other(-1),

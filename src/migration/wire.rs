@@ -91,7 +91,7 @@ pub enum WireError {
 impl Replay for ZooKeeper {
     fn replay(tree: &mut Tree, entry: &Entry<Arc<Txn>>) {
         // A transaction that the snapshot already includes may fail, and then changes nothing.
-        let _ = tree.apply(entry.zxid, &entry.txn);
+        let _ = tree.apply_unwatched(entry.zxid, &entry.txn);
     }
 }
 

@@ -16,7 +16,7 @@ use std::any::Any;
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 use types::{ServerId, Zxid};
-use zab::{Difference, Message, Payload, Snapshot};
+use zab::{Difference, Message, Payload, Proposal, Snapshot};
 
 /// A synchronization message with more data than this is sent as a transfer.
 const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -31,7 +31,7 @@ const LENGTH_BYTES: usize = 4;
 /// these are the sessions and the znodes.
 pub trait Wire: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// The data that Zab replicates.
-    type Payload: Payload<Txn: Serialize + DeserializeOwned + Send>;
+    type Payload: Payload<Txn: Serialize + DeserializeOwned + Send + Sync>;
     /// A part of the first section of a snapshot.
     type Head: Serialize + DeserializeOwned;
     /// A part of the second section of a snapshot, as the receiver decodes it.
@@ -91,15 +91,72 @@ pub fn encode(message: &impl Wire) -> postcard::Result<Vec<u8>> {
     append(&mut bytes, message).map(|()| bytes)
 }
 
-/// Appends a message to `bytes` as one frame. An error leaves `bytes` unchanged.
-pub(crate) fn append(bytes: &mut Vec<u8>, message: &impl Wire) -> postcard::Result<()> {
+/// Encodes messages. A leader sends the same proposal to all followers, so the encoder keeps the
+/// frame of the last one.
+pub(crate) struct Encoder<M: Wire> {
+    proposal: Option<Proposal<M::Payload>>,
+    frame: Vec<u8>,
+}
+
+impl<M: Wire> Encoder<M> {
+    pub(crate) fn new() -> Self {
+        let (proposal, frame) = (None, Vec::new());
+        Self { proposal, frame }
+    }
+
+    /// Appends a message to `bytes` as one frame. An error leaves `bytes` unchanged.
+    pub(crate) fn append(&mut self, bytes: &mut Vec<u8>, message: &M) -> postcard::Result<()> {
+        let proposal = match message.zab() {
+            Some(Message::Propose(proposal)) => Some(proposal),
+            _ => None,
+        };
+        if proposal.is_none() || self.proposal.as_ref() != proposal {
+            self.proposal = None;
+            self.frame.clear();
+            self.frame.shrink_to(32 * CHUNK_BYTES);
+            append(&mut self.frame, message)?;
+            self.proposal = proposal.cloned();
+        }
+        bytes.extend_from_slice(&self.frame);
+        Ok(())
+    }
+}
+
+/// Lets postcard write to the end of a vector. Its own adapters are slower for short fields.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = usize;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        match bytes {
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<usize> {
+        Ok(self.0.len())
+    }
+}
+
+fn append(bytes: &mut Vec<u8>, message: &impl Wire) -> postcard::Result<()> {
     append_frame(bytes, &Frame::<_>::Message(message))
 }
 
 fn append_frame(bytes: &mut Vec<u8>, frame: &impl Serialize) -> postcard::Result<()> {
     let start = bytes.len();
     bytes.extend([0; LENGTH_BYTES]);
-    let encoded = postcard::to_io(frame, &mut *bytes).map(|all| all.len() - start - LENGTH_BYTES);
+    let end = postcard::serialize_with_flavor(frame, Appender(bytes));
+    let encoded = end.map(|end| end - start - LENGTH_BYTES);
     let too_long = |_| postcard::Error::SerializeBufferFull;
     let length = encoded.and_then(|length| u32::try_from(length).map_err(too_long));
     let length = length.inspect_err(|_| bytes.truncate(start))?;

@@ -6,7 +6,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::encoding::{self, Encoding, Received, Wire};
+use crate::encoding::{self, Encoder, Encoding, Received, Wire};
 use crate::transport::{Datagrams, Transport, links::MIN_TIMEOUT_TICKS};
 use parking_lot::{Mutex, MutexGuard};
 use service::PeerMsg;
@@ -43,6 +43,7 @@ pub struct LinkLayer<M: Wire = PeerMsg> {
     pub undecodable: u64,
     /// The encoding jobs that no thread has taken yet.
     to_encode: Vec<Encoding<M>>,
+    encoder: Encoder<M>,
 }
 
 impl<M: Wire> LinkLayer<M> {
@@ -55,6 +56,7 @@ impl<M: Wire> LinkLayer<M> {
             progress: BTreeMap::new(),
             undecodable: 0,
             to_encode: Vec::new(),
+            encoder: Encoder::new(),
         }
     }
 
@@ -85,7 +87,7 @@ impl<M: Wire> LinkLayer<M> {
                 self.to_encode.push(Encoding(to, message.clone(), chunks));
             }
             outgoing => {
-                let is_queued = outgoing.is_some_and(|it| it.send(message));
+                let is_queued = outgoing.is_some_and(|it| it.send(message, &mut self.encoder));
                 transport.counters.dropped += u64::from(!is_queued);
             }
         }

@@ -26,6 +26,8 @@ const SHARED_THREAD_VIEW_TTL: Duration = Duration::from_millis(2);
 /// A view stops serving a batch when its responses reach this size. The remaining requests go to
 /// the scheduler.
 const MAX_VIEW_BATCH_BYTES: usize = 64 << 10;
+/// The capacity that is reserved for each response from a view.
+const TYPICAL_RESPONSE_BYTES: usize = 256;
 /// The event loop sends its buffered output early when it exceeds this size.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
@@ -46,7 +48,9 @@ pub(super) struct InputBatch {
 /// Client output that is buffered until the end of the current event loop iteration.
 #[derive(Default)]
 pub struct OutputBuffer {
-    messages: Vec<(ConnectionId, Outgoing)>,
+    messages: Outgoing,
+    /// The recipient of each output.
+    recipients: Vec<ConnectionId>,
     size: usize,
 }
 
@@ -68,11 +72,7 @@ impl ClientPort {
         }
         let served_bytes = self.serve_from_view(id, handle, &mut inputs, now);
         if !inputs.is_empty() {
-            let mut scheduler = self.scheduler.lock();
-            for input in inputs {
-                scheduler.push(id, input);
-            }
-            drop(scheduler);
+            self.scheduler.lock().push_all(id, inputs);
             self.requested.notify_one();
         }
         served_bytes.unwrap_or(0)
@@ -96,18 +96,21 @@ impl ClientPort {
         let serve = |published: &Published| {
             let session_view = published.view.session_view(id.into());
             let session_view = session_view.filter(|_| now < published.until)?;
-            let (mut messages, mut size) = (Vec::with_capacity(inputs.len()), 0);
-            while size < MAX_VIEW_BATCH_BYTES
-                && let Some(ClientInput::Request { xid, request }) = inputs.get(messages.len())
-                && let Some(message) = session_view.respond(*xid, request).map(Outgoing::of)
+            let mut messages = Outgoing {
+                outputs: Vec::with_capacity(inputs.len()),
+                bytes: Vec::with_capacity(TYPICAL_RESPONSE_BYTES * inputs.len()),
+            };
+            while messages.bytes.len() < MAX_VIEW_BATCH_BYTES
+                && let Some(ClientInput::Request { xid, request }) =
+                    inputs.get(messages.outputs.len())
+                && let Some(message) = session_view.respond(*xid, request)
             {
-                size += message.size();
                 messages.push(message);
             }
-            inputs.drain(..messages.len());
+            inputs.drain(..messages.outputs.len());
             let (mut stats, now) = (self.stats.lock(), Instant::now());
-            stats.from_view += messages.len() as u64;
-            let (_, size) = handle.deliver(messages.into_iter(), &mut stats, now);
+            stats.from_view += messages.outputs.len() as u64;
+            let (_, size) = handle.deliver(&messages.outputs, &messages.bytes, &mut stats, now);
             drop(stats);
             self.scheduler.lock().on_output(id, 0, size);
             Some(size)
@@ -127,7 +130,7 @@ impl ClientPort {
         self.scheduler.lock().is_ready()
     }
 
-    /// Returns the next request for the event loop.
+    /// Returns the next requests for the event loop, which are from one connection.
     ///
     /// `last` is the connection of the previous request and its processing time. `size` estimates
     /// the size of an input's response in bytes.
@@ -135,12 +138,12 @@ impl ClientPort {
         &self,
         last: Option<(ConnectionId, Duration)>,
         size: impl Fn(&ClientInput) -> usize,
-    ) -> Option<(ConnectionId, ClientInput)> {
+    ) -> Option<(ConnectionId, Vec<ClientInput>)> {
         let mut scheduler = self.scheduler.lock();
         if let Some((connection, took)) = last {
             scheduler.on_served(connection, took);
         }
-        scheduler.next(size)
+        scheduler.next_pipeline(size)
     }
 
     /// Charges a connection for the processing time of the last request in an iteration.
@@ -151,9 +154,8 @@ impl ClientPort {
     /// Buffers output for a connection until the iteration ends. If the buffer grows too large,
     /// sends it at once and withdraws the view for the rest of the iteration.
     pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
-        let message = Outgoing::of(output);
-        buffer.size += size_of_val(&message) + message.size();
-        buffer.messages.push((to, message));
+        buffer.size += size_of_val(&output) + buffer.messages.push(output);
+        buffer.recipients.push(to);
         if buffer.size > MAX_BUFFERED_BYTES {
             self.end_iteration(buffer, || None);
         }
@@ -174,26 +176,36 @@ impl ClientPort {
     }
 
     fn deliver(&self, buffer: &mut OutputBuffer) {
-        if buffer.messages.is_empty() {
+        if buffer.recipients.is_empty() {
             return;
         }
         let (connections, now) = (self.connections.lock(), Instant::now());
         // Hold the scheduler lock, so that a task that a response wakes sees the updated counts.
         let (mut stats, mut scheduler) = (self.stats.lock(), self.scheduler.lock());
         buffer.size = 0;
-        for (to, message) in buffer.messages.drain(..) {
+        let Outgoing { outputs, bytes } = &mut buffer.messages;
+        let mut end = 0;
+        for same in buffer.recipients.chunk_by(PartialEq::eq) {
+            let (to, run) = (same[0], &outputs[end..end + same.len()]);
+            end += run.len();
             // The connection may have closed.
             let Some(handle) = connections.get(&to) else {
                 continue;
             };
-            if let ClientOutput::Connected(response) = &message.output
-                && response.session == SessionId::default()
-            {
-                warn_limited!(self, handle.address, "session" => "unknown session: it has expired or belongs to another ensemble");
+            for (output, _) in run {
+                if let ClientOutput::Connected(response) = output
+                    && response.session == SessionId::default()
+                {
+                    warn_limited!(self, handle.address, "session" => "unknown session: it has expired or belongs to another ensemble");
+                }
             }
-            let (responses, size) = handle.deliver(std::iter::once(message), &mut stats, now);
+            let (responses, size) = handle.deliver(run, bytes, &mut stats, now);
             scheduler.on_output(to, responses, size);
         }
+        buffer.recipients.clear();
+        outputs.clear();
+        bytes.clear();
+        bytes.shrink_to(4 * MAX_BUFFERED_BYTES);
     }
 
     /// Records that `bytes` of a connection's output were written to its socket.

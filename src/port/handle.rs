@@ -12,6 +12,7 @@ use jute::Reply;
 use parking_lot::Mutex;
 use service::{ClientOutput, LongRead};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
 use tokio::sync::Notify;
@@ -25,29 +26,28 @@ use znode::SessionId;
 /// when it reconnects, and then receives the changes that it missed.
 const MAX_EVENT_BYTES: usize = 16 << 20;
 
-/// An output for a client, with its encoding.
-pub struct Outgoing {
-    pub(super) output: ClientOutput,
-    bytes: Vec<u8>,
+/// A sequence of outputs for clients, which are encoded into one buffer.
+#[derive(Default)]
+pub(super) struct Outgoing {
+    /// Each output, with the position of its encoding. A deferred response has no bytes yet.
+    pub(super) outputs: Vec<(ClientOutput, Range<usize>)>,
+    pub(super) bytes: Vec<u8>,
 }
 
 impl Outgoing {
-    pub fn of(output: ClientOutput) -> Self {
-        let bytes = match &output {
-            ClientOutput::Connected(response) => jute::encode_connect_response(response),
-            ClientOutput::Reply { reply, .. } => jute::encode_reply(reply),
-            ClientOutput::Event(event) => jute::encode_event(event),
-            ClientOutput::LongRead(_) | ClientOutput::Close => Vec::new(),
-        };
-        Self { output, bytes }
-    }
-
-    /// Returns the encoded size in bytes. For a deferred response, this is an estimate.
-    pub fn size(&self) -> usize {
-        match &self.output {
-            ClientOutput::LongRead(read) => read.size(),
-            _ => self.bytes.len(),
+    /// Appends an output, and returns its size in bytes. For a deferred response, this is an
+    /// estimate.
+    pub(super) fn push(&mut self, output: ClientOutput) -> usize {
+        let (start, mut deferred) = (self.bytes.len(), 0);
+        match &output {
+            ClientOutput::Connected(it) => self.bytes.extend(jute::encode_connect_response(it)),
+            ClientOutput::Reply { reply, .. } => jute::append_reply(&mut self.bytes, reply),
+            ClientOutput::Event(event) => self.bytes.extend(jute::encode_event(event)),
+            ClientOutput::LongRead(read) => deferred = read.size(),
+            ClientOutput::Close => {}
         }
+        self.outputs.push((output, start..self.bytes.len()));
+        deferred + self.bytes.len() - start
     }
 }
 
@@ -110,20 +110,25 @@ impl Handle {
         }
     }
 
-    /// Queues messages. Returns the number of requests that they complete, and their size in bytes.
+    /// Queues a part of an [`Outgoing`], whose buffer is `bytes`. Returns the number of requests
+    /// that the outputs complete, and their size in bytes.
+    ///
     /// A deferred response counts toward the size, but completes no request yet.
     pub(super) fn deliver(
         &self,
-        messages: impl Iterator<Item = Outgoing>,
+        outputs: &[(ClientOutput, Range<usize>)],
+        bytes: &[u8],
         server: &mut Stats,
         now: Instant,
     ) -> (usize, usize) {
         let (mut stats, mut outbox) = (self.stats.lock(), self.outbox.lock());
         let (mut responses, mut size) = (0, 0);
-        for message in messages {
-            let length = message.size();
+        let mut unqueued = outputs.first().map_or(0..0, |(_, range)| range.clone());
+        for (output, range) in outputs {
+            unqueued.end = range.end;
+            let length = range.len();
             size += length;
-            match message.output {
+            match output {
                 ClientOutput::Connected(response) => {
                     (stats.session, stats.timeout_ms) = (response.session, response.timeout_ms);
                     stats.on_response(server, now);
@@ -131,20 +136,26 @@ impl Handle {
                     responses += 1;
                 }
                 ClientOutput::Reply { session, reply } => {
-                    self.on_reply(&mut stats, server, session, &reply, now);
+                    self.on_reply(&mut stats, server, *session, reply, now);
                     server.on_response_bytes(length);
                     responses += 1;
                 }
-                ClientOutput::LongRead(read) => outbox.queue.push_deferred(read),
+                ClientOutput::LongRead(read) => {
+                    size += read.size();
+                    outbox
+                        .queue
+                        .push(&bytes[std::mem::replace(&mut unqueued, range.clone())]);
+                    outbox.queue.push_deferred(read.clone());
+                }
                 ClientOutput::Event(event) => {
-                    stats.on_event(server, &event);
+                    stats.on_event(server, event);
                     server.event_bytes += length as u64;
                     outbox.events += length;
                 }
                 ClientOutput::Close => outbox.closes = true,
             }
-            outbox.queue.push(message.bytes);
         }
+        outbox.queue.push(&bytes[unqueued]);
         if outbox.events > MAX_EVENT_BYTES {
             outbox.queue = OutputQueue::default();
             self.flooded.notify_one();
@@ -213,8 +224,14 @@ mod tests {
     }
 
     fn deliver(handle: &Handle, output: ClientOutput) {
-        let messages = std::iter::once(Outgoing::of(output));
-        handle.deliver(messages, &mut Stats::default(), Instant::now());
+        let mut all = Outgoing::default();
+        all.push(output);
+        handle.deliver(
+            &all.outputs,
+            &all.bytes,
+            &mut Stats::default(),
+            Instant::now(),
+        );
     }
 
     /// Returns an event of one mebibyte.

@@ -26,17 +26,13 @@ impl<L> Default for OutputQueue<L> {
 }
 
 impl<L> OutputQueue<L> {
-    /// Appends an encoded message.
-    pub(super) fn push(&mut self, message: Vec<u8>) {
+    /// Appends encoded messages.
+    pub(super) fn push(&mut self, messages: &[u8]) {
         let last = match self.later.back_mut() {
             Some((_, after)) => after,
             None => &mut self.ready,
         };
-        if last.is_empty() && message.len() > RETAINED_BYTES {
-            *last = message;
-        } else {
-            last.extend(message);
-        }
+        last.extend_from_slice(messages);
     }
 
     /// Appends a response that is built when it reaches the front of the queue.
@@ -87,8 +83,8 @@ mod tests {
             for (message, takes) in &pushed {
                 match message {
                     0 => queue.push_deferred(0),
-                    4 => queue.push(vec![4; RETAINED_BYTES + 1]),
-                    byte => queue.push(vec![*byte]),
+                    4 => queue.push(&[4; RETAINED_BYTES + 1]),
+                    byte => queue.push(&[*byte]),
                 }
                 if *takes {
                     take(&mut queue);
@@ -104,7 +100,7 @@ mod tests {
     #[test]
     fn the_buffer_of_a_long_response_is_freed_after_use() {
         let (mut queue, mut bytes) = (OutputQueue::<u8>::default(), Vec::new());
-        queue.push(vec![1; 9 * RETAINED_BYTES]);
+        queue.push(&[1; 9 * RETAINED_BYTES]);
         queue.take(&mut bytes);
         assert_eq!(bytes.len(), 9 * RETAINED_BYTES);
         queue.take(&mut bytes);
@@ -114,19 +110,9 @@ mod tests {
     #[test]
     fn a_deferred_response_waits_for_the_bytes_before_it() {
         let (mut queue, mut bytes) = (OutputQueue::default(), Vec::new());
-        queue.push(vec![1]);
+        queue.push(&[1]);
         queue.push_deferred(2);
         assert_eq!(queue.take(&mut bytes), None);
         assert_eq!(queue.take(&mut bytes), Some(2));
-    }
-
-    #[test]
-    fn a_long_response_is_not_copied() {
-        for (length, is_moved) in [(RETAINED_BYTES, false), (RETAINED_BYTES + 1, true)] {
-            let (mut queue, message) = (OutputQueue::<u8>::default(), vec![1; length]);
-            let pointer = message.as_ptr();
-            queue.push(message);
-            assert_eq!(queue.ready.as_ptr() == pointer, is_moved);
-        }
     }
 }

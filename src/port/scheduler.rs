@@ -13,6 +13,7 @@
 
 use super::ConnectionId;
 use foldhash::HashMap;
+use jute::Request;
 use service::ClientInput;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -29,6 +30,26 @@ pub(crate) const MAX_TOTAL_UNREAD_BYTES: usize = 128 << 20;
 /// The server time that open connections may use before a closed connection is cleaned up. Cleanup
 /// can be expensive, for example with thousands of watches.
 const CLEANUP_DELAY: Duration = Duration::from_millis(100);
+
+/// The limit on the [work](work_of) in one pipeline, for which other connections have to wait.
+const MAX_PIPELINE_WORK: usize = 128;
+
+/// Estimates the work of a request, in operations on one small znode. Returns `usize::MAX` if the
+/// work has no simple bound.
+fn work_of(request: &Request) -> usize {
+    match request {
+        Request::Create {
+            path, data, acl, ..
+        } => acl.len().max(1) + (path.len() + data.len()) / 512,
+        Request::SetData { path, data, .. } => 1 + (path.len() + data.len()) / 512,
+        Request::Delete { path, .. }
+        | Request::Check { path, .. }
+        | Request::Exists { path, .. }
+        | Request::GetData { path, .. } => 1 + path.len() / 512,
+        Request::Multi(parts) => parts.iter().map(work_of).fold(1, usize::saturating_add),
+        _ => usize::MAX,
+    }
+}
 
 /// The queued requests of all connections, with the counts that drive backpressure.
 #[derive(Debug, Default)]
@@ -93,12 +114,17 @@ impl Scheduler {
 
     /// Queues an input of an open connection.
     pub fn push(&mut self, id: ConnectionId, input: ClientInput) {
+        self.push_all(id, vec![input]);
+    }
+
+    /// Queues several inputs of an open connection.
+    pub fn push_all(&mut self, id: ConnectionId, inputs: Vec<ClientInput>) {
         let queue = self.queues.entry(id).or_default();
         if queue.inputs.is_empty() {
             queue.virtual_time = queue.virtual_time.max(self.now);
         }
-        queue.inputs.push_back(input);
-        self.outstanding += 1;
+        self.outstanding += inputs.len();
+        queue.inputs.extend(inputs);
         self.make_ready(id);
     }
 
@@ -177,6 +203,45 @@ impl Scheduler {
             return Some((id, input));
         }
         None
+    }
+
+    /// Returns the next input like [`Self::next`]. If it is a cheap request, also returns the cheap
+    /// requests that follow it on its connection, so that the actor can handle them in one step.
+    pub fn next_pipeline(
+        &mut self,
+        size: impl Fn(&ClientInput) -> usize,
+    ) -> Option<(ConnectionId, Vec<ClientInput>)> {
+        let (id, first) = self.next(&size)?;
+        let queue = self.queues.get_mut(&id);
+        let Some(queue) = queue.filter(|it| !it.is_closed && !it.inputs.is_empty()) else {
+            return Some((id, vec![first]));
+        };
+        let capacity = match self.max_in_flight {
+            0 => usize::MAX,
+            limit => limit - self.in_flight,
+        };
+        let (mut work, mut response_bytes) = (0_usize, 0_usize);
+        let mut fits = |input: &ClientInput| {
+            let ClientInput::Request { request, .. } = input else {
+                return false;
+            };
+            work = work.saturating_add(work_of(request));
+            response_bytes = response_bytes.saturating_add(size(input));
+            work <= MAX_PIPELINE_WORK && response_bytes <= LARGE_RESPONSE_BYTES
+        };
+        let others = queue
+            .inputs
+            .iter()
+            .take(if fits(&first) { capacity } else { 0 });
+        let count = others.take_while(|input| fits(input)).count();
+        queue.in_flight += count;
+        self.in_flight += count;
+        Some((
+            id,
+            std::iter::once(first)
+                .chain(queue.inputs.drain(..count))
+                .collect(),
+        ))
     }
 
     /// Charges a connection for the time that the actor spent on its last input.
@@ -267,7 +332,6 @@ impl Scheduler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jute::Request;
     use proptest::prelude::*;
 
     const MILLISECOND: Duration = Duration::from_millis(1);
@@ -296,6 +360,32 @@ mod tests {
         let (id, _) = scheduler.next(size)?;
         scheduler.on_served(id, MILLISECOND);
         Some(id.0)
+    }
+
+    #[test]
+    fn a_pipeline_ends_at_each_limit() {
+        let lengths = |max_in_flight, inputs: Vec<ClientInput>| {
+            let mut scheduler = Scheduler::new(0, max_in_flight);
+            scheduler.push_all(connection(1), inputs);
+            Vec::from_iter(std::iter::from_fn(|| {
+                let (id, inputs) = scheduler.next_pipeline(size)?;
+                scheduler.on_served(id, MILLISECOND);
+                scheduler.on_output(id, inputs.len(), 0);
+                Some(inputs.len())
+            }))
+        };
+        let cheap = |size: usize| {
+            let (xid, path, watch) = (size as i32, "/a".to_owned(), false);
+            let request = Request::GetData { path, watch };
+            ClientInput::Request { xid, request }
+        };
+        assert_eq!(lengths(0, vec![cheap(0); 130]), [MAX_PIPELINE_WORK, 2]);
+        assert_eq!(lengths(3, vec![cheap(0); 5]), [3, 2]);
+        assert_eq!(lengths(0, vec![cheap(LARGE_RESPONSE_BYTES / 2); 3]), [2, 1]);
+        assert_eq!(
+            lengths(0, vec![cheap(0), cheap(0), request(0), cheap(0)]),
+            [2, 1, 1]
+        );
     }
 
     #[test]

@@ -224,7 +224,8 @@ impl<S: Io> EventLoop<S> {
                     | Msg::Congested(_)
                     | Msg::Stopping
                     | Msg::Restrict(_)
-                    | Msg::Client(_),
+                    | Msg::Client(_)
+                    | Msg::Pipeline(_),
                 ) => {}
                 Command::SetTimer(timer, range) if range.end.is_zero() => {
                     self.deferred.insert(timer);

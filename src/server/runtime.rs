@@ -50,6 +50,9 @@ use znode::acl::Schemes;
 
 /// The interval of the protocol's heartbeat. Half a tick is used instead if that is shorter.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// The size at which a leader ends a batch of proposals. A follower can log a batch only when all
+/// of it has arrived.
+const MAX_BATCH_BYTES: usize = 32 << 10;
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The longest time for which a leader that is stopping waits for its successor.
@@ -474,6 +477,7 @@ pub fn zab_config(config: &Config) -> zab::Config {
         commit_timeout: (config.tick_time * config.sync_limit)
             .max(10 * config.disk_stall_threshold),
         flow_control: Some(zab::FlowControl::default()),
+        max_batch_bytes: MAX_BATCH_BYTES,
         strict_reconfig: true,
         provisional_snapshots: config.service.is_migrating,
         bootstrap: bootstrap::search_limits(config),
@@ -609,10 +613,10 @@ fn on_requests(server: &mut Server) {
     let start = Instant::now();
     let (mut before, mut last) = (start, None);
     while before - start < REQUEST_TIME_SLICE
-        && let Some((connection, input)) =
+        && let Some((connection, inputs)) =
             port.next_request(last.take(), |input| response_size(server, input))
     {
-        if let ClientInput::Connect { request, .. } = &input
+        if let [ClientInput::Connect { request, .. }] = &inputs[..]
             && server.state().service().is_behind(request)
             && !server.state().service().is_holding()
         {
@@ -620,7 +624,7 @@ fn on_requests(server: &mut Server) {
             port.on_client_ahead(connection, request.last_zxid_seen, applied);
         }
         let id = usize::from(Id::from(connection)) as u64;
-        server.step(Input::Client(id, input));
+        server.step(Input::from_client(id, inputs));
         let now = Instant::now();
         last = Some((connection, now - before));
         before = now;

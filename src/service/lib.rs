@@ -56,7 +56,7 @@ use crate::leader::transfer::Transfer;
 
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::{self, Outbox, StreamId};
+use crate::requests::forward::{self, Forward, Outbox, StreamId};
 use crate::requests::sync::Rounds;
 use crate::sessions::connection::Connection;
 use crate::sessions::hold::Hold;
@@ -154,6 +154,8 @@ pub struct Config {
     /// A response above this size in bytes is not kept in memory if its read had to wait for an
     /// earlier request. The runtime builds it again when the client is ready to receive it.
     pub max_queued_response_bytes: usize,
+    /// The number of transactions after which a leader's two trees share their memory again.
+    pub share_interval: u32,
     /// The limits on forwarded writes. Only models change them, so they are not serialized.
     #[serde(skip)]
     pub forwarding: forward::Limits,
@@ -201,6 +203,7 @@ impl Config {
             snap_size: 4 << 30,
             keeper_operations: false,
             max_queued_response_bytes: requests::view::MAX_RESPONSE_BYTES,
+            share_interval: 1024,
             forwarding: forward::Limits::default(),
             hooks: None,
         }
@@ -246,6 +249,16 @@ impl<'a> Env<'a> {
 
     fn send_to_peer(&mut self, peer: ServerId, message: PeerMsg) {
         self.out.push(Effect::ToPeer(peer, message));
+    }
+
+    /// Sends writes to the leader. If they continue the previous message, they join it.
+    fn forward(&mut self, leader: ServerId, next: Forward) {
+        match self.out.last_mut() {
+            Some(Effect::ToPeer(_, PeerMsg::Forward(last))) if next.continues(last) => {
+                last.writes.extend(next.writes);
+            }
+            _ => self.send_to_peer(leader, PeerMsg::Forward(next)),
+        }
     }
 
     fn warn(&mut self, message: &'static str, detail: impl Display) {
@@ -419,7 +432,7 @@ impl Service {
         let mut proposed = self.applied;
         for (zxid, txn) in in_flight {
             // The outcome is ignored here. The client gets its response after the commit.
-            let _ = tree.apply(zxid, txn);
+            let _ = tree.apply_unwatched(zxid, txn);
             last.record(zxid, txn, &tree);
             proposed = zxid;
         }
@@ -534,7 +547,7 @@ impl Service {
                     env.out.push(Effect::SetRetransmitTimer);
                 }
                 if let Some(message) = outbox.push(submission) {
-                    env.send_to_peer(*leader, PeerMsg::Forward(message));
+                    env.forward(*leader, message);
                 }
                 mutant!(env.config.hooks, write_forwarded(self, env, id, cxid));
             }

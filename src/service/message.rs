@@ -45,6 +45,8 @@ pub enum Msg {
     Restrict(Restriction),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
+    /// From a client connection: inputs that arrived together. Their writes form one batch.
+    Pipeline(Vec<ClientInput>),
     /// To the runtime: a warning to log.
     Warning(Warning),
     /// To the runtime, for logging: Zab ignored the input or returned to leader election.

@@ -9,6 +9,7 @@ use crate::leader::LeaderState;
 use crate::payload::ZooKeeper;
 use crate::reconfig::EnsembleStatus;
 use crate::{Config, Env, Service, ServingRole};
+use std::sync::Arc;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};
@@ -44,8 +45,13 @@ pub trait Replication {
         ServerSet::EMPTY
     }
 
-    /// Proposes a transaction with the zxid from [`Self::next_zxid`].
-    fn propose(&mut self, txn: Txn);
+    /// Returns the highest zxid counter of an epoch.
+    fn max_counter(&self) -> u32 {
+        u32::MAX
+    }
+
+    /// Proposes transactions with consecutive zxids, starting at [`Self::next_zxid`].
+    fn propose(&mut self, txns: Vec<Arc<Txn>>);
     /// Records a snapshot at a committed zxid, which allows earlier transactions to be discarded.
     fn compact(&mut self, snapshot: Snapshot<Tree>);
 }
@@ -214,25 +220,38 @@ fn record_proposal(service: &mut Service, history: &History<ZooKeeper>) {
     }
 }
 
-/// Proposes the next queued write, if possible. Returns whether it proposed one.
+/// Proposes the queued writes that are ready, as one batch. Returns whether there were any.
 fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replication) -> bool {
-    let Some(zxid) = replication.next_zxid() else {
+    let Some(first) = replication.next_zxid() else {
         return false; // The writes stay queued.
     };
     if let ServingRole::Leader(leading) = &mut service.role {
         leading.waiting.on_saved(replication.saved());
     }
-    let probe = service.leader_state().and_then(LeaderState::probe);
-    let ensemble = || {
-        let mut status = replication.ensemble();
-        let behind = probe.map_or(ServerSet::EMPTY, |probe| replication.servers_behind(probe));
-        status.catching_up = status.catching_up.union(&behind);
-        status
-    };
-    let Some(txn) = service.next_proposal(env, zxid, &ensemble) else {
+    let mut batch = Vec::new();
+    for counter in first.counter()..=replication.max_counter() {
+        let probe = service.leader_state().and_then(LeaderState::probe);
+        let ensemble = || {
+            let mut status = replication.ensemble();
+            let behind = probe.map_or(ServerSet::EMPTY, |probe| replication.servers_behind(probe));
+            status.catching_up = status.catching_up.union(&behind);
+            status
+        };
+        let zxid = Zxid::new(first.epoch(), counter);
+        let Some(txn) = service.next_proposal(env, zxid, &ensemble) else {
+            break;
+        };
+        // A reconfiguration changes the status of the ensemble, on which the next write may depend.
+        let is_last = matches!(txn.body, TxnBody::Reconfigure { .. });
+        batch.push(Arc::new(txn));
+        if is_last {
+            break;
+        }
+    }
+    if batch.is_empty() {
         return false;
-    };
-    replication.propose(txn);
+    }
+    replication.propose(batch);
     true
 }
 

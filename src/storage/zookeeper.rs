@@ -67,7 +67,7 @@ pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>,
     for entry in history.after(end.zxid).take_while(|entry| entry.zxid <= to) {
         let zxid = entry.zxid;
         // The outcome mattered only to the client that sent the request.
-        let _ = end.state.apply(zxid, &entry.txn);
+        let _ = end.state.apply_unwatched(zxid, &entry.txn);
         end.zxid = zxid;
         let found = end.state.digest();
         match entry.txn.digest {

@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+mod mutant;
 pub mod nesting;
 pub mod persistent;
 pub mod quorum;

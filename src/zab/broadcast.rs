@@ -12,74 +12,92 @@
 //! always a prefix of the leader's. This lets Ack and Commit be cumulative: each names one zxid and
 //! covers everything before it. A later message replaces one that was lost.
 //!
+//! The paper proposes one transaction at a time. Here, transactions that are submitted together
+//! share one save and one message, which is a [`Batch`].
+//!
 //! Observers are ZooKeeper's addition to the paper. They receive only committed transactions
 //! (`on_inform`) and never count toward a quorum.
 //!
 //! Spec: `spec/4-broadcast.md`.
 
 use crate::actor::Timer;
-use crate::message::{Ack, Commit, Inform, Message, Proposal};
+use crate::message::{Ack, Commit, Message, Msg, Proposal};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::retransmission::Window;
 use crate::state::Broadcast;
 use crate::step::Step;
-use history::{Entry, Payload};
+use history::{Batch, Entry, Payload};
 use types::{Epoch, ServerId, Zxid};
 
 /// The leader's side of broadcast.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Step l.3.1: handles a transaction that the service submits.
-    pub(crate) fn on_propose(&mut self, txn: P::Txn) -> StepOutcome {
-        if self.state.next_zxid().is_none() {
-            // The transaction is dropped. The service checks `next_zxid` before it submits one.
-            return StepOutcome::Ignored(Ignored::CannotPropose);
+    /// Step l.3.1: handles the transactions that the service submits.
+    pub(crate) fn on_propose(&mut self, txns: Vec<P::Txn>) -> StepOutcome {
+        let after = self.state.storage.history.last_zxid();
+        let appended = txns.into_iter().try_for_each(|txn| {
+            let zxid = self.next_zxid().ok_or(Ignored::CannotPropose)?;
+            self.check_membership_change(&txn)?;
+            self.storage_mut().history.append(zxid, txn);
+            Ok(())
+        });
+        if self.state.storage.history.last_zxid() > after {
+            self.propose_appended(after);
+            mutant!(self.hooks, transaction_proposed(self));
         }
-        if let Err(reason) = self.check_membership_change(&txn) {
-            return StepOutcome::Ignored(reason);
-        }
-        self.propose(txn);
-        mutant!(self.hooks, transaction_proposed(self));
-        StepOutcome::Handled
+        appended.map_or_else(StepOutcome::Ignored, |()| StepOutcome::Handled)
     }
 
-    /// Appends a transaction to the history and proposes it to all streaming followers. Does
-    /// nothing unless this server is an established leader with a zxid left in its epoch.
+    /// Proposes one of the protocol's own transactions. Does nothing unless this server is an
+    /// established leader with a zxid left in its epoch.
+    pub fn propose(&mut self, txn: P::Txn) {
+        if let Some(zxid) = self.next_zxid() {
+            let after = self.state.storage.history.last_zxid();
+            self.storage_mut().history.append(zxid, txn);
+            self.propose_appended(after);
+        }
+    }
+
+    fn next_zxid(&self) -> Option<Zxid> {
+        let next = self.state.next_zxid();
+        next.filter(|zxid| zxid.counter() <= self.zab.config.max_counter)
+    }
+
+    /// Saves the transactions that were appended behind `after`, and proposes them to all streaming
+    /// followers.
     ///
     /// Departs from ZooKeeper: D14 in `spec/deviations.toml`.
-    pub fn propose(&mut self, txn: P::Txn) {
-        let Some(zxid) = self.state.next_zxid() else {
-            return;
-        };
-        let (epoch, after) = (zxid.epoch(), self.state.storage.history.last_zxid());
-        self.storage_mut().history.append(zxid, txn.clone());
+    fn propose_appended(&mut self, mut after: Zxid) {
         // The leader does not wait for this save. It counts itself once the save is durable.
         self.save();
         if after <= self.state.committed {
             self.expect_commit();
         }
 
-        // If this transaction turns an observer into a follower, that server lacks the earlier
+        // If a transaction turns an observer into a follower, that server lacks the earlier
         // uncommitted proposals. The next heartbeat resends them.
         let observers = self.voter_config().observers();
         let followers = self.state.streaming().difference(&observers);
-        for peer in followers.iter() {
-            let entry = Entry {
-                zxid,
-                txn: txn.clone(),
-            };
+        let epoch = self.broadcast().epoch;
+        let entries = self.state.storage.history.after(after).cloned();
+        let entries = entries.take_while(|_| !followers.is_empty());
+        for batch in Batch::split::<P>(entries, self.zab.config.max_batch_bytes) {
             let proposal = Proposal {
                 epoch,
                 after,
-                entry,
+                batch,
             };
-            self.send(peer, Message::Propose(proposal));
+            for peer in followers.iter() {
+                self.out
+                    .send(peer.into(), Msg::Peer(Message::Propose(proposal.clone())));
+            }
+            after = proposal.batch.last_zxid();
         }
         if !followers.is_empty() {
             self.schedule_probe();
         }
 
-        if zxid.counter() >= self.zab.config.max_counter {
+        if self.next_zxid().is_none() {
             // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
             // election.
             self.set_timer(Timer::Establish);
@@ -248,28 +266,39 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Step f.3.2: logs a proposal. The follower sends Ack when the save is durable.
     pub(crate) fn on_proposal(&mut self, peer: ServerId, proposal: Proposal<P>) -> StepOutcome {
         mutant!(self.hooks, return intercept_proposal(self, peer, &proposal));
-        let (epoch, after, Entry { zxid, txn }) = (proposal.epoch, proposal.after, proposal.entry);
-        if !self.is_synchronized(peer, epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        if let Err(reason) = self.check_proposal(peer, &proposal) {
+            return StepOutcome::Ignored(reason);
         }
-        if zxid.epoch() != epoch {
-            return StepOutcome::Ignored(Ignored::Malformed);
-        }
-        self.set_timer(Timer::Peer(peer));
         let last = self.state.storage.history.last_zxid();
-        if zxid <= last {
-            return StepOutcome::Ignored(Ignored::Duplicate);
-        }
+        // A retransmitted batch may start with transactions that this follower already has.
+        let (after, new) = proposal.batch.beyond(proposal.after, last);
         // After a gap, a cumulative Ack would cover transactions that this follower lacks.
         let is_next = after == last;
         mutant!(self.hooks, is_next = proposal_is_next());
         if !is_next || self.is_disk_behind() {
-            return self.postpone(after, Entry { zxid, txn }, Zxid::ZERO);
+            return self.postpone(after, new, Zxid::ZERO);
         }
-        mutant!(self.hooks, zxid = logged_zxid(last));
-        self.log(Entry { zxid, txn });
+        let hooks = self.hooks;
+        self.log(new.iter().cloned().map(|Entry { zxid, txn }| {
+            mutant!(hooks, zxid = logged_zxid(last));
+            Entry { zxid, txn }
+        }));
         mutant!(self.hooks, proposal_logged(self));
         StepOutcome::Handled
+    }
+
+    /// Checks that a Propose or an Inform is from this learner's leader and has a new transaction.
+    /// Even a duplicate shows that the leader is alive.
+    fn check_proposal(&mut self, peer: ServerId, proposal: &Proposal<P>) -> Result<(), Ignored> {
+        if !self.is_synchronized(peer, proposal.epoch) {
+            return Err(Ignored::StaleEpoch);
+        }
+        if proposal.batch.last_zxid().epoch() != proposal.epoch {
+            return Err(Ignored::Malformed);
+        }
+        self.set_timer(Timer::Peer(peer));
+        let is_new = proposal.batch.last_zxid() > self.state.storage.history.last_zxid();
+        is_new.then_some(()).ok_or(Ignored::Duplicate)
     }
 
     /// Sends Ack for the durable part of the history. Sends nothing until the adoption of `epoch`
@@ -349,29 +378,22 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Observer: logs and delivers the next committed transaction.
+    /// Observer: logs and delivers the next committed transactions.
     ///
     /// Departs from ZooKeeper: D10 in `spec/deviations.toml`.
-    pub(crate) fn on_inform(&mut self, peer: ServerId, inform: Inform<P>) -> StepOutcome {
-        let (epoch, after, entry) = (inform.epoch, inform.after, inform.entry);
-        if !self.is_synchronized(peer, epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
+    pub(crate) fn on_inform(&mut self, peer: ServerId, inform: Proposal<P>) -> StepOutcome {
+        if let Err(reason) = self.check_proposal(peer, &inform) {
+            return StepOutcome::Ignored(reason);
         }
-        if entry.zxid.epoch() != epoch {
-            return StepOutcome::Ignored(Ignored::Malformed);
-        }
-        self.set_timer(Timer::Peer(peer));
         let last = self.state.storage.history.last_zxid();
-        if entry.zxid <= last {
-            return StepOutcome::Ignored(Ignored::Duplicate);
-        }
-        let committed = entry.zxid;
+        let (after, new) = inform.batch.beyond(inform.after, last);
+        let committed = inform.batch.last_zxid();
         if after != last || self.is_disk_behind() {
-            return self.postpone(after, entry, committed);
+            return self.postpone(after, new, committed);
         }
         self.state.to_mut().committed = committed;
         self.begin_serving();
-        self.log(entry);
+        self.log(new.iter().cloned());
         StepOutcome::Handled
     }
 

@@ -38,26 +38,29 @@ impl<P: Payload> Step<'_, '_, P> {
         self.zab.is_disk_behind(self.state)
     }
 
-    /// Handles a transaction from the leader that the learner cannot append now. `committed` is the
-    /// commit point that the message implies.
+    /// Handles transactions from the leader that the learner cannot append now. `committed` is the
+    /// commit point that the message implies. `entries` must not be empty.
     pub(crate) fn postpone(
         &mut self,
-        after: Zxid,
-        entry: Entry<P::Txn>,
+        mut after: Zxid,
+        entries: &[Entry<P::Txn>],
         committed: Zxid,
     ) -> StepOutcome {
         let Some(flow) = self.zab.config.flow_control else {
             return StepOutcome::Ignored(Ignored::Gap);
         };
-        if entry.zxid <= after {
+        if entries[0].zxid <= after {
             return StepOutcome::Ignored(Ignored::Malformed);
         }
         let is_disk_behind = self.is_disk_behind();
-        let gap = self.open_gap(flow, entry.zxid, committed);
+        let gap = self.open_gap(flow, entries[entries.len() - 1].zxid, committed);
         if is_disk_behind {
             return StepOutcome::Ignored(Ignored::DiskBehind);
         }
-        gap.keep::<P>(after, entry, flow.early_bytes);
+        for entry in entries {
+            gap.keep::<P>(after, entry.clone(), flow.early_bytes);
+            after = entry.zxid;
+        }
         self.repair_gap();
         StepOutcome::Handled
     }
@@ -69,9 +72,9 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Appends and saves the next transaction from the leader, and then those that arrived early.
-    pub(crate) fn log(&mut self, entry: Entry<P::Txn>) {
-        self.append(entry);
+    /// Appends and saves the next transactions from the leader, and then those that arrived early.
+    pub(crate) fn log(&mut self, entries: impl Iterator<Item = Entry<P::Txn>>) {
+        entries.for_each(|entry| self.append(entry));
         self.save();
         self.repair_gap();
     }

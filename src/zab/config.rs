@@ -45,6 +45,9 @@ pub struct Config {
     pub learner_log_bytes: usize,
     /// The maximum number of transactions that a leader resends to one learner per heartbeat.
     pub repeat_window: usize,
+    /// The size in bytes at which a leader ends a [`Batch`](history::Batch). With the default of 1,
+    /// each message has one transaction, as in the paper.
+    pub max_batch_bytes: usize,
     /// The limits of flow control, which a server always enables. Without it, a leader treats every
     /// active learner as healthy, and only heartbeats repair a loss. The large models use that
     /// simpler protocol, because flow control only withholds, delays and repeats its messages.
@@ -81,6 +84,7 @@ impl Config {
             retain_bytes: Self::RETAIN_BYTES,
             learner_log_bytes: 64 << 20,
             repeat_window: 64,
+            max_batch_bytes: 1,
             flow_control: None,
             strict_reconfig: false,
             elections: Elections::Held,

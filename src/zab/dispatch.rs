@@ -68,7 +68,7 @@ impl<P: Payload> Zab<P> {
                 Some(_) | None => StepOutcome::Ignored(Ignored::NoPeer),
             },
             Msg::Saved(count) => step.on_saved(count),
-            Msg::Propose(txn) => step.on_propose(txn),
+            Msg::Propose(txns) => step.on_propose(txns),
             Msg::Snapshot(snapshot) => step.on_snapshot(snapshot),
             Msg::Elected(leader) => step.on_elected(leader),
             Msg::Contact(contact) => step.on_contact(contact),

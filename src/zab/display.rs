@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/8-reports.md`.
 
-use crate::message::{Message, Notice};
+use crate::message::{Message, Notice, Proposal};
 use crate::state::{Role, Stage};
 use crate::vote::{Notification, PeerState, Penalty};
 use history::Payload;
@@ -14,6 +14,10 @@ pub use history::display::entries;
 impl<P: Payload> Display for Message<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let counted = |counts| if counts { "" } else { ", not counted yet" };
+        let proposal = |m: &Proposal<P>| {
+            let batch = entries::<P>(&*m.batch);
+            format!("epoch {}, {batch} after {}", m.epoch, m.after)
+        };
         match self {
             Self::Notification(m) => write!(f, "Notification({m})"),
             Self::Notice(m) => write!(f, "Notice({m})"),
@@ -39,10 +43,7 @@ impl<P: Payload> Display for Message<P> {
                 let (epoch, last, note) = (m.epoch, m.last_zxid, counted(m.counts));
                 write!(f, "NewLeader({epoch}, begins with {last}{note})")
             }
-            Self::Propose(m) => {
-                let entry = entries::<P>([&m.entry]);
-                write!(f, "Propose(epoch {}, {entry} after {})", m.epoch, m.after)
-            }
+            Self::Propose(m) => write!(f, "Propose({})", proposal(m)),
             Self::Ack(m) => {
                 let note = if m.recovering { ", recovering" } else { "" };
                 write!(f, "Ack(epoch {}, up to {}{note})", m.epoch, m.zxid)
@@ -51,10 +52,7 @@ impl<P: Payload> Display for Message<P> {
                 let note = counted(m.counts);
                 write!(f, "Commit(epoch {}, up to {}{note})", m.epoch, m.zxid)
             }
-            Self::Inform(m) => {
-                let entry = entries::<P>([&m.entry]);
-                write!(f, "Inform(epoch {}, {entry} after {})", m.epoch, m.after)
-            }
+            Self::Inform(m) => write!(f, "Inform({})", proposal(m)),
             Self::Fetch(m) => write!(
                 f,
                 "Fetch(epoch {}, after {} up to {})",

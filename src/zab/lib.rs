@@ -135,7 +135,7 @@
 //! run(&mut states, queue);
 //! assert!(states[2].is_leading() && states.iter().all(|state| state.serving()));
 //!
-//! run(&mut states, [(ids[2], ids[2], Msg::Propose("hello"))].into());
+//! run(&mut states, [(ids[2], ids[2], Msg::Propose(vec!["hello"]))].into());
 //! assert!(states.iter().all(|state| state.committed().to_string() == "1.1"));
 //! ```
 //!
@@ -180,12 +180,13 @@ pub use extensions::readiness::Readiness;
 pub use history::*;
 pub use inflow::{Early, Inflow};
 pub use message::{
-    Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Inform, Message, Msg,
-    NewEpoch, NewLeader, Notice, Proposal, Rejection, SyncStep,
+    Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Message, Msg, NewEpoch,
+    NewLeader, Notice, Proposal, Rejection, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{
     Broadcast, Diverged, Follower, Leader, Progress, Report, Role, Search, Stage, State,
 };
 pub use step::Step;
+pub use types::mutant;
 pub use vote::{Election, Notification, PeerState, Penalty, Vote};

@@ -8,7 +8,7 @@
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
 use crate::vote::Notification;
-use history::{Difference, DiskState, Divergence, Entry, Lineage, Payload, Snapshot, StateSummary};
+use history::{Batch, Difference, DiskState, Divergence, Lineage, Payload, Snapshot, StateSummary};
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
@@ -23,10 +23,11 @@ pub enum Msg<P: Payload> {
     Peer(Message<P>),
     /// Reports that this number of pending saves, counted from the oldest, are now durable.
     Saved(usize),
-    /// Asks the leader to propose a transaction. The actor drops it if
-    /// [`State::next_zxid`](crate::State::next_zxid) is `None`, or if it would start a
-    /// reconfiguration while one is in flight or before the new voters are ready.
-    Propose(P::Txn),
+    /// Asks the leader to propose transactions, which share one save. The actor drops a
+    /// transaction and all later ones if [`State::next_zxid`](crate::State::next_zxid) is `None`,
+    /// if the epoch has no zxid left, or if the transaction would start a reconfiguration while one
+    /// is in flight or before the new voters are ready.
+    Propose(Vec<P::Txn>),
     /// Provides the state of the service at a committed transaction, so that the actor can drop
     /// older transactions.
     Snapshot(Snapshot<P::Snapshot>),
@@ -52,10 +53,7 @@ pub enum Msg<P: Payload> {
 
 /// A message from one server to another. The declaration order defines the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub enum Message<P: Payload> {
     /// Election, between any two servers: the sender's vote or leader.
     Notification(Notification),
@@ -71,14 +69,14 @@ pub enum Message<P: Payload> {
     Sync(SyncStep<P>),
     /// Synchronization, leader to learner: asks the learner to adopt the epoch.
     NewLeader(NewLeader),
-    /// Broadcast, leader to follower: proposes a transaction.
+    /// Broadcast, leader to follower: proposes transactions.
     Propose(Proposal<P>),
     /// Synchronization and broadcast, learner to leader: reports what is durable.
     Ack(Ack),
     /// Broadcast, leader to learner: reports what is committed.
     Commit(Commit),
-    /// Broadcast, leader to observer: delivers a committed transaction.
-    Inform(Inform<P>),
+    /// Broadcast, leader to observer: delivers committed transactions.
+    Inform(Proposal<P>),
     /// Broadcast, learner to leader: requests missing transactions.
     Fetch(Fetch),
     /// Between any two servers: shows the receiver that its role may be futile.
@@ -165,10 +163,7 @@ impl NewEpoch {
 
 /// A learner's response to [`NewEpoch`]: the paper's ACK-E and ZooKeeper's ACKEPOCH.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub struct AckEpoch<P: Payload> {
     /// The epoch that the leader proposed.
     pub epoch: Epoch,
@@ -193,10 +188,7 @@ pub struct AckEpoch<P: Payload> {
 
 /// One step that brings a learner's history closer to the initial history of the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub struct SyncStep<P: Payload> {
     /// The leader's epoch.
     pub epoch: Epoch,
@@ -219,20 +211,17 @@ pub struct NewLeader {
     pub counts: bool,
 }
 
-/// A transaction that the leader asks a follower to log: the paper's PROPOSE and ZooKeeper's
-/// PROPOSAL.
+/// Transactions that the leader asks a follower to log: the paper's PROPOSE and ZooKeeper's
+/// PROPOSAL. In [`Message::Inform`], which is ZooKeeper's INFORM, they are already committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub struct Proposal<P: Payload> {
     /// The leader's epoch.
     pub epoch: Epoch,
-    /// The zxid of the preceding transaction, by which the follower detects a gap.
+    /// The zxid of the preceding transaction, by which the learner detects a gap.
     pub after: Zxid,
-    /// The proposed transaction.
-    pub entry: Entry<P::Txn>,
+    /// The transactions.
+    pub batch: Batch<P::Txn>,
 }
 
 /// A cumulative acknowledgement. The first one in an epoch is the paper's ACK-LD, and later ones
@@ -271,21 +260,6 @@ pub struct Commit {
     pub counts: bool,
 }
 
-/// A committed transaction for an observer: ZooKeeper's INFORM.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>"
-))]
-pub struct Inform<P: Payload> {
-    /// The leader's epoch.
-    pub epoch: Epoch,
-    /// The zxid of the preceding transaction, by which the observer detects a gap.
-    pub after: Zxid,
-    /// The committed transaction.
-    pub entry: Entry<P::Txn>,
-}
-
 /// A learner's request for transactions that it lacks. If the leader has compacted them, it
 /// responds with its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -318,7 +292,7 @@ impl<P: Payload> Message<P> {
             | Self::Ack(Ack { epoch, .. })
             | Self::Fetch(Fetch { epoch, .. })
             | Self::Commit(Commit { epoch, .. })
-            | Self::Inform(Inform { epoch, .. }) => Some(*epoch),
+            | Self::Inform(Proposal { epoch, .. }) => Some(*epoch),
         }
     }
 }

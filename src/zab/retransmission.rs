@@ -9,12 +9,12 @@
 //! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
-use crate::message::{Fetch, FollowerInfo, Inform, Message, Msg, Proposal, SyncStep};
+use crate::message::{Fetch, FollowerInfo, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Role, Stage};
 use crate::step::Step;
-use history::Payload;
+use history::{Batch, Payload};
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 
@@ -254,28 +254,26 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let epoch = self.broadcast().epoch;
         let through = window.through.min(self.last_for(peer));
-        let is_observer = self.voter_config().observers().contains(peer);
+        let kind = if self.voter_config().observers().contains(peer) {
+            Message::Inform
+        } else {
+            Message::Propose
+        };
         let (mut after, mut bytes) = (from, 0);
-        for entry in self.state.storage.history.after(from).take(window.count) {
-            if entry.zxid > through || bytes >= window.bytes {
-                break;
-            }
+        let entries = self.state.storage.history.after(from).take(window.count);
+        let entries = entries.take_while(|entry| {
+            let fits = entry.zxid <= through && bytes < window.bytes;
             bytes += P::weight(&entry.txn);
-            let (zxid, entry) = (entry.zxid, entry.clone());
-            let message = if is_observer {
-                Message::Inform(Inform {
-                    epoch,
-                    after,
-                    entry,
-                })
-            } else {
-                Message::Propose(Proposal {
-                    epoch,
-                    after,
-                    entry,
-                })
+            fits
+        });
+        for batch in Batch::split::<P>(entries.cloned(), self.zab.config.max_batch_bytes) {
+            let zxid = batch.last_zxid();
+            let proposal = Proposal {
+                epoch,
+                after,
+                batch,
             };
-            self.out.send(peer.into(), Msg::Peer(message));
+            self.out.send(peer.into(), Msg::Peer(kind(proposal)));
             after = zxid;
         }
         after

@@ -24,10 +24,7 @@ use types::{Epoch, Round, ServerId, Zxid};
 /// The fields are public so that the model checker can construct and normalize states. A runtime
 /// must change the state only through the handlers of [`Zab`](crate::Zab).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub struct State<P: Payload> {
     /// The latest storage that the actor has asked the runtime to save. It may not be durable yet.
     pub storage: Storage<P>,
@@ -62,10 +59,7 @@ pub struct State<P: Payload> {
 
 /// The role of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub enum Role<P: Payload> {
     /// LOOKING: the server takes part in an election.
     Looking(Election),
@@ -94,10 +88,7 @@ pub struct Follower {
 
 /// The state of a prospective or established leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub struct Leader<P: Payload> {
     /// The election round that this server won.
     pub round: Round,
@@ -118,10 +109,7 @@ pub struct Leader<P: Payload> {
 
 /// A leader's progress through the phases.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub enum Stage<P: Payload> {
     /// First half of discovery: the leader waits for FollowerInfo from a quorum.
     Discovery {
@@ -184,10 +172,7 @@ pub struct Progress {
 
 /// The content of a learner's [`AckEpoch`], as the leader stores it during discovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
+#[serde(bound = "P: history::Serializable")]
 pub struct Report<P: Payload> {
     /// Whether the learner has promised the epoch to this leader.
     pub promised: bool,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// A set of permissions: READ 1, WRITE 2, CREATE 4, DELETE 8, ADMIN 16.
 #[derive(
@@ -119,7 +119,42 @@ pub type AclList = Arc<[Acl]>;
 
 /// Returns ZooKeeper's `OPEN_ACL_UNSAFE`, which grants all permissions to every client.
 pub fn open_unsafe() -> AclList {
-    anyone(Perms::ALL)
+    OPEN.clone()
+}
+
+/// The ACL of most znodes. All of them share this copy.
+static OPEN: LazyLock<AclList> = LazyLock::new(|| anyone(Perms::ALL));
+
+/// Returns whether an ACL is [`open_unsafe`].
+pub fn is_open(acl: &[Acl]) -> bool {
+    matches!(acl, [Acl { perms: Perms::ALL, who }] if who.scheme == "world" && who.id == "anyone")
+}
+
+/// Serializes [`open_unsafe`] as `None`, so that decoding it needs no allocation. Use this module
+/// with `#[serde(with)]`.
+#[expect(clippy::missing_errors_doc, reason = "the errors are those of serde")]
+pub mod compact {
+    use super::{AclList, is_open, open_unsafe};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    /// Writes an ACL.
+    pub fn serialize<S: Serializer>(acl: &AclList, to: S) -> Result<S::Ok, S::Error> {
+        (!is_open(acl)).then_some(acl).serialize(to)
+    }
+
+    /// Reads an ACL.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<AclList, D::Error> {
+        Ok(Option::deserialize(from)?.unwrap_or_else(open_unsafe))
+    }
+}
+
+/// Converts entries to a list that is cheap to clone.
+pub fn shared(entries: Vec<Acl>) -> AclList {
+    if is_open(&entries) {
+        open_unsafe()
+    } else {
+        entries.into()
+    }
 }
 
 /// Returns ZooKeeper's `READ_ACL_UNSAFE`, which grants read access to every client.
@@ -167,6 +202,9 @@ pub struct Schemes {
 /// unknown scheme, or if an unauthenticated client uses `auth`. An IP address does not count as
 /// authentication.
 pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList, ErrorCode> {
+    if is_open(acl) {
+        return Ok(open_unsafe());
+    }
     let mut fixed: Vec<Acl> = Vec::with_capacity(acl.len());
     let mut seen = BTreeSet::new();
     for entry in acl.iter().filter(|entry| seen.insert(*entry)) {

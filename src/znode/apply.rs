@@ -15,7 +15,6 @@ use super::node::{Metadata, Node};
 use super::quota::Growth;
 use super::tree::CONFIG;
 use super::{AclList, Data, ErrorCode, SessionId, Stat, Tree, Txn, TxnBody, acl, path};
-use smallvec::SmallVec;
 use types::Zxid;
 
 /// The result of applying a transaction.
@@ -25,11 +24,20 @@ pub struct Applied {
     /// only the tree's last zxid changes, or if the transaction is invalid for this tree.
     pub outcome: Result<Outcome, ErrorCode>,
     /// The changes to the tree, in the order in which they trigger watches.
-    pub events: Events,
+    pub events: Vec<TreeEvent>,
 }
 
-/// The events of one transaction. A single event, as from a `setData`, needs no allocation.
-type Events = SmallVec<[TreeEvent; 1]>;
+/// The events of one transaction, or `None` if the caller does not need them.
+struct Events(Option<Vec<TreeEvent>>);
+
+impl Events {
+    fn push(&mut self, kind: TreeEventKind, path: &str, acl: &AclList) {
+        if let Some(events) = &mut self.0 {
+            let (path, acl) = (path.to_owned(), acl.clone());
+            events.push(TreeEvent { kind, path, acl });
+        }
+    }
+}
 
 /// A successful transaction, with the values that the response to the client needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -99,15 +107,25 @@ struct Header {
 impl Tree {
     /// Applies one transaction. `zxid` must be greater than [`Self::last_zxid`].
     pub fn apply(&mut self, zxid: Zxid, txn: &Txn) -> Applied {
+        self.apply_with(zxid, txn, Events(Some(Vec::new())))
+    }
+
+    /// Applies one transaction like [`Self::apply`], but returns no events, which is faster.
+    pub fn apply_unwatched(&mut self, zxid: Zxid, txn: &Txn) -> Applied {
+        self.apply_with(zxid, txn, Events(None))
+    }
+
+    fn apply_with(&mut self, zxid: Zxid, txn: &Txn, mut events: Events) -> Applied {
         let header = Header {
             zxid,
             session: txn.session,
             time: txn.time,
         };
-        let mut events = Events::new();
-        let outcome = self.apply_body(header, &txn.body, &mut events);
         self.last_zxid = self.last_zxid.max(zxid);
-        Applied { outcome, events }
+        Applied {
+            outcome: self.apply_body(header, &txn.body, &mut events),
+            events: events.0.unwrap_or_default(),
+        }
     }
 
     fn apply_body(
@@ -178,24 +196,27 @@ impl Tree {
         if path::basename(path).is_empty() || path.starts_with("//") {
             return Err(ErrorCode::BadArguments);
         }
-        let count = |parent: &mut Node<'_>| count_child(parent, parent_cversion, node.czxid);
-        if let Some(there) = self.node(path) {
+        // The znode is almost always new, so each of the two paths is looked up only once.
+        let parent_acl = self.edit(above, |parent| {
+            if parent.is_ephemeral() {
+                return Err(ErrorCode::NoChildrenForEphemerals);
+            }
+            parent.num_children += 1;
+            count_child(parent, parent_cversion, node.czxid);
+            Ok(parent.acl.clone())
+        });
+        let parent_acl = parent_acl.ok_or(ErrorCode::NoNode)??;
+        if !self.insert(path, node) {
             // A fuzzy snapshot may contain the child together with an older version of the parent,
-            // and it may lack the child's ACL.
-            if *there.acl == acl::deny_all() {
+            // so the parent keeps its new cversion. The snapshot may also lack the child's ACL.
+            self.edit(above, |parent| parent.num_children -= 1);
+            if self.node(path).is_some_and(|it| *it.acl == acl::deny_all()) {
                 self.replace_acl(path, node.acl);
             }
-            self.edit(above, count);
             return Err(ErrorCode::NodeExists);
         }
-        let parent = self.node(above).ok_or(ErrorCode::NoNode)?;
-        if parent.is_ephemeral() {
-            return Err(ErrorCode::NoChildrenForEphemerals);
-        }
-        events.push(event(TreeEventKind::Created, path, node.acl.clone()));
-        let acl = parent.acl.clone();
-        events.push(event(TreeEventKind::ChildrenChanged, above, acl));
-        self.insert(path, node, count);
+        events.push(TreeEventKind::Created, path, node.acl);
+        events.push(TreeEventKind::ChildrenChanged, above, &parent_acl);
         let bytes = node.data.len() as i64;
         self.begin_count(path);
         self.count_growth(path, Growth { count: 1, bytes });
@@ -213,7 +234,7 @@ impl Tree {
         if node.num_children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
-        events.push(event(TreeEventKind::Deleted, path, node.acl.clone()));
+        events.push(TreeEventKind::Deleted, path, node.acl);
         let bytes = -(node.data.len() as i64);
         let acl = self.remove(path, |parent| {
             parent.pzxid = parent.pzxid.max(zxid);
@@ -221,7 +242,7 @@ impl Tree {
         });
         self.count_growth(path, Growth { count: -1, bytes });
         if let Some(acl) = acl {
-            events.push(event(TreeEventKind::ChildrenChanged, above, acl));
+            events.push(TreeEventKind::ChildrenChanged, above, &acl);
         }
         Ok(())
     }
@@ -238,10 +259,10 @@ impl Tree {
             node.mzxid = header.zxid;
             node.mtime = header.time;
             node.version = version;
-            (node.stat(), node.acl.clone())
+            events.push(TreeEventKind::DataChanged, path, node.acl);
+            node.stat()
         });
-        let ((stat, acl), bytes) = edited.ok_or(ErrorCode::NoNode)?;
-        events.push(event(TreeEventKind::DataChanged, path, acl));
+        let (stat, bytes) = edited.ok_or(ErrorCode::NoNode)?;
         self.count_growth(path, Growth { count: 0, bytes });
         Ok(Outcome::DataSet(stat))
     }
@@ -306,13 +327,5 @@ fn count_child(parent: &mut Node<'_>, parent_cversion: i32, zxid: Zxid) {
     if cversion > parent.cversion {
         parent.cversion = cversion;
         parent.pzxid = zxid;
-    }
-}
-
-fn event(kind: TreeEventKind, path: &str, acl: AclList) -> TreeEvent {
-    TreeEvent {
-        kind,
-        path: path.to_owned(),
-        acl,
     }
 }

@@ -12,7 +12,6 @@ use super::packed::{Packed, Znode};
 use super::page::{Page, Pages};
 use super::pieces;
 use foldhash::quality::FixedState;
-use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use triomphe::ThinArc;
 
@@ -36,7 +35,7 @@ impl Key {
     /// Calls `take` with the bytes of a key. A lookup uses this function to avoid an allocation.
     pub(super) fn with<R>(prefix: &str, take: impl FnOnce(&[u8]) -> R) -> R {
         let hash = FixedState::default().hash_one(prefix).to_be_bytes();
-        pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&[&hash, prefix.as_bytes()], take)
+        pieces::join::<{ pieces::TYPICAL_BYTES / 2 }, _>(&[&hash, prefix.as_bytes()], take)
     }
 
     /// Returns the hash. Keys with different hashes are ordered by their hashes.
@@ -75,18 +74,23 @@ impl ChildList {
         self.pages.at(name)?.find(name).map(|(znode, _)| znode)
     }
 
-    /// Adds a znode, which must not exist yet.
-    pub(super) fn insert(&mut self, znode: Znode<'_>) {
+    /// Adds a znode unless its name exists. Returns whether it was added.
+    pub(super) fn insert(&mut self, znode: Znode<'_>) -> bool {
+        let mut is_new = false;
         self.change(znode.name, |page| {
-            Some(page.with(page.gap(znode.name), Some(znode)))
+            let gap = page.gap(znode.name)?;
+            is_new = true;
+            Some(page.with(gap, Some(znode)))
         });
+        is_new
     }
 
     /// Changes a znode if it exists. The name and the ACL must stay the same.
-    pub(super) fn edit(&mut self, name: &[u8], change: impl FnOnce(Znode<'_>) -> Packed) {
+    pub(super) fn edit(&mut self, name: &[u8], change: impl FnOnce(Znode<'_>, &mut Packed)) {
         self.change(name, |page| {
             let (before, position) = page.find(name)?;
-            let after = change(before);
+            let mut after = Packed::default();
+            change(before, &mut after);
             if page.overwrite(position.clone(), &after) {
                 return None;
             }
@@ -113,40 +117,10 @@ impl ChildList {
             return;
         };
         match &mut pages[..] {
-            [new] if !new.is_small() && new.key() == page.key() => std::mem::swap(page, new),
+            [new] if !new.has_become_small(page) && new.key() == page.key() => {
+                std::mem::swap(page, new)
+            }
             _ => self.pages.replace(name, pages),
-        }
-    }
-
-    /// Shares pages with `other` after the znode `name` has changed in both lists. This covers the
-    /// znode's page and the pages that were split from it, if they are equal in both lists. If
-    /// `other` has changed a page again, the page is shared once this list applies the same change.
-    pub(super) fn share_with(&mut self, other: &Self, name: &[u8]) {
-        const ITS_OWN: usize = 1;
-        if !std::ptr::eq(self.prefix(), other.prefix()) {
-            self.key.clone_from(&other.key);
-        }
-        let mut same = SmallVec::<[&Page; 3]>::new();
-        let around = self.pages.around(name).into_iter();
-        for (side, (mut own, mut theirs)) in around.zip(other.pages.around(name)).enumerate() {
-            // Most neighbours are already shared, which a pointer comparison detects.
-            while let Some(page) = own.filter(|own| theirs.is_none_or(|theirs| !theirs.is(own))) {
-                let around = other.pages.around(page.key());
-                let Some(twin) = around[ITS_OWN].filter(|twin| !twin.is(page) && *twin == page)
-                else {
-                    break;
-                };
-                same.push(twin);
-                if side == ITS_OWN {
-                    break;
-                }
-                (own, theirs) = (self.pages.around(page.key())[side], around[side]);
-            }
-        }
-        for twin in same {
-            if let Some(page) = self.pages.at_mut(twin.key()) {
-                page.clone_from(twin);
-            }
         }
     }
 }

@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::persistent::OrdSet;
 
-/// The set of identities of one client connection.
+/// The set of identities of one client connection. Each request has a clone, which is one pointer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Identities(OrdSet<Arc<AuthId>>);
+pub struct Identities(Arc<OrdSet<Arc<AuthId>>>);
 
 impl Identities {
     /// Adds an identity unless the set already contains it.
     pub fn add(&mut self, id: AuthId) {
         if !self.0.contains(&id) {
-            self.0.insert(Arc::new(id));
+            Arc::make_mut(&mut self.0).insert(Arc::new(id));
         }
     }
 

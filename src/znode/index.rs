@@ -100,20 +100,6 @@ impl<T: Item> Index<T> {
         }
     }
 
-    /// Returns the predecessor of the item for `key`, that item, and its successor.
-    pub(super) fn around(&self, key: &[u8]) -> [Option<&T>; 3] {
-        let (mut before, mut link, mut after) = (None, self.0.as_ref(), None);
-        while let Some(Link::Branch(branch)) = link {
-            let position = branch.position(key);
-            let entry = |position: usize| branch.entries.get(position).map(|(_, link)| link);
-            before = position.checked_sub(1).and_then(entry).or(before);
-            after = entry(position + 1).or(after);
-            link = entry(position);
-        }
-        let [link, after] = [link, after].map(|link| link.map(Link::first));
-        [before.map(Link::last), link, after]
-    }
-
     /// Replaces the item that [`Self::at`] finds with zero or more items, which must preserve the
     /// order. The new items are merged with their neighbours if possible.
     pub(super) fn replace(&mut self, key: &[u8], items: impl IntoIterator<Item = T>) {
@@ -151,13 +137,6 @@ impl<T: Item> Link<T> {
         match self {
             Self::Item(item) => item,
             Self::Branch(branch) => branch.entries[0].1.first(),
-        }
-    }
-
-    fn last(&self) -> &T {
-        match self {
-            Self::Item(item) => item,
-            Self::Branch(branch) => branch.entries[branch.entries.len() - 1].1.last(),
         }
     }
 
@@ -236,7 +215,11 @@ impl<T: Item> Branch<T> {
 
     /// Returns the position of the last entry whose key is not greater than `key`, or else 0.
     fn position(&self, key: &[u8]) -> usize {
-        let Some(rest) = key.strip_prefix(&*self.common) else {
+        let rest = match &*self.common {
+            [] => Some(key),
+            common => key.strip_prefix(common),
+        };
+        let Some(rest) = rest else {
             return usize::from(key > &*self.common) * (self.entries.len() - 1);
         };
         let head = head(rest);
@@ -285,10 +268,16 @@ impl<T: Item> Branch<T> {
 
 /// Returns the first sixteen bytes as a number. A greater key never has a smaller head.
 fn head(key: &[u8]) -> u128 {
-    let mut first = [0; 16];
-    let length = key.len().min(first.len());
-    first[..length].copy_from_slice(&key[..length]);
-    u128::from_be_bytes(first)
+    if let Some(first) = key.first_chunk() {
+        return u128::from_be_bytes(*first);
+    }
+    // Copying to a buffer and reading it back would be much slower than shifting.
+    let (high, rest) = key.split_first_chunk().unwrap_or((&[0; 8], key));
+    let low = (rest.iter().rev()).fold(0, |low, byte| low >> 8 | u64::from(*byte) << 56);
+    match key.len() {
+        8.. => u128::from(u64::from_be_bytes(*high)) << 64 | u128::from(low),
+        _ => u128::from(low) << 64,
+    }
 }
 
 /// An iterator over the items of an index in key order.
@@ -371,9 +360,8 @@ mod tests {
                 let list: Vec<&Vec<u8>> = expected.iter().collect();
                 for key in [key, asked] {
                     let position = list.partition_point(|own| **own <= key).saturating_sub(1);
-                    let around = [position.wrapping_sub(1), position, position + 1].map(|position| list.get(position).copied());
-                    prop_assert_eq!((index.at(&key), index.around(&key)), (around[1], around));
-                    prop_assert_eq!(index.at_mut(&key).map(|item| &*item), around[1]);
+                    prop_assert_eq!(index.at(&key), list.get(position).copied());
+                    prop_assert_eq!(index.at_mut(&key).map(|item| &*item), list.get(position).copied());
                 }
             }
         }

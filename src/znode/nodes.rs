@@ -35,6 +35,7 @@ impl Nodes {
         self.count
     }
 
+    #[inline]
     pub(super) fn get(&self, path: &str) -> Option<Znode<'_>> {
         let (prefix, name) = path::prefix_and_name(path);
         self.child_list(prefix)?.get(name.as_bytes())
@@ -46,22 +47,25 @@ impl Nodes {
         child_list.into_iter().flat_map(ChildList::znodes)
     }
 
-    /// Adds a znode, which must not exist yet.
-    pub(super) fn insert(&mut self, path: &str, znode: Znode<'_>) {
+    /// Adds a znode unless its path exists. Returns whether it was added.
+    pub(super) fn insert(&mut self, path: &str, znode: Znode<'_>) -> bool {
         let (prefix, _) = path::prefix_and_name(path);
-        self.count += 1;
         if let Some(child_list) = self.child_list_mut(prefix) {
-            return child_list.insert(znode);
+            let is_new = child_list.insert(znode);
+            self.count += usize::from(is_new);
+            return is_new;
         }
+        self.count += 1;
         let new = ChildList::of(Key::new(prefix), [Page::of(znode)]);
         let neighbour = self.child_lists.at(new.key()).cloned();
         let mut both: Vec<ChildList> = neighbour.into_iter().chain([new]).collect();
         both.sort_by(|one, other| one.key().cmp(other.key()));
         Key::with(prefix, |key| self.child_lists.replace(key, both));
+        true
     }
 
     /// Changes a znode if it exists. The name and the ACL must stay the same.
-    pub(super) fn edit(&mut self, path: &str, change: impl FnOnce(Znode<'_>) -> Packed) {
+    pub(super) fn edit(&mut self, path: &str, change: impl FnOnce(Znode<'_>, &mut Packed)) {
         let (prefix, name) = path::prefix_and_name(path);
         if let Some(child_list) = self.child_list_mut(prefix) {
             child_list.edit(name.as_bytes(), change);
@@ -79,14 +83,6 @@ impl Nodes {
         }
         self.count -= usize::from(found.is_some());
         found
-    }
-
-    /// See [`ChildList::share_with`].
-    pub(super) fn share_with(&mut self, other: &Self, path: &str) {
-        let (prefix, name) = path::prefix_and_name(path);
-        if let (Some(own), Some(theirs)) = (self.child_list_mut(prefix), other.child_list(prefix)) {
-            own.share_with(theirs, name.as_bytes());
-        }
     }
 
     fn child_list(&self, prefix: &str) -> Option<&ChildList> {

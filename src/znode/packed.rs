@@ -30,6 +30,11 @@ use types::Zxid;
 /// The maximum length in bytes of inline data. Longer data is stored out of line.
 pub(super) const MAX_INLINE_BYTES: usize = 1024;
 
+/// The size of the flags and the digest.
+const FIXED_BYTES: usize = 5;
+/// The top bit of each of eight bytes. In a varint, it marks every byte but the last.
+const CONTINUATION_BITS: u64 = 0x8080_8080_8080_8080;
+
 // The low two bits of the flags give the kind of data.
 const NULL: u8 = 0;
 const INLINE: u8 = 1;
@@ -45,6 +50,7 @@ const PARENT: u8 = 16;
 const ACL_CHANGED: u8 = 32;
 
 /// A packed znode that is not yet stored in a page.
+#[derive(Default)]
 pub(super) struct Packed {
     bytes: SmallVec<[u8; pieces::TYPICAL_BYTES]>,
     long: Option<Bytes>,
@@ -53,26 +59,47 @@ pub(super) struct Packed {
 impl Packed {
     /// Packs a znode, except for its ACL and its parent's path. `name` is the last part of `path`.
     pub(super) fn new(path: &str, name: &[u8], node: &Node<'_>) -> Self {
+        let mut packed = Self::default();
+        packed.fill(path, name, node);
+        packed
+    }
+
+    /// Packs a znode like [`Self::new`] into this empty buffer, which avoids a copy. Returns the
+    /// znode's contribution to the digest.
+    pub(super) fn fill(&mut self, path: &str, name: &[u8], node: &Node<'_>) -> u64 {
         let (kind, within, long) = match node.data {
             DataRef::Null => (NULL, &[][..], None),
             data if data.len() <= MAX_INLINE_BYTES => (INLINE, data.bytes(), None),
             DataRef::Bytes(data) => (OUT_OF_LINE, &[][..], Some(Bytes::copy_from_slice(data))),
             DataRef::Shared(data) => (OUT_OF_LINE, &[][..], Some(data.clone())),
         };
+        let digest = digest::of_node(path, node);
+        let mut buffer = [0; Varints::MAX_BYTES];
         let mut varints = Varints {
-            bytes: [0; Varints::MAX_BYTES],
-            length: 0,
+            bytes: &mut buffer,
+            length: FIXED_BYTES,
         };
         let groups = varints.put_all(&node.numbers);
-        let [a, b, c, d] = digest::of_node(path, node).to_le_bytes();
-        let fixed = [kind | groups, a, b, c, d];
         let count = varints.length;
         varints.put(name.len() as u64);
-        varints.put((fixed.len() + count + within.len()) as u64);
-        let (numbers, lengths) = varints.bytes[..varints.length].split_at(count);
-        let parts = [lengths, name, &fixed, numbers, within];
-        let bytes = pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&parts, SmallVec::from_slice);
-        Self { bytes, long }
+        varints.put((count + within.len()) as u64);
+        let end = varints.length;
+        buffer[0] = kind | groups;
+        buffer[1..FIXED_BYTES].copy_from_slice(&digest.to_le_bytes());
+        self.bytes = match end + name.len() + within.len() {
+            length @ ..=pieces::TYPICAL_BYTES => {
+                SmallVec::from_buf_and_len([0; pieces::TYPICAL_BYTES], length)
+            }
+            length => vec![0; length].into(),
+        };
+        let mut rest = &mut self.bytes[..];
+        for part in [&buffer[count..end], name, &buffer[..count], within] {
+            let target;
+            (target, rest) = rest.split_at_mut(part.len());
+            target.copy_from_slice(part);
+        }
+        self.long = long;
+        digest.into()
     }
 
     /// Returns a view of this znode with the given ACL.
@@ -108,7 +135,7 @@ pub(super) struct Znode<'a> {
 
 impl<'a> Znode<'a> {
     /// Removes the first packed znode from `all`. Returns `None` if `all` is empty.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take(
         all: &mut &'a [u8],
         acl: &'a AclList,
@@ -137,8 +164,9 @@ impl<'a> Znode<'a> {
         u32::from_le_bytes([1, 2, 3, 4].map(|at| self.after_name[at])).into()
     }
 
+    #[inline(always)]
     pub(super) fn node(self) -> Node<'a> {
-        let (kind, mut rest) = (self.after_name[0], &self.after_name[1 + size_of::<u32>()..]);
+        let (kind, mut rest) = (self.after_name[0], &self.after_name[FIXED_BYTES..]);
         let numbers = take_all(kind, &mut rest);
         Node {
             data: match self.long {
@@ -172,18 +200,31 @@ impl PartialEq for Znode<'_> {
 }
 
 /// A buffer of encoded varints.
-struct Varints {
-    bytes: [u8; Self::MAX_BYTES],
+struct Varints<'a> {
+    bytes: &'a mut [u8; Varints::MAX_BYTES],
     length: usize,
 }
 
-impl Varints {
-    /// The capacity in bytes, for six 64-bit numbers, two lengths and four 32-bit numbers.
-    const MAX_BYTES: usize = 8 * 10 + 4 * 5;
+impl Varints<'_> {
+    /// The capacity in bytes: the fixed fields, six 64-bit numbers, two lengths and four 32-bit
+    /// numbers.
+    const MAX_BYTES: usize = FIXED_BYTES + 8 * 10 + 4 * 5;
 
     /// Writes a varint: seven bits per byte, low bits first, with the top bit set except in the
     /// last byte.
+    #[inline(always)]
     fn put(&mut self, mut number: u64) {
+        if (0x80..1 << 56).contains(&number) {
+            // Spread the groups of seven bits over a word, and write all bytes at once.
+            let last = number.ilog2() as usize / 7;
+            let word = number & 0x0fff_ffff | (number & !0x0fff_ffff) << 4;
+            let word = word & 0x0000_3fff_0000_3fff | (word & !0x0000_3fff_0000_3fff) << 2;
+            let word = word & 0x007f_007f_007f_007f | (word & !0x007f_007f_007f_007f) << 1;
+            let word = word | CONTINUATION_BITS & ((1 << (8 * last)) - 1);
+            self.bytes[self.length..][..8].copy_from_slice(&word.to_le_bytes());
+            self.length += last + 1;
+            return;
+        }
         while number >= 0x80 {
             self.bytes[self.length] = number as u8 | 0x80;
             self.length += 1;
@@ -194,30 +235,38 @@ impl Varints {
     }
 
     /// Writes the metadata of a znode and returns the flags of the groups that it wrote.
+    #[inline(always)]
     fn put_all(&mut self, numbers: &Metadata) -> u8 {
         let since = |zxid: Zxid| zxid.0.wrapping_sub(numbers.czxid.0);
         self.put(numbers.czxid.0);
         self.put(numbers.ctime as u64);
-        let mut groups = 0;
-        let mut put_group = |group: u8, of_group: &[u64]| {
-            if of_group.iter().any(|number| *number != 0) {
-                groups |= group;
-                of_group.iter().for_each(|number| self.put(*number));
-            }
-        };
-        put_group(OWNED, &[numbers.ephemeral_owner.0 as u64]);
         let passed = numbers.mtime.wrapping_sub(numbers.ctime) as u64;
-        let version = u64::from(numbers.version as u32);
-        put_group(SET, &[since(numbers.mzxid), passed, version]);
-        let cversion = u64::from(numbers.cversion as u32);
-        let num_children = u64::from(numbers.num_children);
-        put_group(PARENT, &[since(numbers.pzxid), cversion, num_children]);
-        put_group(ACL_CHANGED, &[u64::from(numbers.aversion as u32)]);
-        groups
+        let [version, cversion, aversion] =
+            [numbers.version, numbers.cversion, numbers.aversion].map(|it| u64::from(it as u32));
+        self.put_group(OWNED, [numbers.ephemeral_owner.0 as u64])
+            | self.put_group(SET, [since(numbers.mzxid), passed, version])
+            | self.put_group(
+                PARENT,
+                [since(numbers.pzxid), cversion, numbers.num_children.into()],
+            )
+            | self.put_group(ACL_CHANGED, [aversion])
+    }
+
+    /// Writes a group and returns its flag, unless all of its numbers are zero.
+    #[inline(always)]
+    fn put_group<const N: usize>(&mut self, flag: u8, numbers: [u64; N]) -> u8 {
+        if numbers.iter().all(|number| *number == 0) {
+            return 0;
+        }
+        for number in numbers {
+            self.put(number);
+        }
+        flag
     }
 }
 
 /// Reads the metadata of a znode. `groups` has the flags of the groups that are present.
+#[inline(always)]
 fn take_all(groups: u8, bytes: &mut &[u8]) -> Metadata {
     let (czxid, ctime) = (Zxid(take(bytes)), take(bytes) as i64);
     let mut numbers = Metadata::new(czxid, ctime, SessionId::default());
@@ -241,8 +290,29 @@ fn take_all(groups: u8, bytes: &mut &[u8]) -> Metadata {
 }
 
 /// Reads a number that [`Varints::put`] wrote.
-#[inline]
+#[inline(always)]
 fn take(bytes: &mut &[u8]) -> u64 {
+    match **bytes {
+        [low @ ..0x80, ref rest @ ..] => {
+            *bytes = rest;
+            return low.into();
+        }
+        [low, high @ ..0x80, ref rest @ ..] => {
+            *bytes = rest;
+            return u64::from(low & 0x7f) | u64::from(high) << 7;
+        }
+        _ => {}
+    }
+    if let Some(word) = bytes.first_chunk().copied().map(u64::from_le_bytes)
+        && let ends @ 1.. = !word & CONTINUATION_BITS
+    {
+        // The varint ends within this word, so its groups of seven bits can be joined at once.
+        *bytes = &bytes[ends.trailing_zeros() as usize / 8 + 1..];
+        let word = word & (ends ^ (ends - 1)) & !CONTINUATION_BITS;
+        let word = word & 0x007f_007f_007f_007f | (word & !0x007f_007f_007f_007f) >> 1;
+        let word = word & 0x0000_3fff_0000_3fff | (word & !0x0000_3fff_0000_3fff) >> 2;
+        return word & 0x0fff_ffff | (word & !0x0fff_ffff) >> 4;
+    }
     let mut number = 0;
     let mut shift = 0;
     while let Some(byte) = bytes.split_off_first() {
@@ -264,7 +334,7 @@ mod tests {
     /// Generates typical numbers and boundary values.
     fn number() -> impl Strategy<Value = i64> {
         let ends = prop::sample::select(vec![0, 1, 127, 128, i64::MAX, i64::MIN, -1]);
-        prop_oneof![3 => ends, 1 => any::<i64>(), 2 => 0..1000i64]
+        prop_oneof![3 => ends, 3 => (any::<i64>(), 0..64).prop_map(|(number, shift)| number >> shift), 2 => 0..1000i64]
     }
 
     fn numbers() -> impl Strategy<Value = Metadata> {

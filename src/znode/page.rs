@@ -13,16 +13,17 @@ use super::packed::{Packed, Znode};
 use super::{AclList, pieces};
 use bytes::Bytes;
 use smallvec::SmallVec;
+use std::cmp::Ordering;
 use std::ops::Range;
 use triomphe::{Arc, ThinArc};
 
 /// The maximum size of a page with several znodes. With the header and two counters, the allocation
-/// is 1 KiB, which is a common allocator size class.
-const MAX_PAGE_BYTES: usize = 1024 - size_of::<Header>() - 2 * size_of::<usize>();
+/// is 1,792 bytes, which is a common allocator size class.
+const MAX_PAGE_BYTES: usize = 1792 - size_of::<Header>() - 2 * size_of::<usize>();
 
 /// The size above which a page accepts no new znodes. A znode grows by a few bytes when its data is
 /// first set, and without spare capacity that would split every page.
-const FILL_LIMIT_BYTES: usize = MAX_PAGE_BYTES - 128;
+const FILL_LIMIT_BYTES: usize = MAX_PAGE_BYTES - 256;
 
 /// The size of a cache line.
 const CACHE_LINE_BYTES: usize = 64;
@@ -56,31 +57,49 @@ impl Page {
         pieces::join::<MAX_PAGE_BYTES, _>(pieces, |bytes| Self::new(bytes, self.acl(), None))
     }
 
+    #[inline(always)]
     pub(super) fn znodes(&self) -> impl Iterator<Item = Znode<'_>> {
-        // The offset of each znode depends on the previous one. Touching every cache line first
-        // lets the processor fetch them in parallel.
-        let bytes = self.bytes().iter().take(MAX_PAGE_BYTES);
-        let lines = bytes.step_by(CACHE_LINE_BYTES);
-        std::hint::black_box(lines.fold(0, |all, byte| all ^ byte));
+        self.prefetch();
         let (mut rest, acl, long) = (self.bytes(), self.acl(), self.long());
         std::iter::from_fn(move || Znode::take(&mut rest, acl, long))
     }
 
-    /// Returns the znode with this name and its byte range within the page.
-    pub(super) fn find(&self, name: &[u8]) -> Option<(Znode<'_>, Range<usize>)> {
-        let mut end = 0;
-        // The names of siblings most often differ in the last byte.
-        let is_it = |own: &[u8]| own.last() == name.last() && own == name;
-        let mut znodes = self.znodes().inspect(|znode| end += znode.bytes.len());
-        let znode = znodes.find(|znode| is_it(znode.name))?;
-        Some((znode, end - znode.bytes.len()..end))
+    /// Touches every cache line, so that the processor fetches them in parallel. A scan cannot do
+    /// that, because the offset of each znode depends on the previous one.
+    #[inline(always)]
+    fn prefetch(&self) {
+        let bytes = &self.bytes()[..self.bytes().len().min(MAX_PAGE_BYTES)];
+        let (lines, _) = bytes.as_chunks::<CACHE_LINE_BYTES>();
+        std::hint::black_box(lines.iter().fold(0, |all, line| all ^ line[0]));
     }
 
-    /// Returns the empty byte range at which a znode with this name would be inserted.
-    pub(super) fn gap(&self, name: &[u8]) -> Range<usize> {
-        let before = self.znodes().take_while(|znode| znode.name < name);
-        let position = before.map(|znode| znode.bytes.len()).sum();
-        position..position
+    /// Returns the znode with this name and its byte range within the page.
+    #[inline(always)]
+    pub(super) fn find(&self, name: &[u8]) -> Option<(Znode<'_>, Range<usize>)> {
+        self.prefetch();
+        let mut rest = self.bytes();
+        loop {
+            let znode = Znode::take(&mut rest, self.acl(), self.long())?;
+            // The names of siblings most often differ in the last byte.
+            if znode.name.last() == name.last() && znode.name == name {
+                let end = self.bytes().len() - rest.len();
+                return Some((znode, end - znode.bytes.len()..end));
+            }
+        }
+    }
+
+    /// Returns the empty byte range at which a znode with this name would be inserted, or `None` if
+    /// the name exists.
+    pub(super) fn gap(&self, name: &[u8]) -> Option<Range<usize>> {
+        let mut position = 0;
+        for znode in self.znodes() {
+            match znode.name.cmp(name) {
+                Ordering::Less => position += znode.bytes.len(),
+                Ordering::Equal => return None,
+                Ordering::Greater => break,
+            }
+        }
+        Some(position..position)
     }
 
     /// Returns the pages that result from replacing a byte range with a znode, or from removing it.
@@ -126,14 +145,11 @@ impl Page {
             })
     }
 
-    /// Returns whether the page is small enough to try merging it with a neighbour.
-    pub(super) fn is_small(&self) -> bool {
-        self.bytes().len() < FILL_LIMIT_BYTES / 2 && self.long().is_none()
-    }
-
-    /// Returns whether both pages are the same allocation.
-    pub(super) fn is(&self, other: &Self) -> bool {
-        self.0.heap_ptr() == other.0.heap_ptr()
+    /// Returns whether a change of `before` has left so little that the page should be merged with
+    /// a neighbour.
+    pub(super) fn has_become_small(&self, before: &Self) -> bool {
+        let has_shrunk = self.bytes().len() < before.bytes().len() || before.long().is_some();
+        has_shrunk && self.bytes().len() < FILL_LIMIT_BYTES / 2 && self.long().is_none()
     }
 
     /// Returns whether the znode may share a page with this page's znodes, regardless of size.
@@ -141,6 +157,7 @@ impl Page {
         self.long().is_none() && znode.long.is_none() && znode.has(self.acl())
     }
 
+    #[inline(always)]
     fn first(&self) -> Znode<'_> {
         Znode::take(&mut self.bytes(), self.acl(), self.long()).expect("no page is empty")
     }
@@ -167,13 +184,6 @@ impl Item for Page {
         let fits =
             self.bytes().len() + next.bytes().len() <= FILL_LIMIT_BYTES && self.takes(next.first());
         fits.then(|| self.of_pieces(&[self.bytes(), next.bytes()]))
-    }
-}
-
-impl PartialEq for Page {
-    fn eq(&self, other: &Self) -> bool {
-        // Comparing the first znodes also compares the ACLs and the out-of-line data.
-        self.bytes() == other.bytes() && self.first() == other.first()
     }
 }
 

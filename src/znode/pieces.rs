@@ -6,6 +6,7 @@
 pub(super) const TYPICAL_BYTES: usize = 256;
 
 /// Calls `take` with the concatenated pieces. It allocates only if they exceed `STACK_BYTES` bytes.
+#[inline(always)] // The number of pieces, and some of their lengths, are then constants.
 pub(super) fn join<const STACK_BYTES: usize, R>(
     pieces: &[&[u8]],
     take: impl FnOnce(&[u8]) -> R,

@@ -69,7 +69,7 @@ impl Default for Tree {
     fn default() -> Self {
         let mut tree = Self::bare();
         for path in ["/", "/zookeeper", "/zookeeper/quota"] {
-            tree.insert(path, &Node::initial(), |_| ());
+            tree.add_built_in(path, &Node::initial());
         }
         tree.add_config();
         tree
@@ -92,7 +92,7 @@ impl Tree {
         };
         // ZooKeeper creates this znode with ACL version -1, and clients see that value.
         config.aversion = -1;
-        self.insert(CONFIG, &config, |_| ());
+        self.add_built_in(CONFIG, &config);
     }
 
     /// Returns the znode at `path`, if it exists.
@@ -227,13 +227,6 @@ impl Tree {
         }))
     }
 
-    /// Shares memory with `other` for the pages around `path` that are equal in both trees. The
-    /// content does not change. A tree that applies the same transactions as `other` and calls this
-    /// function after each one ends up sharing almost all of its pages.
-    pub fn share_with(&mut self, other: &Self, path: &str) {
-        self.nodes.share_with(&other.nodes, path);
-    }
-
     /// Creates a tree without any znode, not even the root.
     pub(super) fn bare() -> Self {
         Self {
@@ -279,42 +272,44 @@ impl Tree {
         change: impl FnOnce(&mut Node<'_>) -> R,
     ) -> Option<(R, i64)> {
         let mut edited = None;
-        self.nodes.edit(path, |znode| {
+        self.nodes.edit(path, |znode, packed| {
             let before = znode.node();
             let mut after = Node {
                 data: data.unwrap_or(before.data),
                 ..before
             };
             let result = change(&mut after);
-            let packed = Packed::new(path, znode.name, &after);
+            let digest = packed.fill(path, znode.name, &after);
             let others = self.digest.wrapping_sub(znode.digest());
-            self.digest = others.wrapping_add(packed.znode(znode.acl).digest());
+            self.digest = others.wrapping_add(digest);
             let (before, after) = (before.data.len(), after.data.len());
             self.data_size = self.data_size - before as u64 + after as u64;
             edited = Some((result, after as i64 - before as i64));
-            packed
         });
         edited
     }
 
-    /// Adds a new znode, whose parent must exist unless it is the root. In a single edit of the
-    /// parent, it increments the child count and calls `change`.
-    pub(super) fn insert(
-        &mut self,
-        path: &str,
-        node: &Node<'_>,
-        change: impl FnOnce(&mut Node<'_>),
-    ) {
+    /// Adds a new znode without a transaction. Its parent must exist, unless it is the root.
+    fn add_built_in(&mut self, path: &str, node: &Node<'_>) {
         if let Some(parent) = path::parent(path) {
-            self.edit(parent, |parent| {
-                parent.num_children += 1;
-                change(parent);
-            });
+            self.edit(parent, |parent| parent.num_children += 1);
         }
+        self.insert(path, node);
+    }
+
+    /// Adds a znode unless its path exists, and returns whether it was added. The caller must
+    /// update the parent.
+    pub(super) fn insert(&mut self, path: &str, node: &Node<'_>) -> bool {
         let packed = Packed::new(path, path::prefix_and_name(path).1.as_bytes(), node);
         let acl = self.intern(node.acl, 1);
-        self.register(path, node, packed.znode(&acl));
-        self.nodes.insert(path, packed.znode(&acl));
+        let znode = packed.znode(&acl);
+        let is_new = self.nodes.insert(path, znode);
+        if is_new {
+            self.register(path, node, znode);
+        } else {
+            self.release(&acl);
+        }
+        is_new
     }
 
     /// Adds a new znode to all indexes and counters, except the reference count of its ACL.
@@ -345,7 +340,8 @@ impl Tree {
         }
     }
 
-    /// Removes an existing znode, and edits its parent once, like [`Self::insert`].
+    /// Removes an existing znode. In a single edit of its parent, it decrements the child count and
+    /// calls `change`.
     pub(super) fn remove<R>(
         &mut self,
         path: &str,

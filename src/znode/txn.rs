@@ -51,6 +51,7 @@ pub enum TxnBody {
         /// The initial data.
         data: Data,
         /// The ACL, with `auth` entries already expanded.
+        #[serde(with = "crate::acl::compact")]
         acl: AclList,
         /// The lifetime of the znode.
         lifetime: Lifetime,

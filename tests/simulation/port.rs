@@ -84,16 +84,17 @@ impl World {
             ClientInput::Request { request, .. } => service.response_size(request),
             ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
         };
-        let Some((id, input)) = port.scheduler.next(size) else {
+        let Some((id, inputs)) = port.scheduler.next_pipeline(size) else {
             return;
         };
-        let took = REQUEST + BYTE * size(&input).min(1 << 20) as u32;
+        let cost = |input| REQUEST + BYTE * size(input).min(1 << 20) as u32;
+        let took = inputs.iter().map(cost).sum();
         port.scheduler.on_served(id, took);
         port.free = now + took;
         let stream = usize::from(Id::from(id)) as u64;
         self.iterate(sid, |server| {
             server.update_clock();
-            server.step(Input::Client(stream, input));
+            server.step(Input::from_client(stream, inputs));
         });
         self.go_on(sid);
     }

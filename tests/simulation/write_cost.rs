@@ -195,9 +195,15 @@ impl Ensemble {
             server.on_timers();
         }
         server.update_clock();
-        for (client, input) in requests.drain(..requests.len().min(REQUESTS_PER_ROUND)) {
-            server.step(Input::Client(client, input));
+        let mut due = requests
+            .drain(..requests.len().min(REQUESTS_PER_ROUND))
+            .peekable();
+        while let Some((client, first)) = due.next() {
+            let others = std::iter::from_fn(|| due.next_if(|(other, _)| *other == client));
+            let inputs = [first].into_iter().chain(others.map(|(_, input)| input));
+            server.step(Input::from_client(client, inputs.collect()));
         }
+        drop(due);
         server.end_iteration();
         for encoding in server.link_layer.take_encodings() {
             encoding.run(|| ());

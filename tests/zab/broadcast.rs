@@ -77,12 +77,12 @@ fn counter_rollover_has_a_timeout() {
         ..config(1, 0)
     });
     cluster.start(s(1));
-    let early = cluster.input(s(1), Msg::Propose(7));
+    let early = cluster.input(s(1), Msg::Propose(vec![7]));
     assert_eq!(early.outcome, StepOutcome::Ignored(Ignored::CannotPropose));
     assert!(!early.changed);
     cluster.flush(s(1), 1);
     cluster.flush(s(1), 1);
-    let last = cluster.input(s(1), Msg::Propose(7));
+    let last = cluster.input(s(1), Msg::Propose(vec![7]));
     let limit = cluster.zab.config.establish_timeout;
     assert_eq!(last.timers, [(Timer::Establish, Some(limit))]);
 }
@@ -269,4 +269,72 @@ fn proposal_after_a_gap_is_ignored_until_the_gap_is_filled() {
     );
     sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.cluster.delivered(s(1)), [1, 2]);
+}
+
+/// Returns a leader's messages to one follower for the transactions 1 to 5, in batches of two.
+fn five_writes_in_batches() -> (Cluster, Vec<crate::cluster::Envelope>) {
+    let mut sim = Sim::established(
+        Config {
+            max_batch_bytes: 2,
+            ..config(2, 0)
+        },
+        1,
+    );
+    let leader = sim.leader().expect("all servers serve");
+    let effects = sim.cluster.input(leader, Msg::Propose((1..=5).collect()));
+    assert_eq!((effects.saved.len(), effects.sent.len()), (1, 3));
+    (sim.cluster, effects.sent)
+}
+
+#[test]
+fn follower_logs_only_the_new_part_of_a_batch() {
+    let (mut cluster, sent) = five_writes_in_batches();
+    let mut first = sent[0].clone();
+    if let Message::Propose(proposal) = &mut first.message {
+        proposal.batch = proposal.batch[0].clone().into();
+    }
+    let outcomes = [&first, &sent[1], &sent[0], &sent[0], &sent[1], &sent[2]]
+        .map(|envelope| cluster.deliver(envelope).outcome);
+    let [gap, duplicate] = [Ignored::Gap, Ignored::Duplicate].map(StepOutcome::Ignored);
+    let handled = StepOutcome::Handled;
+    assert_eq!(
+        outcomes,
+        [handled, gap, handled, duplicate, handled, handled]
+    );
+    let history = |id| &cluster.state(id).storage().history;
+    assert_eq!(history(first.dst), history(first.src));
+}
+
+#[test]
+fn batch_ends_with_the_last_zxid_of_the_epoch() {
+    let mut sim = Sim::established(
+        Config {
+            max_counter: 2,
+            ..config(1, 0)
+        },
+        1,
+    );
+    let effects = sim.cluster.input(s(1), Msg::Propose(vec![1, 2, 3]));
+    assert_eq!(
+        effects.outcome,
+        StepOutcome::Ignored(Ignored::CannotPropose)
+    );
+    assert_eq!(effects.saved[0].history.last_zxid(), z(1, 2));
+}
+
+#[test]
+fn invalid_batches_cannot_be_decoded() {
+    let is_valid = |zxids: &[Zxid]| {
+        let entries = Vec::from_iter(zxids.iter().map(|&zxid| zab::Entry { zxid, txn: 7_u32 }));
+        postcard::from_bytes::<zab::Batch<u32>>(&postcard::to_stdvec(&entries).unwrap()).is_ok()
+    };
+    assert!(is_valid(&[z(1, 1), z(1, 2)]));
+    for zxids in [
+        &[][..],
+        &[z(1, 1), z(1, 1)],
+        &[z(1, 2), z(1, 1)],
+        &[z(1, 1), z(2, 1)],
+    ] {
+        assert!(!is_valid(zxids), "{zxids:?}");
+    }
 }

@@ -192,7 +192,7 @@ impl Forger<'_> {
             6 => Message::Propose(zab::Proposal {
                 epoch: self.epoch(),
                 after: self.zxid(),
-                entry: self.entry(),
+                batch: self.entry().into(),
             }),
             7 => Message::Ack(zab::Ack {
                 epoch: self.epoch(),
@@ -210,10 +210,10 @@ impl Forger<'_> {
                 zxid: self.zxid(),
                 counts: self.random.chance(50),
             }),
-            _ => Message::Inform(zab::Inform {
+            _ => Message::Inform(zab::Proposal {
                 epoch: self.epoch(),
                 after: self.zxid(),
-                entry: self.entry(),
+                batch: self.entry().into(),
             }),
         }
     }
@@ -256,7 +256,13 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
                 Msg::Saved(state.pending_saves()),
                 &mut out,
             ),
-            2 => zab.on_msg(me.into(), &mut cow, me.into(), Msg::Propose(1), &mut out),
+            2 => zab.on_msg(
+                me.into(),
+                &mut cow,
+                me.into(),
+                Msg::Propose(vec![1]),
+                &mut out,
+            ),
             3 => {
                 let snapshot = Snapshot {
                     zxid: state.committed(),

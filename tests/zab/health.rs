@@ -96,7 +96,7 @@ fn prospective_leader_with_a_stalled_disk_steps_down_unless_it_is_needed() {
 #[test]
 fn established_leader_with_a_stalled_disk_steps_down_once_the_others_commit_without_it() {
     let mut cluster = established();
-    let proposals = cluster.input(s(3), Msg::Propose(1)).sent;
+    let proposals = cluster.input(s(3), Msg::Propose(vec![1])).sent;
     assert!(starts(&cluster.input(s(3), STALLED), Timer::Disk));
     assert!(starts(&cluster.fire(s(3), Timer::Disk), Timer::Disk));
     for proposal in &proposals {
@@ -114,7 +114,7 @@ fn established_leader_with_a_stalled_disk_steps_down_once_the_others_commit_with
 fn leader_with_a_stalled_disk_steps_down_if_its_follower_may_reach_another_voter() {
     let mut cluster = established();
     cluster.input(s(3), Msg::Links(set(&[2])));
-    let proposal = cluster.input(s(3), Msg::Propose(1)).sent.remove(0);
+    let proposal = cluster.input(s(3), Msg::Propose(vec![1])).sent.remove(0);
     cluster.input(s(3), STALLED);
     assert!(starts(&cluster.fire(s(3), Timer::Disk), Timer::Disk));
     cluster.deliver(&proposal);
@@ -140,9 +140,12 @@ fn server_waits_for_a_better_vote_if_it_has_a_link_to_a_non_member() {
 fn leader_that_cannot_commit_steps_down_and_names_the_late_voters() {
     let mut cluster = established();
     assert!(!cluster.fire(s(3), Timer::Commit).changed, "it is idle");
-    assert!(starts(&cluster.input(s(3), Msg::Propose(1)), Timer::Commit));
+    assert!(starts(
+        &cluster.input(s(3), Msg::Propose(vec![1])),
+        Timer::Commit
+    ));
     assert!(!starts(
-        &cluster.input(s(3), Msg::Propose(2)),
+        &cluster.input(s(3), Msg::Propose(vec![2])),
         Timer::Commit
     ));
     cluster.flush(s(3), 2);
@@ -160,7 +163,7 @@ fn leader_waits_for_its_commit_while_a_lagging_voter_receives_data() {
     assert!(sim.write(1));
     sim.run_ms(100);
     let mut cluster = sim.cluster;
-    cluster.input(s(3), Msg::Propose(2));
+    cluster.input(s(3), Msg::Propose(vec![2]));
     cluster.input(s(3), Msg::Transferring(set(&[1])));
     assert!(starts(&cluster.fire(s(3), Timer::Commit), Timer::Commit));
     cluster.input(s(3), Msg::Transferring(set(&[2])));
@@ -313,7 +316,7 @@ fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() 
         Timer::Abandon
     ));
     assert!(!cluster.fire(s(3), Timer::Abandon).changed);
-    cluster.input(s(3), Msg::Propose(1));
+    cluster.input(s(3), Msg::Propose(vec![1]));
     for _ in 0..100 {
         cluster.fire(s(3), Timer::Heartbeat);
     }

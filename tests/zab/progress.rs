@@ -78,7 +78,7 @@ fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
     let message = Message::Propose(zab::Proposal {
         epoch: Epoch(1),
         after: z(1, 2),
-        entry: zab::Entry { zxid, txn },
+        batch: zab::Entry { zxid, txn }.into(),
     });
     let (src, dst) = (LEADER, s(1));
     sim.cluster.deliver(&Envelope { src, dst, message });

@@ -160,7 +160,7 @@ impl Run {
         let can: Vec<_> = self.sim.cluster.ids().into_iter().filter(can).collect();
         if let Some(leader) = self.sim.random.pick(&can) {
             self.written += 1;
-            self.sim.input(leader, Msg::Propose(self.written));
+            self.sim.input(leader, Msg::Propose(vec![self.written]));
             self.note("writes");
             if can.len() > 1 {
                 self.note("two leaders");

@@ -158,9 +158,9 @@ fn reconfiguration_needs_a_quorum_of_both_memberships() {
 fn only_one_reconfiguration_is_in_flight() {
     let mut sim = serving(3, 3);
     let leader = sim.leader().expect("all servers serve");
-    sim.input(leader, Msg::Propose(voters(&[1, 2])));
-    sim.input(leader, Msg::Propose(voters(&[1])));
-    sim.input(leader, Msg::Propose(ACTIVATE));
+    sim.input(leader, Msg::Propose(vec![voters(&[1, 2])]));
+    sim.input(leader, Msg::Propose(vec![voters(&[1])]));
+    sim.input(leader, Msg::Propose(vec![ACTIVATE]));
     sim.until("the new membership is active", |sim| {
         sim.converged() && uses_voters(sim, 1, &[1, 2])
     });
@@ -401,9 +401,9 @@ fn pending_removal_does_not_release_a_voter_from_its_promise() {
     let delayed = script.run(&[1, 2, 3, 4], any);
     script.deliver(&delayed[0]);
     let first_epoch = script.in_flight.pop().expect("NewEpoch for server 5");
-    script.input(1, Msg::Propose(voters(&[1, 2, 3, 4, 5])));
+    script.input(1, Msg::Propose(vec![voters(&[1, 2, 3, 4, 5])]));
     script.run(&[1, 2, 3, 4], any);
-    script.input(1, Msg::Propose(7));
+    script.input(1, Msg::Propose(vec![7]));
     script.run(&[1, 4], any);
 
     // Epoch 2 begins without the write, with a promise of server 5.
@@ -423,7 +423,7 @@ fn pending_removal_does_not_release_a_voter_from_its_promise() {
     // Epoch 2 removes server 5, and sends it a snapshot that its disk is slow to save.
     script.elect(4, 2);
     script.run(&[2, 3, 4], any);
-    script.input(2, Msg::Propose(voters(&[2, 3, 4])));
+    script.input(2, Msg::Propose(vec![voters(&[2, 3, 4])]));
     script.run(&[2, 3, 4], any);
     script.cluster.fire(s(2), Timer::Peer(s(5)));
     script.cluster.snapshot(s(2));

@@ -455,7 +455,7 @@ impl Sim {
         };
         let can = self.cluster.state(leader).next_zxid().is_some();
         if can {
-            self.input(leader, Msg::Propose(number));
+            self.input(leader, Msg::Propose(vec![number]));
         }
         can
     }

@@ -68,8 +68,8 @@ fn diff_for_a_learner_that_is_slightly_behind() {
 fn trunc_for_a_learner_with_uncommitted_transactions() {
     let mut sim = with_writes(config(3, 0), 2);
     sim.isolate(s(3));
-    sim.input(s(3), Msg::Propose(100));
-    sim.input(s(3), Msg::Propose(101));
+    sim.input(s(3), Msg::Propose(vec![100]));
+    sim.input(s(3), Msg::Propose(vec![101]));
     sim.until("a new leader is established", |sim| {
         sim.leader() == Some(s(2))
     });
@@ -616,7 +616,7 @@ fn establish_timer_is_cancelled_once() {
     alone.start(s(1));
     alone.flush(s(1), 1);
     assert!(ended(&alone.flush(s(1), 1)), "established");
-    alone.input(s(1), Msg::Propose(1));
+    alone.input(s(1), Msg::Propose(vec![1]));
     let effects = alone.flush(s(1), 1);
     assert!(effects.changed && !ended(&effects));
 }
@@ -635,7 +635,7 @@ fn snapshot_is_stored_only_if_newer_and_committed() {
         let effects = sim.cluster.input(s(1), snapshot(known));
         assert!(effects.saved.is_empty(), "{known}");
     }
-    sim.input(s(3), Msg::Propose(4));
+    sim.input(s(3), Msg::Propose(vec![4]));
     let effects = sim.cluster.input(s(3), snapshot(z(1, 4)));
     assert!(effects.saved.is_empty(), "not committed");
     let effects = sim.cluster.input(s(3), snapshot(z(0, 9)));
@@ -672,7 +672,7 @@ fn delayed_snapshot_removes_nothing() {
     let proposal = Message::Propose(zab::Proposal {
         epoch: Epoch(2),
         after: z(1, 1),
-        entry: entry(z(2, 1)),
+        batch: entry(z(2, 1)).into(),
     });
     assert!(from_leader(&mut cluster, proposal).changed);
     assert!(

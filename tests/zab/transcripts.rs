@@ -233,12 +233,14 @@ impl Stage {
             }
             ["write", id, number] => {
                 let (id, number) = (server(id), number.parse().expect("a number"));
-                self.step(id, |cluster| cluster.input(id, Msg::Propose(number)));
+                self.step(id, |cluster| cluster.input(id, Msg::Propose(vec![number])));
             }
             ["reconfigure", id, "to", ref ids @ ..] => {
                 let ids: Vec<u8> = servers(ids).map(|id| id.0).collect();
                 let id = server(id);
-                self.step(id, |cluster| cluster.input(id, Msg::Propose(voters(&ids))));
+                self.step(id, |cluster| {
+                    cluster.input(id, Msg::Propose(vec![voters(&ids)]))
+                });
             }
             ["heartbeat", ref ids @ ..] => {
                 for id in servers(ids) {

@@ -170,7 +170,7 @@ impl Walk {
                     } else {
                         self.written
                     };
-                    return Step::Input(id, Msg::Propose(number));
+                    return Step::Input(id, Msg::Propose(vec![number]));
                 }
                 40..42 if self.faults.compacts => return Step::Snapshot(id),
                 42.. => {
@@ -378,6 +378,8 @@ const UNDETECTABLE: &[Mutant] = &[
     // These need long histories or large epochs.
     Mutant::LateGapAccepted,
     Mutant::EpochSaturates,
+    // This one needs batches.
+    Mutant::BatchOverlapLogged,
     // This one needs flow control with small limits.
     Mutant::UnlimitedLearnerLog,
 ];

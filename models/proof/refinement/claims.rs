@@ -87,11 +87,11 @@ pub fn of_message<P: Payload>(
             }
         },
         Message::NewLeader(new_leader) => of_made(e, new_leader.last_zxid, claim),
-        Message::Propose(proposal) => claim(Fact::Line, &[e, proposal.entry.zxid.0]),
+        Message::Propose(proposal) => claim(Fact::Line, &[e, proposal.batch.last_zxid().0]),
         Message::Ack(ack) => votes.of_ack(from, ack.epoch, ack.zxid, claim),
         Message::Commit(commit) => of_commit(e, commit.zxid, claim),
         Message::Inform(inform) => {
-            let zxid = inform.entry.zxid;
+            let zxid = inform.batch.last_zxid();
             claim(Fact::Line, &[e, zxid.0]);
             // An observer ignores a transaction of an earlier epoch.
             if zxid.epoch() == inform.epoch {

@@ -18,10 +18,10 @@ pub struct Segment<'a, P: Payload> {
 impl<'a, P: Payload> Segment<'a, P> {
     pub fn of_message(message: &'a Message<P>) -> Option<Self> {
         match message {
-            Message::Propose(zab::Proposal { after, entry, .. })
-            | Message::Inform(zab::Inform { after, entry, .. }) => Some(Self {
+            Message::Propose(zab::Proposal { after, batch, .. })
+            | Message::Inform(zab::Proposal { after, batch, .. }) => Some(Self {
                 after: *after,
-                entries: std::slice::from_ref(entry),
+                entries: batch,
                 snapshot: None,
             }),
             Message::Sync(sync) => Self::of_difference(&sync.step),

@@ -33,6 +33,7 @@ pub fn run_zab<'a>(
         Input::Start(storage) => state = Cow::Owned(zab.on_start(id, &Some(*storage), &mut out)),
         Input::Peer(..)
         | Input::Client(..)
+        | Input::Pipeline(..)
         | Input::Timeout(_)
         | Input::Clock(_)
         | Input::Restrict(_)

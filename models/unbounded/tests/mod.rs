@@ -147,7 +147,16 @@ fn renumbering_commutes_with_steps() {
             let (old, new) = (mark(&world), mark(&next));
             let comes_back =
                 old.current_epoch < new.current_epoch && new.current_epoch < new.accepted_epoch;
-            let is_step = (comes_back && !model.environment.always_votes(action.step().server()))
+            // Exception: the leader responds to the outdated report of a non-voter with a DIFF that
+            // starts within the shared prefix. The canonical form then keeps that prefix.
+            let restores_prefix = world.ids().any(|id| {
+                let length = |world: &World| world.server(id).mark.last_zxid.counter();
+                id != action.step().server()
+                    && !model.environment.always_votes(id)
+                    && length(&after) > length(&before)
+            });
+            let is_step = restores_prefix
+                || (comes_back && !model.environment.always_votes(action.step().server()))
                 || covers(&before)
                 || model.next_states(&before).iter().any(covers);
             assert!(

@@ -264,7 +264,7 @@ pub(super) fn left_behind<P: Payload>(
             .filter(|t| is_required(t.zxid));
         let unsent = required.find(|t| {
             !to_peer().any(|(_, message)| match message {
-                Message::Propose(proposal) => proposal.entry.zxid == t.zxid,
+                Message::Propose(proposal) => proposal.batch.iter().any(|it| it.zxid == t.zxid),
                 // The rest follows when the snapshot is acknowledged.
                 Message::Sync(sync) => matches!(sync.step, Difference::Snap { .. }),
                 _ => false,

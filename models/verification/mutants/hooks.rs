@@ -348,7 +348,7 @@ impl<P: Payload> Hooks<P> for Mutant {
         peer: ServerId,
         proposal: &Proposal<P>,
     ) -> Option<StepOutcome> {
-        let Proposal { epoch, entry, .. } = proposal;
+        let (epoch, entry) = (&proposal.epoch, &proposal.batch[0]);
         let storage = &step.state.storage;
         let is_logged = || storage.history.entries().contains(entry);
         let appends = match self {
@@ -358,12 +358,18 @@ impl<P: Payload> Hooks<P> for Mutant {
                 let is_gap = proposal.after > last && last.counter() >= 3;
                 step.is_synchronized(peer, *epoch) && is_gap
             }
+            Self::BatchOverlapLogged => {
+                let is_new = proposal.batch.last_zxid() > storage.history.last_zxid();
+                step.is_synchronized(peer, *epoch) && is_logged() && is_new
+            }
             Self::ProposalTwice => step.is_synchronized(peer, *epoch) && is_logged(),
             _ => false,
         };
         appends.then(|| {
             let history = &mut step.state.to_mut().storage.history;
-            history.append_unchecked(entry.clone());
+            for entry in proposal.batch.iter() {
+                history.append_unchecked(entry.clone());
+            }
             step.save();
             StepOutcome::Handled
         })

@@ -92,7 +92,7 @@ fn writes() -> Vec<Write> {
     let create = |mode| Operation::Create {
         path: path(),
         data: data(),
-        acl: acl::open_unsafe().to_vec(),
+        acl: acl::open_unsafe(),
         mode,
     };
     let version = 1;
@@ -204,10 +204,19 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         Message::Propose(zab::Proposal {
             epoch: EPOCH,
             after: AFTER,
-            entry: entry(body),
+            batch: entry(body).into(),
         })
     });
+    let pair = [8, 9].map(|counter| zab::Entry {
+        zxid: Zxid::new(EPOCH, counter),
+        ..entry(TxnBody::Activate)
+    });
     let others = [
+        Message::Propose(zab::Proposal {
+            epoch: EPOCH,
+            after: AFTER,
+            batch: zab::Batch::new(pair.into()).expect("the zxids ascend"),
+        }),
         Message::Notice(zab::Notice::NotLeading(Some(EPOCH))),
         Message::Notice(zab::Notice::Superseded(EPOCH)),
         Message::Notice(zab::Notice::Leading {
@@ -251,10 +260,10 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             zxid: ZXID,
             counts: true,
         }),
-        Message::Inform(zab::Inform {
+        Message::Inform(zab::Proposal {
             epoch: EPOCH,
             after: AFTER,
-            entry: entry(TxnBody::Activate),
+            batch: entry(TxnBody::Activate).into(),
         }),
         Message::Fetch(zab::Fetch {
             epoch: EPOCH,

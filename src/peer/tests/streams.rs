@@ -36,7 +36,7 @@ fn proposal(counter: u32, bytes: usize) -> PeerMsg {
     PeerMsg::Zab(Message::Propose(zab::Proposal {
         epoch: Epoch(1),
         after: Zxid::ZERO,
-        entry: entry(counter, bytes),
+        batch: entry(counter, bytes).into(),
     }))
 }
 
@@ -175,4 +175,25 @@ fn invalid_frame_does_not_affect_the_next_one() {
         decoder.decode(|received| found.push(received.finish()));
     }
     assert_eq!(found, [None, None, Some(ack(1))]);
+}
+
+#[test]
+fn batch_is_omitted_only_if_all_of_its_transactions_are_in_transit() {
+    let batch = |(first, last): (u32, u32)| {
+        let entries = (first..=last).map(|counter| entry(counter, 1)).collect();
+        PeerMsg::Zab(Message::Propose(zab::Proposal {
+            epoch: Epoch(1),
+            after: entry(first - 1, 0).zxid,
+            batch: zab::Batch::new(entries).unwrap(),
+        }))
+    };
+    let mut net = Net::empty().connect();
+    for range in [(2, 3), (4, 5), (7, 8), (3, 4), (5, 7), (1, 2), (8, 9)] {
+        net.host(1).send(PEER, &batch(range));
+    }
+    net.run(20);
+    assert_eq!(
+        net.messages(2),
+        [(2, 3), (4, 5), (7, 8), (5, 7), (1, 2), (8, 9)].map(batch)
+    );
 }

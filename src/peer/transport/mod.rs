@@ -33,7 +33,7 @@ pub use upkeep::Resolved;
 
 /// The ALPN identifier on which two servers agree in their handshake: the name and the version of
 /// the format of heartbeats and frames.
-pub const PROTOCOL: &[u8] = b"keepright/13";
+pub const PROTOCOL: &[u8] = b"keepright/14";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 

@@ -10,10 +10,11 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::encoding::{self, Wire};
+use crate::encoding::{self, Encoder, Wire};
 use bytes::Bytes;
 use quinn_proto::{Connection, Dir, StreamId};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use tokio::sync::mpsc::Receiver;
 use types::Zxid;
 use zab::Message;
@@ -53,33 +54,37 @@ struct Queue {
     bytes: usize,
     /// The number of acknowledged bytes so far.
     released: usize,
-    /// For each recent transaction, the value of `released` at which it has arrived.
-    zxids: BTreeMap<Zxid, usize>,
+    /// For each recent batch, by its last zxid: the zxid before it, and the value of `released` at
+    /// which it has arrived.
+    batches: BTreeMap<Zxid, (Zxid, usize)>,
 }
 
 impl Outgoing {
-    /// Queues a message, unless it is a transaction that is already in transit. Returns `false` if
-    /// the message is dropped.
-    pub(crate) fn send(&mut self, message: &impl Wire) -> bool {
-        let (zxid, has_payload) = match message.zab() {
-            Some(Message::Propose(it)) => (Some(it.entry.zxid), true),
-            Some(Message::Inform(it)) => (Some(it.entry.zxid), true),
+    /// Queues a message, unless it has only transactions that are already in transit. Returns
+    /// `false` if the message is dropped.
+    pub(crate) fn send<M: Wire>(&mut self, message: &M, encoder: &mut Encoder<M>) -> bool {
+        let (range, has_payload) = match message.zab() {
+            Some(Message::Propose(it) | Message::Inform(it)) => {
+                (Some((it.after, it.batch.last_zxid())), true)
+            }
             Some(Message::Sync(_)) => (None, true),
             _ => (None, message.is_forward()),
         };
         let Self { log, control, .. } = self;
         let is_in_order = has_payload || log.bytes <= CONGESTED_BYTES;
         let queue = if is_in_order { log } else { control };
-        if zxid.is_some_and(|zxid| queue.zxids.get(&zxid) > Some(&queue.released)) {
+        if range.is_some_and(|(after, last)| queue.is_in_transit(after, last)) {
             return true;
         }
         let before = queue.open.len();
-        if queue.bytes >= MAX_QUEUED_BYTES || encoding::append(&mut queue.open, message).is_err() {
+        if queue.bytes >= MAX_QUEUED_BYTES || encoder.append(&mut queue.open, message).is_err() {
             return false;
         }
         queue.bytes += queue.open.len() - before;
         let end = queue.released + queue.bytes;
-        queue.zxids.extend(zxid.map(|zxid| (zxid, end)));
+        queue
+            .batches
+            .extend(range.map(|(after, last)| (last, (after, end))));
         true
     }
 
@@ -143,6 +148,19 @@ impl Outgoing {
 }
 
 impl Queue {
+    /// Returns whether unacknowledged batches contain all transactions from `after` to `last`.
+    fn is_in_transit(&self, mut after: Zxid, last: Zxid) -> bool {
+        for (through, (start, end)) in self.batches.range((Excluded(after), Unbounded)) {
+            if *start > after || *end <= self.released {
+                return false;
+            } else if *through >= last {
+                return true;
+            }
+            after = *through;
+        }
+        false
+    }
+
     fn push(&mut self, chunk: Bytes) {
         self.unsent.push_back(chunk.clone());
         self.unacknowledged.push_back(chunk);
@@ -154,9 +172,9 @@ impl Queue {
             (self.bytes, self.released) = (self.bytes - length, self.released + length);
         }
         while let Some(entry) = self
-            .zxids
+            .batches
             .first_entry()
-            .filter(|it| *it.get() <= self.released)
+            .filter(|it| it.get().1 <= self.released)
         {
             entry.remove();
         }

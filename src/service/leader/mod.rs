@@ -49,7 +49,9 @@ pub struct LeaderState {
     began: Epoch,
     /// The tree with all proposed transactions applied.
     pub(crate) tree: Tree,
-    /// Whether that tree contains the ensemble's secret.
+    /// An earlier copy of that tree, which replaces the committed tree when both are equal.
+    pub(crate) shared: Option<Box<Tree>>,
+    /// Whether the tree contains the ensemble's secret.
     has_secret: bool,
     /// The last transaction that has been proposed.
     pub(crate) proposed: Zxid,
@@ -128,6 +130,7 @@ impl LeaderState {
             began,
             has_secret: Secret::of(&tree).is_some(),
             tree,
+            shared: None,
             proposed,
             inboxes: OrdMap::new(),
             waiting,
@@ -315,7 +318,7 @@ impl LeaderState {
     /// Applies a proposed transaction, from the service or from Zab, to the leader's tree.
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
         // The outcome is ignored here. The client gets its response after the commit.
-        let _ = self.tree.apply(zxid, txn);
+        let _ = self.tree.apply_unwatched(zxid, txn);
         self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
     }

@@ -44,6 +44,8 @@ pub enum Input {
     Stopping,
     /// The limit on this server's leadership has changed during a migration.
     Restrict(Restriction),
+    /// Several inputs that arrived together on one client connection.
+    Pipeline(u64, Vec<ClientInput>),
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -70,6 +72,14 @@ impl Replica {
 }
 
 impl Input {
+    /// Wraps the next inputs of the client connection with the actor id `connection`.
+    pub fn from_client(connection: u64, inputs: Vec<ClientInput>) -> Self {
+        match <[_; 1]>::try_from(inputs) {
+            Ok([input]) => Self::Client(connection, input),
+            Err(inputs) => Self::Pipeline(connection, inputs),
+        }
+    }
+
     /// Returns a copy of the input with its sender, if it is a message of the replication protocol.
     pub fn protocol_message(&self) -> Option<(ServerId, zab::Message<ZooKeeper>)> {
         match self {
@@ -101,6 +111,7 @@ impl Input {
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
             Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
+            Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -125,6 +136,10 @@ impl Input {
                 format!("server {server}: its {count} oldest pending saves are durable")
             }
             Self::Client(_, input) => client(server, input),
+            Self::Pipeline(_, inputs) => format!(
+                "a client sends {} requests to server {server}",
+                inputs.len()
+            ),
             Self::Contact(zab::Contact { peer, has_data }) => {
                 let data = if *has_data { "has data" } else { "is empty" };
                 format!("server {server} learns that server {peer} {data}")

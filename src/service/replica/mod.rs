@@ -249,6 +249,11 @@ impl Replica {
             }
             Msg::Stopping => step.on_stopping(),
             Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
+            Msg::Pipeline(inputs) => {
+                for input in inputs {
+                    step.service.on_client(&mut step.env, src, input);
+                }
+            }
             Msg::Clock(_) => unreachable!("handled above"),
             Msg::ToClient(_) | Msg::Warning(_) | Msg::Outcome(_) => {} // These are outputs.
         }
@@ -349,8 +354,12 @@ impl Replication for ZabLayer<'_> {
         self.state.servers_behind(self.me, zxid)
     }
 
-    fn propose(&mut self, txn: Txn) {
-        self.on_msg(self.id, zab::Msg::Propose(Arc::new(txn)));
+    fn max_counter(&self) -> u32 {
+        self.actor.config.max_counter
+    }
+
+    fn propose(&mut self, txns: Vec<Arc<Txn>>) {
+        self.on_msg(self.id, zab::Msg::Propose(txns));
     }
 
     fn compact(&mut self, snapshot: Snapshot<Tree>) {

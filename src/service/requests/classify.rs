@@ -10,7 +10,7 @@ use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Respon
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use types::{ServerId, Zxid};
-use znode::{Acl, Data, ErrorCode, Identities, SessionId};
+use znode::{Acl, AclList, Data, ErrorCode, Identities, SessionId, acl};
 
 /// A write with the context that the leader needs to validate it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -124,7 +124,8 @@ pub enum Operation {
     Create {
         path: String,
         data: Data,
-        acl: Vec<Acl>,
+        #[serde(with = "acl::compact")]
+        acl: AclList,
         mode: CreateMode,
     },
     /// Deletes a znode that has no children.
@@ -303,7 +304,7 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
             let create = Operation::Create {
                 path,
                 data,
-                acl,
+                acl: acl::shared(acl),
                 mode,
             };
             (create, form)

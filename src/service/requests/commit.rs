@@ -18,6 +18,10 @@ use znode::{
     TxnBody, acl, path,
 };
 
+/// After a larger transaction, the leader's trees share their memory without waiting for
+/// [`Config::share_interval`]. Together, the two limits bound the data that is stored twice.
+const MAX_UNSHARED_TXN_BYTES: usize = 4 << 10;
+
 impl Service {
     /// Applies the next committed transaction.
     ///
@@ -31,13 +35,17 @@ impl Service {
         );
         self.serve_syncs_before(env, txn);
         mutant!(env.config.hooks, return before_apply(self, env, zxid, txn));
-        let applied = self.tree.apply(zxid, txn);
+        let applied = if self.watches.is_empty() {
+            self.tree.apply_unwatched(zxid, txn)
+        } else {
+            self.tree.apply(zxid, txn)
+        };
         self.on_applied(env, zxid, txn, applied);
     }
 
     /// Performs the steps of [`Self::apply`] that follow the change to the tree.
     pub fn on_applied(&mut self, env: &mut Env, zxid: Zxid, txn: &Txn, applied: Applied) {
-        self.share_with_proposed(&applied.events);
+        self.share_with_proposed(env.config, zxid, txn);
         self.applied = zxid;
         self.last_transactions.record(zxid, txn, &self.tree);
         self.clock.on_applied(&txn.body, &self.tree);
@@ -73,13 +81,23 @@ impl Service {
         self.step_down_if_transferred(self.applied);
     }
 
-    /// Shares changed znodes with the leader's tree of proposals. The leader has already applied
-    /// the transaction to that tree, and would otherwise store each znode twice.
-    fn share_with_proposed(&mut self, events: &[TreeEvent]) {
-        if let ServingRole::Leader(leading) = &self.role {
-            for event in events {
-                self.tree.share_with(&leading.tree, &event.path);
-            }
+    /// Replaces the tree after `zxid` with an equal copy of the leader's tree of proposals, if there
+    /// is one. The leader applies each transaction to both trees, and would otherwise store each
+    /// znode twice.
+    fn share_with_proposed(&mut self, config: &Config, zxid: Zxid, txn: &Txn) {
+        let ServingRole::Leader(leading) = &mut self.role else {
+            return;
+        };
+        let is_due = zxid.counter().is_multiple_of(config.share_interval)
+            || txn.body.weight() > MAX_UNSHARED_TXN_BYTES;
+        if is_due && leading.shared.is_none() {
+            leading.shared = Some(Box::new(leading.tree.clone()));
+        }
+        // A difference must remain, so that the comparison of digests detects it.
+        if let Some(shared) = leading.shared.take_if(|it| it.last_zxid() <= zxid)
+            && shared.digest() == self.tree.digest()
+        {
+            self.tree = *shared;
         }
     }
 
@@ -214,14 +232,15 @@ impl Service {
             }) if *xid == cxid => form.clone(),
             _ => return false,
         };
-        let closed = connection.is_closing() && connection.pending.len() == 1;
+        let closed = connection.pending.len() == 1 && connection.is_closing();
         connection.pending.pop_front();
+        let has_reads = connection.starts_with_read();
         let session = connection.session;
         let (xid, zxid, result) = (cxid, self.applied, response::written(form, outcome));
         env.reply(id, session, Reply { xid, zxid, result });
         if closed {
             self.close(env, id);
-        } else {
+        } else if has_reads {
             self.serve_queued_reads(env, id);
         }
         true

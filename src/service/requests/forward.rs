@@ -75,7 +75,16 @@ pub struct Forward {
     /// The sequence number of the first write.
     pub first: u64,
     /// The writes. They are shared with the outbox, which may have to retransmit them.
+    #[serde(with = "super::runs")]
     pub writes: Vec<Arc<Submission>>,
+}
+
+impl Forward {
+    /// Returns whether this message's writes directly follow those of `previous`.
+    pub(crate) fn continues(&self, previous: &Self) -> bool {
+        self.stream == previous.stream
+            && self.first == previous.first + previous.writes.len() as u64
+    }
 }
 
 /// The origin's end of a stream.
@@ -278,6 +287,24 @@ mod tests {
         assert_eq!(inbox.on_forward(early), Some(vec![]));
         let first = new.push(write(3)).unwrap();
         assert_eq!(inbox.on_forward(first), Some(vec![write(3)]));
+    }
+
+    #[test]
+    fn encoding_keeps_the_sender_of_each_write() {
+        let changes: [fn(&mut Submission); 5] = [
+            |it| it.cxid += 1,
+            |it| it.connection = Id::from(2 << 32),
+            |it| it.session = SessionId(2),
+            |it| it.is_local = true,
+            |it| it.auth.add(znode::AuthId::superuser()),
+        ];
+        for change in changes {
+            let mut writes = vec![write(1); 4];
+            change(Arc::make_mut(&mut writes[2]));
+            let message = Outbox::new(stream(1, 1), Epoch(1)).message(0, writes);
+            let bytes = postcard::to_stdvec(&message).unwrap();
+            assert_eq!(postcard::from_bytes(&bytes), Ok(message));
+        }
     }
 
     #[test]

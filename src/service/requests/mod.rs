@@ -20,4 +20,5 @@ pub(crate) mod commit;
 pub(crate) mod missed;
 pub(crate) mod prepare;
 pub(crate) mod response;
+mod runs;
 pub(crate) mod size;

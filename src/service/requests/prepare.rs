@@ -12,6 +12,7 @@ use crate::keeper;
 use crate::requests::classify::Operation;
 use crate::requests::visible;
 use jute::CreateMode;
+use std::fmt::Write;
 use types::Zxid;
 use zab::mutant;
 use znode::quota::Growth;
@@ -122,7 +123,7 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
             Ok(body) => {
                 let txn = new_txn(requester.session, 0, 0, body);
                 // Later operations need the change, but not its outcome.
-                let _ = scratch.apply(zxid, &txn);
+                let _ = scratch.apply_unwatched(zxid, &txn);
                 match txn.body {
                     TxnBody::Multi(parts) => bodies.extend(parts),
                     body => bodies.push(body),
@@ -163,13 +164,11 @@ pub(crate) fn create(
     let parent_path = path::parent(&path).unwrap_or("/");
     let parent = visible::node(tree, parent_path).ok_or(ErrorCode::NoNode)?;
     permit(&parent, Perms::CREATE, requester)?;
-    let (sequence, parent_cversion) = tree
-        .next_sequence(parent_path)
-        .zip(tree.next_parent_cversion(parent_path))
-        .ok_or(ErrorCode::NoNode)?;
+    let (sequence, parent_cversion) = (parent.cversion, parent.cversion.wrapping_add(1));
     if sequential {
         mutant!(config.hooks, sequence = sequence_number(&parent));
-        path.push_str(&format!("{sequence:010}"));
+        path.reserve_exact(10);
+        let _ = write!(path, "{sequence:010}"); // Writing to a string cannot fail.
     }
     validate(&path)?;
     if tree.contains(&path) {
@@ -277,7 +276,7 @@ mod tests {
         Operation::Create {
             path: path.into(),
             data: Data::default(),
-            acl: acl::open_unsafe().to_vec(),
+            acl: acl::open_unsafe(),
             mode,
         }
     }
@@ -374,7 +373,7 @@ mod tests {
         let no_acl = |path: &str| Operation::Create {
             path: path.into(),
             data: Data::default(),
-            acl: vec![],
+            acl: [].into(),
             mode: PERSISTENT,
         };
         let set_no_acl = |path: &str| Operation::SetAcl {

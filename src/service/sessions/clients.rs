@@ -226,6 +226,7 @@ impl Service {
             _ if self.local.contains(session) => self.local.expiry.touch(session, 0),
             ServingRole::Leader(leading) => leading.expiry.touch(session, 0),
             ServingRole::NotServing if self.hold.is_none() => {}
+            _ if self.touched.contains(&session) => {} // Inserting would copy a shared set.
             ServingRole::Learner { .. } | ServingRole::NotServing => {
                 self.touched.insert(session);
             }

@@ -134,6 +134,12 @@ impl Connection {
         })
     }
 
+    /// Returns whether the oldest pending request is a read or a sync.
+    pub fn starts_with_read(&self) -> bool {
+        let first = self.pending.front();
+        first.is_some_and(|it| !matches!(it.request, Waiting::ForTransaction(..)))
+    }
+
     /// Returns whether a new read can be served immediately.
     pub fn is_idle(&self) -> bool {
         self.stage == SessionStage::Open && self.pending.is_empty()

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use types::Zxid;
 use types::persistent::OrdMap;
 use zab::mutant;
-use znode::{SessionId, Tree, Txn};
+use znode::{SessionId, Tree, Txn, TxnBody};
 
 /// The last transaction of each global session. Snapshots do not contain this information.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -44,7 +44,11 @@ impl LastTransactions {
 
     /// Records a transaction that `tree` includes.
     pub(crate) fn record(&mut self, zxid: Zxid, txn: &Txn, tree: &Tree) {
-        if tree.sessions().contains_key(&txn.session) {
+        if !matches!(txn.body, TxnBody::CloseSession { .. })
+            && let Some(last) = self.by_session.get_mut(&txn.session)
+        {
+            *last = zxid;
+        } else if tree.sessions().contains_key(&txn.session) {
             self.by_session.insert(txn.session, zxid);
         } else {
             self.by_session.remove(&txn.session);

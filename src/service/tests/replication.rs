@@ -69,7 +69,7 @@ impl crate::replication::Replication for StubReplication {
         }
     }
 
-    fn propose(&mut self, _: Txn) {}
+    fn propose(&mut self, _: Vec<Arc<Txn>>) {}
     fn compact(&mut self, snapshot: Snapshot<Tree>) {
         self.snapshots.push(snapshot.zxid);
     }
@@ -182,4 +182,40 @@ fn leader_restarts_its_period_after_an_unknown_transaction() {
     server.settle(&mut stub);
     assert_ne!(server.1.stream(), stream);
     assert_eq!(server.1.proposed(), Some(stub.history.last_zxid()));
+}
+
+#[test]
+fn leaders_trees_share_memory_without_exposing_proposals() {
+    check_sharing(2, 1);
+    check_sharing(u32::MAX, 9);
+}
+
+/// Proposes and then commits four multis, each of which writes 500 bytes `count` times.
+fn check_sharing(interval: u32, count: usize) {
+    let mut server = Server::new(Zxid::ZERO);
+    server.0.share_interval = interval;
+    server.settle(&mut StubReplication::new(ME.0, 1));
+    let Server(config, service, _) = &mut server;
+    let all = [1, 2, 3, 4].map(|counter| {
+        let (path, data) = ("/".to_owned(), vec![7; 500].into());
+        let version = counter as i32;
+        let set = TxnBody::SetData {
+            path,
+            data,
+            version,
+        };
+        let txn = crate::payload::internal_txn(1, TxnBody::Multi(vec![set; count]));
+        let zxid = Zxid::new(Epoch(9), counter);
+        service.record_proposal(zxid, &txn);
+        (zxid, txn)
+    });
+    for (version, (zxid, txn)) in (1..).zip(&all) {
+        service.apply(&mut Env::new(config), *zxid, txn);
+        assert_eq!(service.tree().stat("/").unwrap().version, version);
+    }
+    let address = |tree: &Tree| tree.node("/").unwrap().data.as_ptr();
+    assert_eq!(
+        address(service.tree()),
+        address(&service.leader_state().unwrap().tree)
+    );
 }

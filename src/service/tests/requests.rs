@@ -198,17 +198,3 @@ fn new_leader_publishes_the_membership_only_if_it_changed() {
         assert_eq!(node.version, -1, "as in ZooKeeper");
     }
 }
-
-#[test]
-fn leaders_two_trees_share_their_znodes() {
-    let mut harness = Harness::new(1);
-    let client = harness.connect(1, 0);
-    harness
-        .call(&client, 1, create("/a", CreateMode::Persistent))
-        .unwrap();
-    harness.call(&client, 2, set("/a", "data", -1)).unwrap();
-    let service = harness.service(1);
-    let leading = service.leader_state().expect("server 1 leads");
-    let data_pointer = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
-    assert_eq!(data_pointer(service.tree()), data_pointer(&leading.tree));
-}

@@ -2,8 +2,6 @@
 
 use super::*;
 use crate::packed::MAX_INLINE_BYTES;
-use proptest::strategy::ValueTree;
-use proptest::test_runner::TestRunner;
 
 /// An operation on a child: create or set it with data of a given length, set its ACL, or delete
 /// it.
@@ -52,18 +50,6 @@ fn txn_of(tree: &Tree, (number, step): (u32, Step)) -> Txn {
         Step::Delete => delete_body(&path),
     };
     txn(7, 1000, body)
-}
-
-/// Returns a multi with those steps that are valid and produce an event.
-fn multi_of(tree: &Tree, steps: &[(u32, Step)]) -> Txn {
-    let mut tree = tree.clone();
-    let bodies = steps.iter().filter_map(|step| {
-        let (mut after, txn) = (tree.clone(), txn_of(&tree, *step));
-        after.apply(zxid(1), &txn).events.first()?;
-        tree = after;
-        Some(txn.body)
-    });
-    txn(7, 1000, TxnBody::Multi(bodies.collect()))
 }
 
 fn hash(of: impl std::hash::Hash) -> u64 {
@@ -131,74 +117,6 @@ proptest! {
     }
 }
 
-/// A leader has one tree with the proposed transactions and one with the committed transactions.
-/// Sharing occasionally misses a page that was split from a page that the other tree has changed
-/// again. Such a page exists twice until its next change.
-#[test]
-fn trailing_tree_shares_almost_all_pages() {
-    let mut runner = TestRunner::deterministic();
-    let (mut own, mut all) = (0, 0);
-    for _ in 0..64 {
-        let drawn = (steps(), 1..6usize, 0..30usize).new_tree(&mut runner);
-        let (steps, together, behind) = drawn.unwrap().current();
-        let mut ahead = Tree::default();
-        let mut following = ahead.clone();
-        let mut proposed = Vec::new();
-        for counter in 0..steps.len().div_ceil(together) + behind {
-            if let Some(some) = steps.chunks(together).nth(counter) {
-                proposed.push(multi_of(&ahead, some));
-                ahead.apply(zxid(counter as u32 + 1), &proposed[counter]);
-            }
-            if let Some(counter) = counter.checked_sub(behind) {
-                let applied = following.apply(zxid(counter as u32 + 1), &proposed[counter]);
-                let before = following.clone();
-                for event in applied.events {
-                    following.share_with(&ahead, &event.path);
-                }
-                assert_eq!(following, before);
-            }
-        }
-        let is_own = |path: &str| position(&following, path) != position(&ahead, path);
-        own += following.walk().filter(|(path, _)| is_own(path)).count();
-        all += following.znode_count();
-    }
-    assert!(own * 200 < all, "{own} of {all}");
-}
-
-#[test]
-fn two_trees_share_a_page_only_if_it_is_the_same_in_both() {
-    let [mut one, mut other] = [Tree::default(), Tree::default()];
-    for tree in [&mut one, &mut other] {
-        for (counter, path) in (1..).zip(["/a", "/b", "/a/same", "/b/other"]) {
-            create(tree, counter, path);
-        }
-    }
-    // The ACL is not part of the packed bytes.
-    other.replace_acl("/b/other", &acl::read_unsafe());
-    let before = one.clone();
-    let shared = ["/a/same", "/b/other"].map(|path| {
-        one.share_with(&other, path);
-        position(&one, path) == position(&other, path)
-    });
-    assert_eq!((shared, one), ([true, false], before));
-}
-
-/// A multi may split a page several times.
-#[test]
-fn two_trees_share_a_whole_row_of_pages_that_are_the_same() {
-    let [mut one, mut other] = [Tree::default(), Tree::default()];
-    let paths: Vec<String> = (0..500).map(|number| format!("/{number:03}")).collect();
-    for tree in [&mut one, &mut other] {
-        paths.iter().for_each(|path| _ = create(tree, 1, path));
-    }
-    one.share_with(&other, "/250");
-    assert!(
-        paths
-            .iter()
-            .all(|path| position(&one, path) == position(&other, path))
-    );
-}
-
 #[test]
 fn acl_and_long_data_are_compared_and_hashed() {
     let tree = |acl: &AclList, byte: u8| {
@@ -213,7 +131,6 @@ fn acl_and_long_data_are_compared_and_hashed() {
                 acl,
                 ..Node::initial()
             },
-            |_| (),
         );
         tree.nodes
     };
@@ -227,7 +144,7 @@ fn acl_and_long_data_are_compared_and_hashed() {
 #[test]
 fn large_znodes_are_not_copied_when_a_neighbour_changes() {
     let (long_name, mut tree) = (
-        format!("/d{}", "d".repeat(MAX_INLINE_BYTES)),
+        format!("/d{}", "d".repeat(2 * MAX_INLINE_BYTES)),
         Tree::default(),
     );
     let body = create_body(

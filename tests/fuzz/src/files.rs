@@ -44,7 +44,7 @@ fn has_empty_paths(txn: &Txn) -> bool {
 /// Returns one transaction of each kind.
 fn txns() -> Vec<Entry<Arc<Txn>>> {
     let proposed = peers::known().filter_map(|message| match message {
-        PeerMsg::Zab(Message::Propose(zab::Proposal { entry, .. })) => Some(entry),
+        PeerMsg::Zab(Message::Propose(zab::Proposal { batch, .. })) => batch.first().cloned(),
         _ => None,
     });
     proposed.collect()

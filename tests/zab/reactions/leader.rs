@@ -64,7 +64,7 @@ fn established() -> Cluster {
     let mut cluster = begun();
     cluster.flush(s(LEADER), 1);
     deliver_from(&mut cluster, 1, ack(5, z(1, 2)));
-    cluster.input(s(LEADER), Msg::Propose(51));
+    cluster.input(s(LEADER), Msg::Propose(vec![51]));
     cluster.flush(s(LEADER), 1);
     cluster
 }
@@ -392,8 +392,8 @@ fn leader_reactions_match_the_recorded_ones() {
             server: LEADER,
             make: || {
                 let mut cluster = established();
-                cluster.input(s(LEADER), Msg::Propose(voters(&[1])));
-                cluster.input(s(LEADER), Msg::Propose(53));
+                cluster.input(s(LEADER), Msg::Propose(vec![voters(&[1])]));
+                cluster.input(s(LEADER), Msg::Propose(vec![53]));
                 cluster.flush(s(LEADER), 2);
                 deliver_from(&mut cluster, 1, ack(5, z(5, 2)));
                 cluster

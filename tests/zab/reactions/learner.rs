@@ -110,10 +110,10 @@ fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Numbers> {
 }
 
 fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
-    Message::Inform(zab::Inform {
+    Message::Inform(zab::Proposal {
         epoch: Epoch(epoch),
         after,
-        entry: entry(of, counter),
+        batch: entry(of, counter).into(),
     })
 }
 
@@ -121,7 +121,7 @@ fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
     Message::Propose(zab::Proposal {
         epoch: Epoch(epoch),
         after,
-        entry: entry(of, counter),
+        batch: entry(of, counter).into(),
     })
 }
 

@@ -1,0 +1,34 @@
+//! The statement with which the protocol and the service call the hooks of the model checker.
+//!
+//! Spec: `spec/0-assumptions.md`.
+
+/// Marks a place where the model checker may inject a deliberate bug. A reader of the protocol can
+/// skip these statements: deleting all of them leaves the behaviour of a server unchanged.
+///
+/// The first argument is an `Option` of a reference to a hooks trait. In a server it is `None`, and
+/// the statement does nothing. Otherwise:
+///
+/// * `mutant!(hooks, x = hook(args))` rebinds `x` to `hooks.hook(x, args)`.
+/// * `mutant!(hooks, return hook(args))` returns early if `hooks.hook(args)` is `Some`.
+/// * `mutant!(hooks, hook(args))` calls `hooks.hook(args)`.
+#[macro_export]
+macro_rules! mutant {
+    ($hooks:expr, return $hook:ident($($arg:expr),* $(,)?)) => {
+        if let Some(hooks) = $hooks
+            && let Some(result) = hooks.$hook($($arg),*)
+        {
+            return result;
+        }
+    };
+    ($hooks:expr, $value:ident = $hook:ident($($arg:expr),* $(,)?)) => {
+        let $value = match $hooks {
+            None => $value,
+            Some(hooks) => hooks.$hook($value, $($arg),*),
+        };
+    };
+    ($hooks:expr, $hook:ident($($arg:expr),* $(,)?)) => {
+        if let Some(hooks) = $hooks {
+            hooks.$hook($($arg),*);
+        }
+    };
+}
