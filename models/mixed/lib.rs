@@ -14,6 +14,7 @@ pub mod invariants;
 mod keepright;
 mod model;
 pub mod mutants;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod world;

@@ -6,13 +6,13 @@
 use crate::invariants::Ghost;
 use crate::keepright::{Effect, Keepright, Stimulus, Zxids};
 use crate::mutants::Bug;
+use crate::shared::Shared;
 use crate::zookeeper::{self, Disk, Msg, Role, ZooKeeper};
 use migration::{Event, Link, Notification, Output, Packet, PeerState};
 use service::replica::Restriction;
 use stateright::actor::{Actor, Command, Out};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 use types::quorum::Membership;
 use types::{ServerId, Zxid};
@@ -119,8 +119,8 @@ pub enum Internal {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct World {
-    pub servers: BTreeMap<ServerId, Arc<Server>>,
-    pub channels: BTreeMap<Channel, VecDeque<Item>>,
+    pub servers: BTreeMap<ServerId, Shared<Server>>,
+    pub channels: BTreeMap<Channel, Shared<VecDeque<Item>>>,
     /// The leader that each learner dials.
     dialing: BTreeMap<ServerId, ServerId>,
     /// The open connections, as learner and leader.
@@ -148,7 +148,7 @@ impl World {
             other => other.is_leading(),
         };
         let connects = self.dialing.iter().filter(accepts);
-        let has_work = |(_, server): &(_, &Arc<Server>)| match &***server {
+        let has_work = |(_, server): &(_, &Shared<Server>)| match &***server {
             Server::ZooKeeper(state) => !state.steps.is_empty(),
             Server::Keepright(it) => !it.saves.is_empty(),
             Server::Down(_) => false,
@@ -190,12 +190,12 @@ impl<'a> Run<'a> {
     pub fn start(&mut self, id: ServerId, disk: Disk, is_keepright: bool) {
         if is_keepright {
             let (server, effects) = Keepright::start(id, &self.setup.zab, disk);
-            (self.world.servers).insert(id, Arc::new(Server::Keepright(server)));
+            (self.world.servers).insert(id, Shared::new(Server::Keepright(server)));
             self.carry_out(id, effects);
         } else {
             let mut out = Out::new();
             let state = (self.setup.zookeeper).on_start(id.into(), &Some(disk), &mut out);
-            (self.world.servers).insert(id, Arc::new(Server::ZooKeeper(state)));
+            (self.world.servers).insert(id, Shared::new(Server::ZooKeeper(state)));
             self.execute(id, out);
         }
     }
@@ -203,7 +203,7 @@ impl<'a> Run<'a> {
     /// Stops a server, and returns its disk.
     pub fn crash(&mut self, id: ServerId) -> Disk {
         let disk = self.world.servers[&id].disk().clone();
-        let down = Arc::new(Server::Down(disk.clone()));
+        let down = Shared::new(Server::Down(disk.clone()));
         self.world.servers.insert(id, down);
         self.world.channels.retain(|(from, to, lane), _| {
             *to != id && (*from != id || matches!(lane, Lane::ToLeader | Lane::ToLearner))
@@ -259,7 +259,10 @@ impl<'a> Run<'a> {
             }
             Internal::Deliver(channel) => {
                 let mut queue = self.world.channels.remove(&channel).unwrap_or_default();
-                let item = queue.pop_front().expect("the channel is not empty");
+                let item = queue
+                    .make_mut()
+                    .pop_front()
+                    .expect("the channel is not empty");
                 if !queue.is_empty() {
                     self.world.channels.insert(channel, queue);
                 }
@@ -303,7 +306,7 @@ impl<'a> Run<'a> {
             .servers
             .get_mut(&id)
             .filter(|it| it.is_keepright())
-            && let Server::Keepright(server) = Arc::make_mut(server)
+            && let Server::Keepright(server) = server.make_mut()
         {
             let effects = server.handle(id, &self.setup.zab, self.setup.bug, stimulus);
             self.carry_out(id, effects);
@@ -325,8 +328,10 @@ impl<'a> Run<'a> {
         if let Server::ZooKeeper(state) = &*self.world.servers[&id] {
             let (mut state, mut out) = (Cow::Borrowed(state), Out::new());
             run(&self.setup.zookeeper, &mut state, &mut out);
-            let server = Arc::new(Server::ZooKeeper(state.into_owned()));
-            self.world.servers.insert(id, server);
+            if let Cow::Owned(state) = state {
+                let server = Shared::new(Server::ZooKeeper(state));
+                self.world.servers.insert(id, server);
+            }
             self.execute(id, out);
         }
     }
@@ -423,7 +428,7 @@ impl<'a> Run<'a> {
     fn send(&mut self, id: ServerId, link: Link, packet: Packet<Zxids>) {
         let (connection, [outgoing, incoming]) = Self::resolve(id, link);
         // A leader that has not noticed the end of the previous connection still writes to that one.
-        let is_old = |queue: &VecDeque<Item>| queue.contains(&Item::End);
+        let is_old = |queue: &Shared<VecDeque<Item>>| queue.contains(&Item::End);
         if self.world.open.contains(&connection)
             && !self.world.channels.get(&incoming).is_some_and(is_old)
         {
@@ -437,16 +442,17 @@ impl<'a> Run<'a> {
         if matches!(link, Link::Leader(to) if self.world.dialing.get(&id) == Some(&to)) {
             self.world.dialing.remove(&id);
         }
-        let is_open = self.world.open.contains(&connection);
+        if !self.world.open.contains(&connection) {
+            self.world.channels.remove(&incoming);
+            return;
+        }
         let mut queue = self.world.channels.remove(&incoming).unwrap_or_default();
         // If the learner has connected again, the leader closes only the previous connection.
-        if is_open && let Some(end) = queue.iter().position(|item| *item == Item::End) {
-            queue.drain(..=end);
-        } else if !(is_open && matches!(queue.front(), Some(Item::Packet(Packet::Info { .. })))) {
-            queue.clear();
-            if self.world.open.remove(&connection) {
-                self.push(outgoing, Item::End);
-            }
+        if let Some(end) = queue.iter().position(|item| *item == Item::End) {
+            queue.make_mut().drain(..=end);
+        } else if !matches!(queue.front(), Some(Item::Packet(Packet::Info { .. }))) {
+            self.world.open.remove(&connection);
+            return self.push(outgoing, Item::End);
         }
         if !queue.is_empty() {
             self.world.channels.insert(incoming, queue);
@@ -454,10 +460,10 @@ impl<'a> Run<'a> {
     }
 
     fn push(&mut self, channel: Channel, item: Item) {
-        let is_up = |it: &Arc<Server>| !matches!(**it, Server::Down(_));
+        let is_up = |it: &Shared<Server>| !matches!(**it, Server::Down(_));
         if self.world.servers.get(&channel.1).is_some_and(is_up) {
             let queue = self.world.channels.entry(channel).or_default();
-            queue.push_back(item);
+            queue.make_mut().push_back(item);
         }
     }
 }

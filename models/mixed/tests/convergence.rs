@@ -6,6 +6,7 @@
 
 use crate::invariants;
 use crate::keepright::Stimulus;
+use crate::shared::Shared;
 use crate::world::{Internal, Item, Run, Server, Setup, Timer, World};
 use crate::zookeeper::{Disk, ZooKeeper};
 use migration::{Event, Link, POLL_INTERVAL};
@@ -50,7 +51,7 @@ impl Simulation {
             snapshot: Zxid::ZERO,
         };
         let mut world = World::default();
-        let down = |id| (id, Server::Down(disk.clone()).into());
+        let down = |id| (id, Shared::new(Server::Down(disk.clone())));
         world.servers = zookeeper.voters.iter().map(down).collect();
         Self {
             setup: Setup::new(zookeeper, None),

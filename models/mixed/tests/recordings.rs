@@ -5,6 +5,7 @@
 
 use crate::explain::describe_packet;
 use crate::model::SERVERS;
+use crate::shared::Shared;
 use crate::world::{Channel, Internal, Run, Server, Setup, World};
 use crate::zookeeper::{Disk, ZooKeeper};
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ fn replay(recording: &str, epoch_first: bool) -> String {
     };
     let (setup, mut world) = (Setup::new(zookeeper, None), World::default());
     world.servers = SERVERS
-        .map(|id| (id, Server::Down(Disk::default()).into()))
+        .map(|id| (id, Shared::new(Server::Down(Disk::default()))))
         .into();
     let (mut run, mut text) = (Run::new(&setup, &mut world), String::new());
     for command in recording.lines().filter(|line| !line.starts_with(' ')) {
