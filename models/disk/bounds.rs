@@ -23,6 +23,8 @@ pub enum Start {
     Zookeeper,
     /// The log of a standalone ZooKeeper server, without a snapshot or epoch files
     Standalone,
+    /// ZooKeeper's files, with a gap inside a log that a snapshot covers
+    Skipped,
     /// The files of a member, after ZooKeeper has used them and has truncated the log
     Returned,
 }

@@ -62,6 +62,7 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Fragmented, 2, 0, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Member, 1, 2, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Zookeeper, 1, 0, 1).corruption(Corruptions::Unmarked),
+    Bounds::new(Start::Skipped, 1, 1, 1),
 ];
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.

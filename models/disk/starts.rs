@@ -25,7 +25,9 @@ pub fn script(start: Start) -> Vec<Action> {
         save(&[Append]),
     ];
     let rest = match start {
-        Start::Empty | Start::Wiped | Start::Zookeeper | Start::Standalone => return Vec::new(),
+        Start::Empty | Start::Wiped | Start::Zookeeper | Start::Standalone | Start::Skipped => {
+            return Vec::new();
+        }
         Start::Member => vec![],
         Start::Learner => vec![
             run(Task::Stop),
@@ -69,7 +71,10 @@ impl Model {
         files.add_dir(&self.layout.data_dir);
         files.add_dir(&self.layout.log_dir);
         let start = self.bounds.options.start;
-        if matches!(start, Start::Wiped | Start::Zookeeper | Start::Standalone) {
+        if matches!(
+            start,
+            Start::Wiped | Start::Zookeeper | Start::Standalone | Start::Skipped
+        ) {
             self.dirs.iter().for_each(|dir| files.add_dir(dir));
         }
         match start {
@@ -87,6 +92,14 @@ impl Model {
                 self.add_snapshot(&mut files, &all[..1]);
                 self.set_epoch(&mut files, "acceptedEpoch", Epoch(2));
                 self.set_epoch(&mut files, "currentEpoch", Epoch(2));
+            }
+            Start::Skipped => {
+                let all = history(&mut storage, &[(1, 1), (1, 2), (1, 3), (1, 4)]);
+                self.add_log(&mut files, &[&all[..1], &all[2..]].concat(), &[]);
+                self.add_snapshot(&mut files, &all[..2]);
+                self.add_snapshot(&mut files, &all[..3]);
+                self.set_epoch(&mut files, "acceptedEpoch", Epoch(1));
+                self.set_epoch(&mut files, "currentEpoch", Epoch(1));
             }
             Start::Standalone => {
                 let mut all = history(&mut storage, &[(0, 1), (0, 2), (1, 1)]);

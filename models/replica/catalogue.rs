@@ -603,6 +603,7 @@ pub const ALL: &[Scenario] = &[
     elections::TWO_HOLDS,
     elections::LEADER_HOLDS,
     elections::READ_ONLY_AGAIN,
+    operators::JOINT_SYNC,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

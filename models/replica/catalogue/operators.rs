@@ -7,7 +7,7 @@ use super::{
     ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE,
     WITH_OBSERVER, WRITE, change, clients, move_server_1, move_to, operator,
 };
-use crate::scenario::Fault::{Crash, Reconnect, Report, Tick, Timeout};
+use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
 use crate::scenario::{Scenario, Suspects};
 use models::service::script::Op::{self, MoveLeader, Reconfigure, Watch};
@@ -259,6 +259,24 @@ pub const RELINK: Scenario = Scenario {
     unreliable: ACKS,
     only_at: Some(1),
     faults: &[(Report, 2)],
+    ..BASE
+};
+
+pub const JOINT_SYNC: Scenario = Scenario {
+    name: "joint_sync",
+    about: "an isolated leader proposes to be the only voter, and then receives a sync",
+    configure: |service, _| service.standalone = false,
+    workload: clients(&[
+        operator(3, 1).sends(&[Reconfigure(&change(
+            "demote 1 and 2",
+            "server.1=a:1:2:observer;9,server.2=b:1:2:observer;9",
+            "",
+        ))]),
+        without_reconnect(3, 1).sends(&[Op::Sync("/a")]),
+        without_reconnect(2, 1).sends(&[WRITE]),
+    ]),
+    faulty: &[3],
+    faults: &[(Partition, 1), (Timeout, 2)],
     ..BASE
 };
 

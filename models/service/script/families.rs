@@ -290,7 +290,7 @@ pub fn pairs() -> Vec<Scenario> {
     })
 }
 
-/// Tests a request between two writes with each option that changes the path of a request.
+/// Tests three pipelined requests with each option that changes the path of a request.
 pub fn options() -> Vec<Scenario> {
     let options = [
         (Sessions::Local, None),
@@ -300,7 +300,7 @@ pub fn options() -> Vec<Scenario> {
     ];
     let mut requests = requests();
     requests.extend(reads_of("/a", true));
-    product!(
+    let mut all = product!(
         (sessions, feature) in options,
         first in [Set("/a/b", 0), Create("/a/n", EPHEMERAL)],
         &second in &requests
@@ -308,7 +308,17 @@ pub fn options() -> Vec<Scenario> {
             let script = sending(client(2, 3), &[first, second, Delete("/a/b", -1)]);
             Scenario { sessions, feature, ..of([script]) }
         }
-    )
+    );
+    // The write can be committed while the requests before it wait for two different rounds.
+    all.extend(product!(
+        (sessions, feature) in options,
+        second in [Sync("/a"), Get("/a", false)]
+        => {
+            let script = sending(client(2, 3), &[Sync("/a"), second, Set("/a", -1)]);
+            Scenario { sessions, feature, ..of([script]) }
+        }
+    ));
+    all
 }
 
 /// Tests that authentication applies to later requests and events, and not to earlier requests.

@@ -112,14 +112,15 @@ pub fn skips() -> Vec<Scenario> {
 /// hold begins, or arrive during it.
 pub fn holds() -> Vec<Scenario> {
     let (set, ephemeral) = (Set("/a", -1), Create("/a/n", EPHEMERAL));
-    let pairs = [
-        [set, Get("/a", true)],
-        [set, ephemeral],
-        [ephemeral, Close],
-        [Sync("/a"), set],
+    let scripts: [&[Op]; 5] = [
+        &[set, Get("/a", true)],
+        &[set, ephemeral],
+        &[ephemeral, Close],
+        &[Sync("/a"), set],
+        &[Get("/a", false)], // Outside a hold, the view can serve this read.
     ];
-    product!(sessions in SESSIONS, ops in pairs => {
-        held(Scenario { sessions, ..of([sending(client(2, 2), &ops)]) })
+    product!(sessions in SESSIONS, ops in scripts => {
+        held(Scenario { sessions, ..of([sending(client(2, 2), ops)]) })
     })
 }
 
