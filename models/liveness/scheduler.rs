@@ -543,7 +543,7 @@ struct RoundRunner<'a> {
     process: Process,
     hangs: bool,
     timers: Timers,
-    sent: SmallVec<[Envelope; 8]>,
+    sent: SmallVec<[Envelope; 2]>,
     /// The steps that the server has taken.
     events: SmallVec<[Event; 8]>,
 }

@@ -429,7 +429,7 @@ impl<'a> Outcome<'a> {
         step: &'a Step,
         to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
     ) -> Self {
-        let canonical = |process| comparable(&to.process(process));
+        let canonical = |process| comparable(to.process(process));
         let sent = step.sent.iter().map(|e| (e.dst, to.message(&e.message)));
         Self {
             process: (step.process != *before).then(|| canonical(&step.process)),
@@ -453,7 +453,7 @@ impl<'a> Outcome<'a> {
             message => message.clone(),
         };
         Self {
-            process: (step.process != *before).then(|| comparable(&step.process)),
+            process: (step.process != *before).then(|| comparable(step.process.clone())),
             sent: step
                 .sent
                 .iter()
@@ -470,7 +470,7 @@ impl<'a> Outcome<'a> {
 /// A non-voter can return to its current epoch after it has promised a later one. The model has
 /// then already cleared the lineage record of that epoch, so its lineage is not compared. The
 /// specification lists this as a remaining assumption.
-fn comparable(process: &Process) -> Process {
+fn comparable(process: Process) -> Process {
     let mut process = process.without_dead_fields();
     if let Some(state) = &mut process.state
         && state.epoch() == Some(state.storage.current_epoch)

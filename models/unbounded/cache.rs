@@ -147,7 +147,7 @@ pub struct LedEpoch {
 #[derive(Default)]
 pub struct Responses {
     /// The messages of all steps, with one effect for each recipient.
-    pub effects: Vec<RemoteEffect>,
+    pub effects: SmallVec<[RemoteEffect; 2]>,
     /// The steps that also change the record. Only a mutant has any.
     pub recorded: Vec<&'static LocalStep>,
     /// The first assumption that the handlers break for a message to the server.

@@ -8,7 +8,7 @@ use super::action::Action;
 use super::assumptions::Assumptions;
 use super::bounds::Bounds;
 use super::cache::{Quotient, SearchCache};
-use super::draft::{Draft, MessageSet};
+use super::draft::{Draft, MessageSet, key};
 use super::election;
 use super::enabled::Deliveries;
 use crate::zab::catalogue::{self, Spec};
@@ -16,7 +16,7 @@ use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
 use crate::zab::state::World;
 use explore::properties::IndexedProperties;
-use search::engine::{self, Expand, Successor};
+use search::engine::{self, Expand, Successor, touch};
 use search::intern::Interner;
 use stateright::{Model, Property};
 use std::sync::atomic::AtomicU64;
@@ -97,17 +97,17 @@ impl Unbounded {
         }
     }
 
-    /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
-    /// bounds. A broken assumption always results in a state, whose record reports it. `draft` must
-    /// be the draft of `before`, or of a renaming if the action starts an epoch.
+    /// Completes a transition from `before`, given the draft and the result of [`Quotient::take`].
+    /// Returns `None` if the action changes nothing or exceeds the bounds. A broken assumption
+    /// always results in a state, whose record reports it.
     fn successor(
         &self,
         quotient: &Quotient,
         before: &World,
-        mut draft: Draft,
-        action: Action,
+        draft: &mut Draft,
+        taken: Option<()>,
     ) -> Option<World> {
-        let mut next = self.transition(quotient, &mut draft, action);
+        let mut next = taken.and_then(|()| self.finish(quotient, draft));
         if let Some(broken) = draft.broken {
             let next = next.get_or_insert_with(|| before.clone());
             let record = broken.recorded_in(&next.record);
@@ -127,6 +127,11 @@ impl Unbounded {
         action: Action,
     ) -> Option<World> {
         quotient.take(draft, action)?;
+        self.finish(quotient, draft)
+    }
+
+    /// Returns the normalized canonical form of a draft, or `None` if it exceeds the bounds.
+    fn finish(&self, quotient: &Quotient, draft: &mut Draft) -> Option<World> {
         if self.bounds.election {
             return Some(quotient.world(draft));
         }
@@ -227,7 +232,9 @@ impl Model for Unbounded {
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         let memory = SearchCache::default();
         let quotient = self.quotient(&memory);
-        self.successor(&quotient, world, quotient.draft(world), action)
+        let mut draft = quotient.draft(world);
+        let taken = quotient.take(&mut draft, action);
+        self.successor(&quotient, world, &mut draft, taken)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -270,7 +277,13 @@ impl Expand for Unbounded {
         // The liveness check has no invariants, and continues from the states that it visits.
         let may_rename =
             !self.environment.invariants.is_empty() && self.environment.renamings.len() > 1;
-        let mut starts = Vec::new();
+        let (mut starts, mut drafts, mut keys) = (Vec::new(), Vec::with_capacity(64), Vec::new());
+        let nodes = worlds.iter().flat_map(|world| world.nodes.as_slice());
+        touch(
+            nodes
+                .map(|node| key(*node, 0))
+                .map(|key| memory.inbox_of.touch(key) ^ memory.actions.touch(key)),
+        );
         for (parent, world) in worlds.iter().enumerate() {
             let mut draft = quotient.draft(world);
             let renames_starts = may_rename && draft.is_between_epochs();
@@ -280,6 +293,8 @@ impl Expand for Unbounded {
             let world = renamed.as_ref().unwrap_or(world);
             actions.clear();
             starts.clear();
+            drafts.clear();
+            keys.clear();
             quotient.actions(world, &draft, Deliveries::Effective, &mut actions);
             for action in actions.as_slice() {
                 let (mut draft, mut action) = (draft, *action);
@@ -292,7 +307,14 @@ impl Expand for Unbounded {
                     }
                     starts.push(start);
                 }
-                if let Some(state) = self.successor(&quotient, world, draft, action) {
+                let taken = quotient.take(&mut draft, action);
+                keys.extend(taken.map(|()| draft.key(Stage::Taken as u64)));
+                drafts.push((draft, taken));
+            }
+            // Most lookups miss the processor's caches, so start those of all transitions together.
+            touch(keys.iter().map(|key| memory.recent.touch(*key)));
+            for (draft, taken) in &mut drafts {
+                if let Some(state) = self.successor(&quotient, world, draft, *taken) {
                     let hash = engine::fingerprint(&state.fingerprint);
                     found.push(Successor {
                         hash,
@@ -332,8 +354,11 @@ impl Expand for Unbounded {
         worlds: &[World],
     ) -> impl Iterator<Item = u64> {
         let asked = self.environment.open_predicates(open);
-        worlds.iter().map(move |world| {
-            let key = EvaluationCache::key(world);
+        let nodes = worlds.iter().flat_map(|world| world.nodes.as_slice());
+        touch(nodes.map(|node| node.process.number().into()));
+        let keys = Vec::from_iter(worlds.iter().map(EvaluationCache::key));
+        touch(keys.iter().map(|key| memory.verdicts.touch(*key)));
+        worlds.iter().zip(keys).map(move |(world, key)| {
             self.environment
                 .discoveries(&memory.verdicts, world, key, asked)
                 & open

@@ -32,6 +32,13 @@ impl RecentStates {
         (*known == key).then(|| state.clone())
     }
 
+    /// Prefetches the slot for `key`. Pass the result to [`search::engine::touch`].
+    #[inline]
+    pub fn touch(&self, key: u64) -> u64 {
+        // This is the only way to read a mutex without locking it.
+        self.slot(key).is_some_and(Mutex::is_poisoned).into()
+    }
+
     /// Caches the result for `key`, unless another thread has locked its slot.
     pub fn insert(&self, key: u64, state: Option<World>) {
         if let Some(Ok(mut slot)) = self.slot(key).map(Mutex::try_lock)
@@ -56,6 +63,7 @@ impl RecentStates {
         }
     }
 
+    #[inline]
     fn slot(&self, key: u64) -> Option<&Mutex<Option<Entry>>> {
         let mask = self.slots.len().wrapping_sub(1);
         self.slots.get(key as usize & mask)

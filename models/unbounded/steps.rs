@@ -204,7 +204,13 @@ impl Quotient<'_> {
                 step.is_some(),
                 &epochs,
             );
-            leak(CheckedStep { step, broken })
+            match (step, broken) {
+                (None, None) => &CheckedStep {
+                    step: None,
+                    broken: None,
+                },
+                _ => leak(CheckedStep { step, broken }),
+            }
         })
     }
 
@@ -255,12 +261,13 @@ impl Quotient<'_> {
     pub(super) fn receive(&self, draft: &mut Draft, remote: &RemoteEffect) -> bool {
         let member = &mut draft.members[index_of(remote.to)];
         let Member { process, inbox } = *member;
+        // Most effects are repetitions. Comparing the lists is faster than a lookup.
+        if remote.is_repetition(&inbox.all) {
+            return false;
+        }
         let flags = u64::from(remote.to.0) << 1 | u64::from(remote.changes_sender);
         let by = u64::from(remote.number) << 16 | flags;
         member.inbox = self.cache.received.get(member.key(by), || {
-            if remote.is_repetition(&inbox.all) {
-                return inbox;
-            }
             self.changed_inbox(inbox, &mut |inbox| {
                 let to = peer(remote.to, &process);
                 self.environment

@@ -126,16 +126,15 @@ impl Process {
 impl Process {
     /// Resets the *dead fields*, which no later step reads, so that equivalent servers become
     /// equal.
-    pub fn without_dead_fields(&self) -> Self {
+    pub fn without_dead_fields(mut self) -> Self {
         // Once a later epoch is promised, the record of an epoch without transactions is dead.
         let reset = |storage: &mut Storage<Writes>| {
             if storage.accepted_epoch > storage.current_epoch {
                 storage.lineage = storage.known_lineage();
             }
         };
-        let mut process = self.clone();
-        process.saves_mut().for_each(reset);
-        if let Some(state) = &mut process.state {
+        self.saves_mut().for_each(reset);
+        if let Some(state) = &mut self.state {
             reset(&mut state.storage);
             // Once the epoch is adopted, the data of discovery is dead.
             let current = state.storage.current_epoch;
@@ -151,7 +150,7 @@ impl Process {
                 Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
             }
         }
-        process
+        self
     }
 
     /// Returns a copy whose dead fields have values that a real server could have kept. This is the

@@ -46,7 +46,7 @@ pub struct Step {
     /// The server after the step.
     pub process: Process,
     /// The messages that the server sent, except for notices.
-    pub sent: SmallVec<[Envelope; 8]>,
+    pub sent: SmallVec<[Envelope; 2]>,
     /// The notices that the server sent. A notice only starts a timer, so the search ignores it.
     /// The fair scheduler delivers it.
     pub notices: Vec<Envelope>,

@@ -361,8 +361,14 @@ impl RemoteEffect {
     /// Many steps do.
     #[inline]
     pub fn is_repetition(&self, inbox: &[Interned<Envelope>]) -> bool {
-        let mut sent = self.effect.get().sent.iter();
-        !self.changes_sender && sent.all(|envelope| inbox.contains(envelope))
+        // Both lists are in the canonical order, so one pass is enough.
+        let mut known = inbox.iter();
+        !self.changes_sender
+            && self
+                .effect
+                .sent
+                .iter()
+                .all(|sent| known.any(|it| it == sent))
     }
 }
 

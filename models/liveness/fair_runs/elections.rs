@@ -116,7 +116,10 @@ impl Live<'_> {
         let plain = |node: &Interned<Node>| {
             let count = round(node).map_or(0, count);
             self.changed(*node, ("counted", count), |process| {
-                process.without_dead_fields().with_round_count(|_| count)
+                process
+                    .clone()
+                    .without_dead_fields()
+                    .with_round_count(|_| count)
             })
         };
         self.canonical(&nodes.iter().map(plain).collect())
