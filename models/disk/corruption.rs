@@ -3,10 +3,10 @@
 use crate::bounds::Corruptions;
 use crate::model::{Model, file_name};
 use crate::payload::{LOG_HEADER_BYTES, RECORD_BYTES};
-use crate::state::State;
+use crate::state::{Corruption, Kind, State};
 use std::path::Path;
 use storage::Codec;
-use storage::testing::{FileOp, FileSystem, Name, log_file};
+use storage::testing::{FileOp, FileSystem, log_file};
 use types::{Epoch, Zxid};
 
 const SECTOR_BYTES: usize = 512;
@@ -19,37 +19,6 @@ const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
 /// The offsets of the high bytes of a record's header. A changed bit there makes the checksum
 /// impossible, moves the end of the record beyond the file, or moves it into the body.
 const HIGH_BYTES: [usize; 3] = [3, 8, 10];
-
-/// One corruption.
-#[derive(Clone, Debug, PartialEq, Hash)]
-pub struct Corruption {
-    /// The file, or the directory for [`Kind::LoseAll`].
-    pub path: Name,
-    pub kind: Kind,
-    pub duty: Duty,
-}
-
-/// The effect of corruption on a file.
-#[derive(Clone, Copy, Debug, PartialEq, Hash)]
-pub enum Kind {
-    Lose,
-    /// Loses all files of a directory.
-    LoseAll,
-    /// Loses the first log together with all snapshots.
-    LosePrefix,
-    /// Truncates the file to this length.
-    Truncate(usize),
-    /// Changes one bit at this offset.
-    Flip(usize),
-    /// Fills the sector with this number with zeros.
-    Zero(usize),
-    /// Replaces an epoch file with one that contains this earlier epoch.
-    Restore(Epoch),
-    /// Replaces the record at this offset with another one that has a valid checksum.
-    Forge(usize),
-    /// Replaces the marker of the log directory with that of another server.
-    Foreign,
-}
 
 /// The reaction that the specification requires of recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]

@@ -1,10 +1,9 @@
 //! Describes the states and steps of the disk model as text and as a diagram.
 
 use crate::changes::Change;
-use crate::corruption::{Corruption, Kind};
 use crate::invariants;
 use crate::model::{Model, file_name};
-use crate::state::{Action, Phase, State, Task, View};
+use crate::state::{Action, Corruption, Kind, Phase, State, Task, View};
 use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
 use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::trace;

@@ -7,8 +7,10 @@
 //!
 //! Spec: `spec/18-disk-model.md`.
 
+mod actions;
 pub mod bounds;
 mod changes;
+mod checks;
 mod corruption;
 mod explain;
 pub mod invariants;
@@ -19,9 +21,9 @@ mod starts;
 mod state;
 mod tasks;
 
+pub use actions::open;
 use bounds::{Bounds, Corruptions, Start};
 use explore::exploration::Exploration;
-pub use model::open;
 
 /// The name of the model on the command line.
 pub const NAME: &str = "disk";

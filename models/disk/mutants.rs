@@ -5,9 +5,9 @@
 //! Spec: `spec/invariants.toml`.
 
 use crate::bounds::{Bounds, Corruptions, Start};
-use crate::model::{Model, file_name, open};
+use crate::model::{Model, file_name};
 use crate::state::Task;
-use explore::exploration::{Exploration, MutantCase};
+use explore::exploration::MutantCase;
 use storage::testing::{FileOp, FileSystem};
 
 /// A deliberate bug, the invariant that it violates, and the smallest bounds that show this.
@@ -19,12 +19,12 @@ pub struct Mutant {
     pub invariant: &'static str,
     /// The bounds of the search.
     pub bounds: Bounds,
-    bug: Bug,
+    pub(crate) bug: Bug,
 }
 
 /// A change to the file operations. Each string is a prefix of file names.
 #[derive(Clone, Copy)]
-enum Bug {
+pub(crate) enum Bug {
     /// The content of these files is not flushed.
     OmitSync(&'static str),
     /// Directories are not flushed.
@@ -121,26 +121,7 @@ impl Mutant {
         Some(FileOp::Remove(oldest.into()))
     }
 
-    fn boxed(self) -> Box<dyn MutantCase> {
+    pub(crate) fn boxed(self) -> Box<dyn MutantCase> {
         Box::new(self)
-    }
-}
-
-impl MutantCase for Mutant {
-    fn configuration(&self) -> String {
-        format!("{} {}", crate::NAME, self.bounds)
-    }
-
-    fn invariant(&self) -> &'static str {
-        self.invariant
-    }
-
-    fn exploration(&self) -> Box<dyn Exploration> {
-        open(self.bounds, Some(*self), Some(self.invariant))
-    }
-
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let within = |bounds| Self { bounds, ..*self }.boxed();
-        self.bounds.smaller().map(within).collect()
     }
 }

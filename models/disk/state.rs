@@ -1,14 +1,14 @@
 //! The states and actions of the disk model.
 
 use crate::changes::Change;
-use crate::corruption::Corruption;
+use crate::corruption::Duty;
 use crate::invariants::Findings;
 use crate::payload::{Digests, Entry, Format, Storage, transactions};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use storage::Saves;
-use storage::testing::{FileOp, FileSystem, Log};
+use storage::testing::{FileOp, FileSystem, Log, Name};
 use types::{Epoch, Zxid};
 use zab::{DiskState, Lineage};
 
@@ -181,4 +181,35 @@ impl Hash for Execution {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.hash.hash(state);
     }
+}
+
+/// One corruption.
+#[derive(Clone, Debug, PartialEq, Hash)]
+pub struct Corruption {
+    /// The file, or the directory for [`Kind::LoseAll`].
+    pub path: Name,
+    pub kind: Kind,
+    pub duty: Duty,
+}
+
+/// The effect of corruption on a file.
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub enum Kind {
+    Lose,
+    /// Loses all files of a directory.
+    LoseAll,
+    /// Loses the first log together with all snapshots.
+    LosePrefix,
+    /// Truncates the file to this length.
+    Truncate(usize),
+    /// Changes one bit at this offset.
+    Flip(usize),
+    /// Fills the sector with this number with zeros.
+    Zero(usize),
+    /// Replaces an epoch file with one that contains this earlier epoch.
+    Restore(Epoch),
+    /// Replaces the record at this offset with another one that has a valid checksum.
+    Forge(usize),
+    /// Replaces the marker of the log directory with that of another server.
+    Foreign,
 }

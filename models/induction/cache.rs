@@ -2,7 +2,7 @@
 //! and messages.
 
 use crate::facts::snapshot_at;
-use crate::induct::Options;
+use crate::options::Options;
 use crate::state::{Server, others, synthesized};
 use crate::step::{Input, Number, actor, runtime};
 use crate::universe::Universe;

@@ -6,55 +6,18 @@ use crate::cache::StepCache;
 use crate::candidates::Candidates;
 use crate::ghost::Ghost;
 use crate::ghosts::canonical;
+use crate::options::Options;
 use crate::report::{NOT_LISTED, Report};
 use crate::state::{SERVERS, Server};
 use crate::step::runtime;
-use crate::universe::Universe;
 use crate::{explain, lemmas};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use std::panic::resume_unwind;
-use verification::Mutant;
 use zab::Storage;
 
 /// The number of ghost states that the threads process between two checks for early termination.
 const BATCH_SIZE: usize = 256;
-
-/// The parameters of an induction.
-#[derive(Clone, Copy)]
-pub struct Options<'a> {
-    /// The limits on the enumerated states.
-    pub universe: Universe,
-    /// The unmodified protocol or a mutant.
-    pub mutant: Mutant,
-    /// The number of worker threads.
-    pub threads: usize,
-    /// Whether to continue after the first batch with a violation.
-    pub finds_all: bool,
-    /// Returns true to cancel the induction. It is polled regularly.
-    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
-    /// Whether to check that the result of a step was enumerated even if the step changes the ghost
-    /// state. This is slow.
-    pub is_thorough: bool,
-    /// Whether each step must refine the abstract specification. Only the benchmark of that check
-    /// turns it off.
-    pub checks_refinement: bool,
-}
-
-impl Options<'_> {
-    /// Returns options that check the unmodified protocol on one thread and report all violations.
-    pub fn of(universe: Universe) -> Self {
-        Self {
-            universe,
-            mutant: Mutant::Unmodified,
-            threads: 1,
-            finds_all: true,
-            is_cancelled: &|| false,
-            is_thorough: false,
-            checks_refinement: true,
-        }
-    }
-}
 
 /// The options and the set of all enumerated ghost states.
 pub struct Context<'a> {

@@ -18,6 +18,7 @@ mod induct;
 mod lemmas;
 mod messages;
 mod observer;
+mod options;
 mod report;
 mod saves;
 mod servers;
@@ -27,8 +28,9 @@ mod step;
 mod tests;
 mod universe;
 
-pub use induct::{Options, check};
+pub use induct::check;
 pub use observer::Observer;
+pub use options::Options;
 pub use report::Report;
 pub use state::Server;
 pub use universe::Universe;

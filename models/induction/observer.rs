@@ -9,7 +9,7 @@ use crate::cache::StepCache;
 use crate::candidates::Candidates;
 use crate::ghost::Ghost;
 use crate::ghosts::canonical;
-use crate::induct::Options;
+use crate::options::Options;
 use crate::state::Server;
 use crate::universe::Universe;
 use foldhash::fast::RandomState;

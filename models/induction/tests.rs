@@ -1,7 +1,8 @@
 //! Tests that the induction holds, that its enumeration is complete, and that it fails for mutants.
 
-use crate::induct::{Options, check};
+use crate::induct::check;
 use crate::lemmas::{GHOST_LEMMAS, MESSAGE_LEMMAS, SERVER_LEMMAS};
+use crate::options::Options;
 use crate::report::Report;
 use crate::universe::Universe;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! A keepright server: the production code of Zab and of the gateway, with a disk.
 
-use crate::mutants::Bug;
+use crate::bug::Bug;
 use crate::zookeeper::Disk;
 use migration::{Event, Gateway, Host, Input, Output, Replay};
 use service::replica::Restriction;

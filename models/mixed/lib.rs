@@ -9,6 +9,7 @@
 //! Spec: `spec/21-migration.md`.
 
 pub mod bounds;
+mod bug;
 mod explain;
 pub mod invariants;
 mod keepright;

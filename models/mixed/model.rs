@@ -4,8 +4,9 @@
 //! take turns in a fixed order, from which a run may depart a bounded number of times.
 
 use crate::bounds::{ANY_ORDER, Bounds};
+use crate::bug::Bug;
 use crate::invariants;
-use crate::mutants::{Bug, Mutant};
+use crate::mutants::Mutant;
 use crate::world::{Internal, Run, Server, Setup, World};
 use crate::zookeeper::{Disk, Role, Step, ZooKeeper};
 use explore::erased::AnyModel;

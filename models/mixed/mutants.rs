@@ -5,6 +5,7 @@
 //! Spec: `spec/invariants.toml`.
 
 use crate::bounds::Bounds;
+use crate::bug::Bug;
 use crate::keepright::Zxids;
 use crate::model::open;
 use crate::world::{Server, is_start};
@@ -24,25 +25,6 @@ pub struct Mutant {
     /// The bounds of the search.
     pub bounds: Bounds,
     pub(crate) bug: Bug,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Bug {
-    /// The server takes NEWLEADER for the commit of everything before it.
-    CommitsEarly,
-    SnapshotsAreCommitted,
-    /// The server stores a fuzzy snapshot as it is.
-    KeepsFuzzySnapshots,
-    /// The server acknowledges only the last of several proposals.
-    AcksAreCumulative,
-    /// A keepright leader does not notice that a ZooKeeper follower is ahead.
-    IgnoresNewerFollower,
-    UnderstatesLastZxid,
-    SavesAreInstant,
-    /// The server's configuration lists only itself as a voter.
-    HasOtherVoters,
-    /// A ZooKeeper follower may crash between saving its epoch and its history.
-    CrashAfterEpoch,
 }
 
 /// All mutants.

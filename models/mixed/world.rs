@@ -3,9 +3,9 @@
 //! All channels keep their order. A connection between quorum ports loses the packets in flight to
 //! the side that closes it, and the other side notices after it has received the rest.
 
+use crate::bug::Bug;
 use crate::invariants::Ghost;
 use crate::keepright::{Effect, Keepright, Stimulus, Zxids};
-use crate::mutants::Bug;
 use crate::shared::Shared;
 use crate::zookeeper::{self, Disk, Msg, Role, ZooKeeper};
 use migration::{Event, Link, Notification, Output, Packet, PeerState};

@@ -3,10 +3,10 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use crate::Model;
-use crate::invariants::RECOVERS;
 use crate::observer::Request;
 use crate::scenario::{Fault, Start, Suspects, kinds};
-use crate::state::{Envelope, Event, Inbox, Server, Violation, World, index, intern, key, leak};
+use crate::state::{Envelope, Event, Inbox, Server, World, index, intern, key, leak};
+use crate::violation::{RECOVERS, Violation};
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
 use service::replica::{State, Timer};

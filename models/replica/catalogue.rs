@@ -9,6 +9,7 @@
 mod elections;
 mod operators;
 
+use crate::actor::WRITE_BYTES;
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout};
 use crate::scenario::kinds::{self, COMMITS, PROPOSALS, SERVICE, SYNC};
 use crate::scenario::{Bounds, Scenario, Start, Suspects};
@@ -28,8 +29,6 @@ use types::quorum::ServerSet;
 use zab::{DiskHealth, FlowControl};
 
 const WRITE: Op = Set("/a", -1);
-/// The size of [`WRITE`] in bytes, as the window of forwarded writes counts it.
-pub(crate) const WRITE_BYTES: usize = 3;
 const READ: Op = Get("/a", false);
 const WATCH: Op = Get("/a", true);
 

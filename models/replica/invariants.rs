@@ -6,29 +6,14 @@
 //! Spec: `spec/17-replica-model.md`, `spec/invariants.toml`.
 
 use crate::state::World;
+use crate::violation::{
+    COMMANDS, CONNECTIONS, EXACTLY_ONCE, FORWARDING, IN_ORDER, RECONFIG, RECOVERS, REFINEMENT,
+    RESPONSES, SESSIONS, SNAPSHOTS, SURVIVE, SYNCHRONIZED, SYNCS, TRANSFER, TREE, UNINTERRUPTED,
+    WARNED, ZAB,
+};
 use service::leader::NO_CXID;
 use types::{Epoch, Zxid};
 use znode::{SessionId, Txn, TxnBody};
-
-pub(crate) const ZAB: &str = "zab_invariants_hold";
-pub(crate) const REFINEMENT: &str = "refinement";
-pub(crate) const COMMANDS: &str = "zab_commands_unchanged";
-pub(crate) const SYNCHRONIZED: &str = "serves_only_synchronized";
-pub(crate) const UNINTERRUPTED: &str = "serving_uninterrupted";
-pub(crate) const CONNECTIONS: &str = "connections_need_service";
-pub(crate) const TREE: &str = "tree_matches_history";
-pub(crate) const SNAPSHOTS: &str = "snapshots_on_schedule";
-pub(crate) const EXACTLY_ONCE: &str = "writes_exactly_once";
-pub(crate) const IN_ORDER: &str = "writes_in_order";
-pub(crate) const SURVIVE: &str = "connections_survive";
-pub(crate) const WARNED: &str = "client_warned_before_expiry";
-pub(crate) const RESPONSES: &str = "responses_consistent";
-pub(crate) const SYNCS: &str = "sync_sees_commits";
-pub(crate) const FORWARDING: &str = "forwarding_exact";
-pub(crate) const SESSIONS: &str = "session_gets_full_timeout";
-pub(crate) const RECONFIG: &str = "reconfig_validated";
-pub(crate) const TRANSFER: &str = "transfer_as_requested";
-pub(crate) const RECOVERS: &str = "replicas_recover";
 
 /// An invariant with its witness.
 pub struct Invariant {

@@ -19,6 +19,7 @@
 //! Spec: `spec/17-replica-model.md`.
 
 mod actions;
+mod actor;
 pub mod catalogue;
 mod explain;
 pub mod invariants;
@@ -34,6 +35,7 @@ mod suffix;
 #[cfg(test)]
 mod tests;
 mod time;
+mod violation;
 
 pub use actions::Action;
 pub use state::World;

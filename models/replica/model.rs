@@ -1,8 +1,8 @@
 //! Evaluates the invariants of the replica model, and implements the checker's traits for it.
 
 use crate::actions::{Action, Network};
-use crate::invariants::{RECOVERS, ZAB};
 use crate::state::World;
+use crate::violation::{RECOVERS, ZAB};
 use crate::{Model, NAME, explain};
 use display::style::wrapped;
 use display::svg::Diagram;

@@ -6,9 +6,9 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
+use crate::actor::Output;
 use crate::scenario::Bounds;
 use crate::scenario::Fault::{self, *};
-use crate::step::Output;
 use crate::{Model, NAME, catalogue};
 use explore::exploration::{Exploration, MutantCase};
 use models::service::Mutant as ServiceMutant;

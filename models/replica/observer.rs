@@ -6,10 +6,11 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use crate::Model;
-use crate::invariants::{EXACTLY_ONCE, IN_ORDER, RESPONSES, SYNCS, TREE};
+use crate::actor::{Transaction, superuser};
 use crate::scenario::Start;
-use crate::state::{Envelope, Server, Violation, World, intern, key, leak};
-use crate::step::{Step, Transaction};
+use crate::state::{Envelope, Log, Observer, Server, World, intern, key, leak};
+use crate::step::Step;
+use crate::violation::{EXACTLY_ONCE, IN_ORDER, RESPONSES, SYNCS, TREE, Violation};
 use jute::{Reply, Response};
 use models::service::script::Op;
 use models::service::scripted::{Clients, Committed, Status, describe_op};
@@ -19,23 +20,12 @@ use service::{ClientInput, ClientOutput, Input};
 use std::sync::Arc;
 use types::{ServerId, Zxid};
 use verification::invariants::Record;
-use znode::{AuthId, ErrorCode, SessionId, Tree, TxnBody};
+use znode::{ErrorCode, SessionId, Tree, TxnBody};
 
 /// The xid of a ping.
 const PING_XID: i32 = -2;
 /// The xid of the requests that create the initial znodes. No script uses it.
 pub const SETUP_XID: i32 = 0;
-
-/// The committed transactions, in order.
-pub type Log = Vec<Transaction>;
-
-/// The parts of the state that belong to no server.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Observer {
-    pub log: Interned<Log>,
-    pub record: Interned<Record<u8>>,
-    pub clients: Interned<Clients>,
-}
 
 /// The input that a client sends to a server.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,11 +57,6 @@ pub struct Cache {
     checked_trees: Memo<Option<&'static str>>,
     requests: Memo<&'static Sent>,
     steps: Memo<(Interned<Observer>, &'static [Violation])>,
-}
-
-/// Returns the identity of the superuser.
-pub fn superuser() -> AuthId {
-    AuthId::new("super", "")
 }
 
 impl World {

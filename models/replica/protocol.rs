@@ -6,10 +6,10 @@
 //! Spec: `spec/17-replica-model.md`, `spec/invariants.toml`.
 
 use crate::Model;
-use crate::invariants::ZAB;
-use crate::observer::Log;
-use crate::state::{Server, World, intern, key, leak};
-use crate::step::{Step, Transaction};
+use crate::actor::Transaction;
+use crate::state::{Log, Server, World, intern, key, leak};
+use crate::step::Step;
+use crate::violation::ZAB;
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
 use service::ZooKeeper;

@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/17-replica-model.md`.
 
+use crate::actor::SYNC_LIMIT_TICKS;
 use crate::state::World;
 use clap::Args;
 use members::Members;
@@ -13,9 +14,6 @@ use std::time::Duration;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet};
 use zab::{Bootstrap, Message};
-
-/// The number of session ticks in syncLimit.
-pub(crate) const SYNC_LIMIT_TICKS: u8 = 3;
 
 /// An ensemble with its clients, its network and the faults that can occur.
 pub struct Scenario {

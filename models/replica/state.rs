@@ -2,10 +2,11 @@
 //!
 //! The parts are interned, so a state is small and its hash is computed from theirs.
 
+use crate::actor::Transaction;
 use crate::monitor::Monitor;
-use crate::observer::Observer;
 use crate::scenario::Budget;
-use crate::time::Time;
+use crate::violation::Violation;
+use models::service::scripted::Clients;
 use search::intern::{Images, Interned, Interner};
 use search::memo::Key;
 use service::replica::State;
@@ -14,6 +15,7 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::hash::Hash;
 use types::ServerId;
+use verification::invariants::Record;
 use verification::obsolete::Sender;
 use zab::Storage;
 
@@ -82,13 +84,6 @@ pub(crate) enum Event {
 /// The unreliable messages to one server, sorted by [`Interned::order`].
 pub(crate) type Inbox = Vec<Interned<Envelope>>;
 
-/// An invariant that is violated, and a description that names the servers and values.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Violation {
-    pub id: &'static str,
-    pub why: String,
-}
-
 impl World {
     pub(crate) fn server(&self, id: ServerId) -> Interned<Server> {
         self.servers[index(id)]
@@ -152,4 +147,28 @@ pub(crate) fn intern<T: Hash + Eq>(interner: &Interner<T>, value: T) -> Interned
 /// Moves a cached result to memory that is never freed, like an interned value.
 pub(crate) fn leak<T>(value: T) -> &'static T {
     Box::leak(Box::new(value))
+}
+
+/// The committed transactions, in order.
+pub type Log = Vec<Transaction>;
+
+/// The parts of the state that belong to no server.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Observer {
+    pub log: Interned<Log>,
+    pub record: Interned<Record<u8>>,
+    pub clients: Interned<Clients>,
+}
+
+/// The state of time. Each field stops counting at the largest value that matters.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Time {
+    /// The index of the server that ticks next.
+    pub(crate) turn: u8,
+    /// The time since the client's last request.
+    pub(crate) idle: u8,
+    /// The time since the client's last response.
+    pub(crate) silent: u8,
+    /// The time since the partition began.
+    pub(crate) isolated: u8,
 }

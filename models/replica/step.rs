@@ -3,31 +3,22 @@
 //! A step depends only on the server and the event, so the model computes and checks it once.
 
 use crate::Model;
-use crate::invariants::{REFINEMENT, ZAB};
-use crate::monitor::{self, Monitor, Transition};
-use crate::state::{Envelope, Event, Server, Timers, Violation, intern, key, leak};
+use crate::actor::{Actor, NOW, Output, Transaction, run};
+use crate::monitor::{Monitor, Transition};
+use crate::state::{Envelope, Event, Server, Timers, intern, key, leak};
+use crate::violation::{REFINEMENT, Violation, ZAB};
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
-use service::clock::Time;
 use service::leader::NO_CXID;
 use service::replica::{State, Timer};
-use service::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
-use stateright::actor::{Command, Id, Out};
-use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
+use service::{ClientOutput, Input, PeerMsg, Replica, ZooKeeper};
+use stateright::actor::Id;
 use types::ServerId;
 use verification::invariants::is_durable;
 use verification::obsolete::Sender;
 use verification::refinement;
 use zab::{DiskState, DurableMark, Entry, History, Snapshot, Storage, Zab};
-use znode::{SessionId, Tree, Txn, TxnBody};
-
-/// The only reading of the clocks. The model counts session ticks and does not measure time.
-pub const NOW: Time = Time {
-    stamp_ms: 1000,
-    elapsed_ms: 0,
-};
+use znode::{SessionId, Tree, TxnBody};
 
 /// Returns the incarnation id of a server that has started `starts` times.
 ///
@@ -35,19 +26,6 @@ pub const NOW: Time = Time {
 /// difference exceeds every counter that starts from an id.
 pub fn incarnation(starts: u8) -> u64 {
     (1 << 20) - 100 * u64::from(starts)
-}
-
-/// A transaction with its zxid.
-pub type Transaction = Entry<Arc<Txn>>;
-
-/// A command of the replica to its runtime.
-#[derive(Debug, PartialEq)]
-pub enum Output {
-    Peer(ServerId, PeerMsg),
-    Client(Id, ClientOutput),
-    SetTimer(Timer, Range<Duration>),
-    CancelTimer(Timer),
-    Save(Storage<ZooKeeper>),
 }
 
 /// The result of one event at one server.
@@ -68,14 +46,6 @@ pub struct Effects {
     pub committed: Vec<Transaction>,
     /// The sessions whose expiry the server has proposed.
     pub expired: Vec<SessionId>,
-}
-
-/// The actor of one incarnation of a server.
-pub struct Actor {
-    /// The actor that runs, which may have a mutant injected.
-    pub replica: Replica,
-    /// The configuration that the scenario specifies.
-    pub config: Config,
 }
 
 /// The interned values and the cached steps.
@@ -310,7 +280,7 @@ impl Run<'_> {
         server.timers.retransmit &= state.is_some_and(|state| state.service().unaccepted() > 0);
         server.sender = model.sender(server.id, &server.disk, state);
         let after = intern(&model.steps.servers, server);
-        let probe = || &*monitor::probe(actor, after.get()).leak();
+        let probe = || &*after.monitor.probe(actor, after.state.as_ref()).leak();
         let probed = model.steps.probes.get(key([after.number()]), probe);
         self.violations.extend_from_slice(probed);
         self.violations.retain(|found| model.checks(found.id));
@@ -377,21 +347,4 @@ impl Timers {
             Timer::Zab(_) => {}
         }
     }
-}
-
-/// Passes an input to a replica and returns its commands, except those that are only logged.
-pub fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Output> {
-    let mut out = Out::new();
-    input.run(replica, state, &mut out);
-    let convert = |command| match command {
-        Command::Send(to, Msg::Peer(message)) => {
-            Some(Output::Peer(ServerId::from_actor(to)?, message))
-        }
-        Command::Send(to, Msg::ToClient(output)) => Some(Output::Client(to, output)),
-        Command::SetTimer(timer, range) => Some(Output::SetTimer(timer, range)),
-        Command::CancelTimer(timer) => Some(Output::CancelTimer(timer)),
-        Command::Save(storage) => Some(Output::Save(storage)),
-        Command::Send(..) | Command::ChooseRandom(..) => None,
-    };
-    out.into_iter().filter_map(convert).collect()
 }

@@ -8,10 +8,10 @@
 
 use crate::Model;
 use crate::actions::{Action, Network, timeouts};
-use crate::invariants::RECOVERS;
 use crate::observer::{Request, SETUP_XID, last_zxid};
 use crate::scenario::{Start, Suspects};
-use crate::state::{Envelope, Event, Violation, World, index, leak};
+use crate::state::{Envelope, Event, World, index, leak};
+use crate::violation::{RECOVERS, Violation};
 use jute::CreateMode;
 use members::Members;
 use models::service::script::Op;

@@ -13,7 +13,7 @@ use std::sync::Mutex;
 /// Returns the number of states, and the hashes of their parts other than the network.
 fn reachable(bounds: Bounds) -> (usize, BTreeSet<u64>) {
     let (model, found) = (
-        Model::new(bounds, None, &[invariants::TREE]),
+        Model::new(bounds, None, &[crate::violation::TREE]),
         Mutex::default(),
     );
     let visit = |world: &World, _| {

@@ -10,10 +10,10 @@
 
 use crate::Model;
 use crate::actions::Action;
-use crate::invariants::WARNED;
 use crate::observer::Request;
-use crate::state::{Envelope, Event, Violation, World};
+use crate::state::{Envelope, Event, World};
 use crate::step::Step;
+use crate::violation::{Violation, WARNED};
 use service::replica::Timer;
 use service::{ClientOutput, Input};
 use types::ServerId;
@@ -21,19 +21,6 @@ use znode::TxnBody;
 
 /// The session timeout in these scenarios, in session ticks.
 pub const TIMEOUT_TICKS: u8 = 9;
-
-/// The state of time. Each field stops counting at the largest value that matters.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Time {
-    /// The index of the server that ticks next.
-    turn: u8,
-    /// The time since the client's last request.
-    idle: u8,
-    /// The time since the client's last response.
-    silent: u8,
-    /// The time since the partition began.
-    isolated: u8,
-}
 
 impl Model {
     fn ping_interval(&self) -> u8 {

@@ -6,12 +6,12 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::committed::{CommittedHistory, CommittedTxn, Position};
+use super::committed::{CommittedHistory, CommittedTxn};
 use super::explain::{describe_change, describe_op, describe_result, name};
 use super::record::{RequestLog, Ret, data, slot};
 use super::reference::{Caller, Change, Watch};
 use super::script::{Feature, Op, Scenario, Script, Sessions, WatchKind, privileged_id};
-use super::state::{Client, Connection, Waiting};
+use super::state::{Client, Connection, Position, Violations, Waiting};
 use jute::{
     ConnectRequest, ConnectResponse, EventType, Reply, Request, Response, SetWatches, WatchEvent,
 };
@@ -184,9 +184,6 @@ pub struct Receiver<'a> {
     pub record: &'a mut RequestLog,
     pub violations: &'a mut Violations,
 }
-
-/// The id and a description of each invariant that a step has violated.
-pub type Violations = Vec<(&'static str, String)>;
 
 impl<'a> Receiver<'a> {
     /// Records a violation of `invariant`. `how` describes what the client has experienced.

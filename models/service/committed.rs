@@ -9,14 +9,12 @@ use super::oracle::Transaction;
 use super::record::data;
 use super::reference::{CONFIG, Caller, Change, PRIVATE, ReferenceTree};
 use super::script::{Op, Scenario};
+use super::state::Position;
 use jute::Response;
 use service::leader::NO_CXID;
 use std::sync::Arc;
 use types::Zxid;
 use znode::{ErrorCode, Lifetime, SessionId, Tree, TxnBody};
-
-/// The zxid of a transaction, and the index of one of its changes.
-pub type Position = (Zxid, usize);
 
 /// One committed transaction, with the state after it.
 pub struct CommittedTxn {

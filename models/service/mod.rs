@@ -51,12 +51,12 @@ use search::memo::Memo;
 use service::ClientOutput;
 use service::sessions::secret;
 use smallvec::SmallVec;
+use state::Clock;
 use state::{
     Budget, Client, ClientCache, Envelope, LogCache, Message, RecordCache, Server, ServerCache,
     SharedClient, SharedRecord, World,
 };
 use std::sync::{Arc, OnceLock};
-use timeouts::Clock;
 use transition::Input;
 use types::{Epoch, ServerId, Zxid};
 use zab::Entry;

@@ -5,11 +5,11 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::client::{Violations, number_of};
+use super::client::number_of;
 use super::explain::name;
 use super::oracle::Transaction;
 use super::script::Op;
-use super::state::{Envelope, LocalStep, Server, World};
+use super::state::{Envelope, LocalStep, Server, Violations, World};
 use super::transition::Input;
 use super::{Model, SWEEP_MS, startup, sweeps};
 use search::intern::Interned;

@@ -3,13 +3,10 @@
 
 use super::bounds::Bounds;
 use super::cache::Cached;
-use super::client::Violations;
-use super::committed::Position;
 use super::oracle::{BelievedRole, Copy, Log, Transaction};
 use super::record::RequestLog;
 use super::reference::Watch;
 use super::script::{Scenario, Settings};
-use super::timeouts::Clock;
 use jute::EventType;
 use search::intern::{Interned, mix};
 use search::row::Row;
@@ -377,4 +374,33 @@ impl Budget {
             sweeps: bounds.sweeps,
         }
     }
+}
+
+/// The id and a description of each invariant that a step has violated.
+pub type Violations = Vec<(&'static str, String)>;
+
+/// The zxid of a transaction, and the index of one of its changes.
+pub type Position = (Zxid, usize);
+
+/// The state of time. It stays at its default in a scenario without ticks.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Clock {
+    /// The index of the server that ticks next.
+    pub(super) turn: usize,
+    /// Whether a Touch message has been lost.
+    pub has_lost: bool,
+    /// The timers of the sessions that are checked.
+    pub timers: Vec<Timer>,
+}
+
+/// Measures how long a client has been inactive.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Timer {
+    pub(super) client: usize,
+    /// The server that received the client's last request.
+    pub(super) server: ServerId,
+    /// The number of ticks of that server since then.
+    pub idle: i32,
+    /// Whether the client has been inactive for longer than its timeout since its last handshake.
+    pub has_lapsed: bool,
 }

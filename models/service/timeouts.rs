@@ -13,34 +13,11 @@ use super::Model;
 use super::explain::name;
 use super::oracle::BelievedRole;
 use super::script::{Ticks, ticks};
-use super::state::{Client, World};
+use super::state::{Client, Clock, Timer, World};
 use super::transition::Input;
 use service::PeerMsg;
 use types::ServerId;
 use znode::SessionId;
-
-/// The state of time. It stays at its default in a scenario without ticks.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub struct Clock {
-    /// The index of the server that ticks next.
-    turn: usize,
-    /// Whether a Touch message has been lost.
-    pub has_lost: bool,
-    /// The timers of the sessions that are checked.
-    pub timers: Vec<Timer>,
-}
-
-/// Measures how long a client has been inactive.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Timer {
-    client: usize,
-    /// The server that received the client's last request.
-    server: ServerId,
-    /// The number of ticks of that server since then.
-    pub idle: i32,
-    /// Whether the client has been inactive for longer than its timeout since its last handshake.
-    pub has_lapsed: bool,
-}
 
 impl Model {
     /// Changes the clock, in a scenario with ticks.

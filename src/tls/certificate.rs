@@ -10,6 +10,7 @@
 use super::error::{StoreProblem, TlsError};
 use super::store;
 use super::version1::Version1;
+use crate::x509::parse;
 use config::{ClientAuth, Trust};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
@@ -21,10 +22,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
-use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
-
-/// The size limit of a certificate, which is also that of a TLS handshake message in rustls.
-pub(crate) const MAX_BYTES: usize = 64 << 10;
+use x509_parser::prelude::{AttributeTypeAndValue, X509Certificate, X509Name};
 
 /// Verifies client certificates, including those that are themselves in the trust store.
 #[derive(Debug)]
@@ -157,11 +155,6 @@ pub fn verify_host(chain: &[CertificateDer<'_>], host: &str) -> Result<(), Error
     }
     let name = ServerName::try_from(host).map_err(|_| CertificateError::NotValidForName)?;
     verify_server_name(&ParsedCertificate::try_from(presented)?, &name)
-}
-
-pub(crate) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
-    let (rest, parsed) = X509Certificate::from_der(certificate).ok()?;
-    rest.is_empty().then_some(parsed)
 }
 
 /// Returns the earliest expiry time of the certificates in seconds since the Unix epoch, or `None`

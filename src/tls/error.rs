@@ -1,6 +1,6 @@
 //! The errors of loading TLS credentials. Each message names the file, the cause and the next step.
 
-use super::store::{MAX_ITERATIONS, MAX_KEYS};
+use super::limits::{MAX_ITERATIONS, MAX_KEYS};
 use config::Store;
 use rustls::pki_types::pem;
 use rustls::server::VerifierBuilderError;

@@ -5,10 +5,12 @@
 mod acceptor;
 mod certificate;
 mod error;
+mod limits;
 mod peers;
 mod reload;
 pub mod store;
 mod version1;
+mod x509;
 
 pub use certificate::{subject, valid_until, verify_host};
 pub use config::Store;

@@ -7,7 +7,7 @@
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
-use super::certificate::parse;
+use super::x509::parse;
 use der::Decode;
 use der::asn1::AnyRef;
 use rustls::client::danger::HandshakeSignatureValid;

@@ -2,10 +2,9 @@
 
 use super::connections::Connections;
 use super::members::{self, List};
-use super::{Transition, Verdict};
-use crate::invariants::{RECONFIG, TRANSFER};
-use crate::observer::superuser;
-use crate::step::{Output, Transaction};
+use super::transition::{Transition, Verdict};
+use crate::actor::{Output, Transaction, superuser};
+use crate::violation::{RECONFIG, TRANSFER};
 use jute::{Reconfiguration, Request};
 use service::leader::NO_CXID;
 use service::requests::classify::Write;
@@ -245,7 +244,7 @@ impl Admin {
         t: &Transition<'_>,
         context: &Context<'_>,
         next: Membership,
-    ) -> Result<Result<Membership, ErrorCode>, crate::state::Violation> {
+    ) -> Result<Result<Membership, ErrorCode>, crate::violation::Violation> {
         let (id, probe, synchronized) = (t.id, self.probe.take(), context.synchronized);
         let mut catching_up = t.actor.replica.zab().catching_up_servers(&t.plain, id);
         if let Role::Leading(leader) = t.plain.role() {

@@ -1,10 +1,8 @@
 //! The rules for client connections: which handshakes a server accepts, and when it closes them.
 
-use super::{Transition, Verdict};
-use crate::invariants::{CONNECTIONS, SURVIVE};
-use crate::observer::superuser;
-use crate::state::{Server, Violation};
-use crate::step::{Actor, Output, run};
+use super::transition::{Transition, Verdict};
+use crate::actor::{Actor, Output, run, superuser};
+use crate::violation::{CONNECTIONS, SURVIVE, Violation};
 use jute::{ConnectRequest, Request};
 use models::service::script::Op;
 use service::replica::State;
@@ -210,11 +208,11 @@ fn needless_close(t: &Transition<'_>, connection: &Connection) -> Option<Session
 ///
 /// A server that does not serve reacts without any other server, so these clients need not be part
 /// of the state.
-pub fn probe(actor: &Actor, server: &Server) -> Vec<Violation> {
-    let Some(state) = &server.state else {
+pub fn probe(actor: &Actor, state: Option<&State>, connections: &Connections) -> Vec<Violation> {
+    let Some(state) = state else {
         return Vec::new();
     };
-    let held = server.monitor.connections.held;
+    let held = connections.held;
     let must_hold = !state.service().is_serving() && held.is_some_and(|it| it < HANDSHAKE_TICKS);
     let applied = state.service().applied();
     let ahead = Zxid(applied.0 + 1);

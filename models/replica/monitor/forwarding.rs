@@ -1,9 +1,8 @@
 //! The rules for both ends of a stream of forwarded writes.
 
-use super::{Transition, Verdict};
-use crate::catalogue::WRITE_BYTES;
-use crate::invariants::FORWARDING;
-use crate::step::Output;
+use super::transition::{Transition, Verdict};
+use crate::actor::{Output, WRITE_BYTES};
+use crate::violation::FORWARDING;
 use service::replica::Timer;
 use service::requests::forward::{Forward, StreamId};
 use service::{Input, PeerMsg};

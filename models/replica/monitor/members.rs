@@ -1,7 +1,7 @@
 //! The specification of member lists, and the rules that apply when the list changes.
 
-use super::{Transition, Verdict};
-use crate::invariants::RECONFIG;
+use super::transition::{Transition, Verdict};
+use crate::violation::RECONFIG;
 use jute::Reconfiguration;
 use members::Members;
 use service::{Input, PeerMsg};

@@ -11,7 +11,7 @@ macro_rules! ensure {
     ($invariant:expr, $condition:expr, $($message:tt)+) => {
         if !$condition {
             let (id, why) = ($invariant, format!($($message)+));
-            return Err($crate::state::Violation { id, why });
+            return Err($crate::violation::Violation { id, why });
         }
     };
 }
@@ -22,20 +22,13 @@ mod forwarding;
 mod members;
 mod serving;
 mod sessions;
+mod transition;
 mod wiring;
 
-pub use connections::probe;
-
-use crate::state::Violation;
-use crate::step::{Actor, Output, Transaction};
-use service::replica::{State, Timer};
-use service::requests::forward::StreamId;
-use service::{Config, Input, PeerMsg, ZooKeeper};
-use std::borrow::Cow;
-use types::ServerId;
-
-/// The result of checking a rule.
-type Verdict = Result<(), Violation>;
+use crate::actor::Actor;
+use crate::violation::Violation;
+use service::replica::State;
+pub use transition::Transition;
 
 /// The ghost state of one server. A crash resets it.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
@@ -49,22 +42,12 @@ pub struct Monitor {
     admin: admin::Admin,
 }
 
-/// One input of a replica with its result.
-pub struct Transition<'a> {
-    actor: &'a Actor,
-    id: ServerId,
-    input: &'a Input,
-    /// The state before the input. For the first input, it equals `after`.
-    before: &'a State,
-    after: &'a State,
-    outputs: &'a [Output],
-    /// The state that Zab alone reaches with this input, before the service reacts.
-    plain: Cow<'a, zab::State<ZooKeeper>>,
-    /// The commands that Zab alone gives for this input.
-    plain_outputs: Vec<Output>,
-}
-
 impl Monitor {
+    /// Checks how a server in `state` would respond to handshakes.
+    pub fn probe(&self, actor: &Actor, state: Option<&State>) -> Vec<Violation> {
+        connections::probe(actor, state, &self.connections)
+    }
+
     /// Updates the ghost state for a transition, and returns the rules that it breaks.
     pub fn check(&mut self, t: &Transition<'_>) -> Vec<Violation> {
         let verdicts = [
@@ -82,94 +65,5 @@ impl Monitor {
             self.connections.check(t),
         ];
         verdicts.into_iter().filter_map(Result::err).collect()
-    }
-}
-
-impl<'a> Transition<'a> {
-    pub fn new(
-        actor: &'a Actor,
-        input: &'a Input,
-        before: Option<&'a State>,
-        after: &'a State,
-        outputs: &'a [Output],
-    ) -> Self {
-        let before = before.unwrap_or(after);
-        let (plain, plain_outputs) = wiring::run_zab(actor, before, input);
-        Self {
-            actor,
-            id: actor.config.sid,
-            input,
-            before,
-            after,
-            outputs,
-            plain,
-            plain_outputs,
-        }
-    }
-
-    /// Returns the transactions that the server has committed in this transition.
-    pub fn committed(&self) -> Vec<Transaction> {
-        let [before, after] = [self.before, self.after].map(State::zab);
-        let (old, new) = (&before.storage().history, &after.storage().history);
-        // A snapshot in the same transition may have removed them from the history.
-        let compacted = old.after(before.committed());
-        let compacted = compacted.take_while(|entry| entry.zxid <= new.start());
-        let all = compacted.chain(new.after(before.committed()));
-        let all = all.take_while(|entry| entry.zxid <= after.committed());
-        all.cloned().collect()
-    }
-
-    /// Returns the transactions that the server has proposed in this transition.
-    pub fn proposals(&self) -> impl Iterator<Item = &'a Transaction> + use<'a> {
-        let [before, after] = [self.before, self.after].map(State::zab);
-        let (leads, storage) = (before.is_leading() || after.is_leading(), after.storage());
-        let new = storage.history.after(before.storage().history.last_zxid());
-        new.filter(move |entry| leads && entry.zxid.epoch() == storage.current_epoch)
-    }
-
-    fn config(&self) -> &'a Config {
-        &self.actor.config
-    }
-
-    fn is_tick(&self) -> bool {
-        *self.input == Input::Timeout(Timer::Session)
-    }
-
-    /// Returns the serving periods before and after the transition, by their streams.
-    fn periods(&self) -> [Option<StreamId>; 2] {
-        [self.before, self.after].map(|state| state.service().stream())
-    }
-
-    /// Returns whether a serving period has begun or ended.
-    fn changes_period(&self) -> bool {
-        let [before, after] = self.periods();
-        before != after
-    }
-
-    /// Returns whether the service of `state` serves as the leader.
-    fn leads(&self, state: &State) -> bool {
-        state.service().leader(self.id) == Some(self.id)
-    }
-
-    /// Returns the input if it is a message from the leader of the serving period.
-    fn leader_message(&self) -> Option<&'a PeerMsg> {
-        let leader = self.before.service().leader(self.id);
-        match self.input {
-            Input::Peer(from, message) if Some(*from) == leader => Some(message),
-            _ => None,
-        }
-    }
-
-    /// Returns whether a snapshot from the leader has replaced transactions that were not applied.
-    fn skips_transactions(&self) -> bool {
-        self.plain.storage().history.start() > self.before.service().applied()
-    }
-
-    /// Returns the messages to other servers, with their recipients.
-    fn sent(&self) -> impl Iterator<Item = (ServerId, &'a PeerMsg)> + use<'a> {
-        self.outputs.iter().filter_map(|output| match output {
-            Output::Peer(to, message) => Some((*to, message)),
-            _ => None,
-        })
     }
 }

@@ -1,8 +1,8 @@
 //! The rules that decide when a server must serve clients, and when it must not.
 
-use super::{Transition, Verdict};
-use crate::invariants::{SYNCHRONIZED, UNINTERRUPTED};
-use crate::scenario::SYNC_LIMIT_TICKS;
+use super::transition::{Transition, Verdict};
+use crate::actor::SYNC_LIMIT_TICKS;
+use crate::violation::{SYNCHRONIZED, UNINTERRUPTED};
 use service::{Input, PeerMsg};
 use types::Zxid;
 use zab::Message;

@@ -1,8 +1,8 @@
 //! The rules that keep the session of an active client from expiring.
 
 use super::connections::Connections;
-use super::{Transition, Verdict};
-use crate::invariants::SESSIONS;
+use super::transition::{Transition, Verdict};
+use crate::violation::SESSIONS;
 use service::leader::NO_CXID;
 use service::{Input, PeerMsg};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! The rules for the connection between Zab and the service: commands, commits and snapshots.
 
-use super::{Transition, Verdict};
-use crate::invariants::{COMMANDS, SNAPSHOTS, SYNCHRONIZED, TREE};
-use crate::step::{Actor, NOW, Output};
+use super::transition::{Transition, Verdict};
+use crate::actor::{Actor, NOW, Output};
+use crate::violation::{COMMANDS, SNAPSHOTS, SYNCHRONIZED, TREE};
 use service::replica::{State, Timer};
 use service::stats::Mode;
 use service::{Input, PeerMsg, ZooKeeper};

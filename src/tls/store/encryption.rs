@@ -3,8 +3,9 @@
 //! Current tools use PBES2 (RFC 8018). Java 8 and OpenSSL 1 use the older schemes of RFC 7292,
 //! appendix C. This module only selects the algorithms, which libraries implement.
 
-use super::{MAX_ITERATIONS, decode, utf16};
+use super::decoding::{decode, utf16};
 use crate::error::StoreProblem;
+use crate::limits::MAX_ITERATIONS;
 use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};

@@ -4,8 +4,10 @@
 //! An entry is a trusted certificate, or an encrypted private key with its certificate chain.
 //! Numbers are big-endian. No length or count from the file is used to allocate memory.
 
-use super::{Entry, KeyEntry, MAX_KEYS, decode, utf16};
+use super::decoding::{decode, utf16};
+use super::key::{Entry, KeyEntry};
 use crate::error::StoreProblem;
+use crate::limits::MAX_KEYS;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha1::{Digest, Sha1};

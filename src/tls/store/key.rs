@@ -1,8 +1,7 @@
 //! Converts the entries of a key store into signing keys, and orders them by preference.
 
-use super::Entry;
-use crate::certificate;
 use crate::error::StoreProblem;
+use crate::x509;
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier as Oid, OctetStringRef};
 use der::{Decode, Encode, Sequence};
 use ring::digest::{SHA256, digest};
@@ -42,17 +41,17 @@ pub(super) fn usable(entries: Vec<Entry>) -> Result<Vec<Key>, StoreProblem> {
         }
     }
     keys.sort_by_cached_key(|key| {
-        let own = certificate::parse(&key.certified.cert[0])?;
+        let own = x509::parse(&key.certified.cert[0])?;
         let usage = own.extended_key_usage().ok().flatten();
         let is_for_servers = usage.is_none_or(|usage| usage.value.server_auth || usage.value.any);
         let is_rsa = key.certified.key.algorithm() == SignatureAlgorithm::RSA;
         Some((!own.validity().is_valid(), !is_for_servers, is_rsa))
     });
-    super::non_empty(keys, first_problem.unwrap_or(StoreProblem::NoKey))
+    super::decoding::non_empty(keys, first_problem.unwrap_or(StoreProblem::NoKey))
 }
 
 fn load(KeyEntry { key, chain }: KeyEntry) -> Result<Key, StoreProblem> {
-    let own = certificate::parse(chain.first().ok_or(StoreProblem::NoCertificate)?);
+    let own = x509::parse(chain.first().ok_or(StoreProblem::NoCertificate)?);
     let own = own.ok_or(StoreProblem::malformed("a certificate is invalid"))?;
     let public = own.public_key();
     let with_signer = |der| any_supported_type(&der).map(|signer| (der, signer));
@@ -102,3 +101,6 @@ fn with_public_key(key: &PrivateKeyDer, public: &[u8]) -> Option<PrivateKeyDer<'
     };
     Some(PrivateKeyDer::Sec1(completed.to_der().ok()?.into()))
 }
+
+/// A private key of a store, or the reason why it cannot be read. Other keys may still be usable.
+pub(super) type Entry = Result<KeyEntry, StoreProblem>;

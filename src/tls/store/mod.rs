@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
+mod decoding;
 mod encryption;
 mod jks;
 mod key;
@@ -17,24 +18,15 @@ mod tests;
 pub use key::Key;
 
 use super::error::{StoreProblem, TlsError};
+use crate::limits::MAX_FILE_BYTES;
 use config::Store;
-use der::asn1::AnyRef;
-use der::{Decode, Reader, SliceReader, Tagged};
-use key::KeyEntry;
+use decoding::non_empty;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
-
-/// The maximum size of a file. Java's store of all public authorities has about 200 KB.
-pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
-/// The maximum number of private keys in a key store.
-pub(crate) const MAX_KEYS: usize = 64;
-/// The maximum sum of the iteration counts in a file. keytool uses 10,000 for each key, for the
-/// certificates and for the integrity check.
-pub(crate) const MAX_ITERATIONS: u32 = 3_000_000;
 
 /// Loads the usable private keys of a key store, with the preferred one first. The result is never
 /// empty.
@@ -112,9 +104,6 @@ pub fn parse_certificates(
     non_empty(trusted, StoreProblem::NoTrustedCertificate)
 }
 
-/// A private key of a store, or the reason why it cannot be read. Other keys may still be usable.
-type Entry = Result<KeyEntry, StoreProblem>;
-
 enum Format<'a> {
     Pem(&'a [u8]),
     Jks,
@@ -138,24 +127,6 @@ fn is_der(bytes: &[u8]) -> bool {
     matches!(bytes, [0x30, 0x80..=0x84, ..])
 }
 
-/// Decodes a DER value whose type copies its fields. The crate `der` allocates the declared length
-/// of such a field before it reads it, so this function first checks all lengths.
-fn decode<'a, T: Decode<'a>>(bytes: &'a [u8]) -> der::Result<T> {
-    let mut unchecked = vec![bytes];
-    while let Some(values) = unchecked.pop() {
-        let mut reader = SliceReader::new(values)?;
-        while !reader.is_finished() {
-            let value: AnyRef = reader.decode()?;
-            unchecked.extend(value.tag().is_constructed().then(|| value.value()));
-        }
-    }
-    T::from_der(bytes)
-}
-
-fn non_empty<T>(items: Vec<T>, problem: StoreProblem) -> Result<Vec<T>, StoreProblem> {
-    Some(items).filter(|it| !it.is_empty()).ok_or(problem)
-}
-
 /// Reads a store and its password, and passes both to `parse`.
 fn load<T>(
     store: &Store,
@@ -166,7 +137,7 @@ fn load<T>(
     parsed.map_err(|problem| problem.in_store(store))
 }
 
-fn password(store: &Store) -> Result<String, StoreProblem> {
+pub(crate) fn password(store: &Store) -> Result<String, StoreProblem> {
     let Some(path) = &store.password_path else {
         return Ok(store.password.0.clone());
     };
@@ -184,9 +155,4 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other(format!("it is larger than {limit} MiB")));
     }
     Ok(bytes)
-}
-
-/// Encodes a password as UTF-16 with the high byte first, as JKS and PKCS #12 do.
-fn utf16(password: &str) -> Vec<u8> {
-    password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }

@@ -1,7 +1,8 @@
 //! Parses PEM files. The private key may be an encrypted PKCS #8 key (RFC 7468, section 11).
 
+use super::decoding::non_empty;
 use super::encryption::Decryptor;
-use super::{Entry, KeyEntry, non_empty};
+use super::key::{Entry, KeyEntry};
 use crate::error::StoreProblem;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

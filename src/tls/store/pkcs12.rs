@@ -3,10 +3,12 @@
 //! A file contains lists of *bags*, and a MAC of those lists. A bag holds one certificate or one
 //! private key. Both a whole list and a single key can be encrypted.
 
+use super::decoding::decode;
 use super::encryption::Decryptor;
-use super::{Entry, KeyEntry, MAX_KEYS, decode};
-use crate::certificate;
+use super::key::{Entry, KeyEntry};
 use crate::error::StoreProblem;
+use crate::limits::MAX_KEYS;
+use crate::x509;
 use cms::content_info::ContentInfo;
 use cms::enveloped_data::EncryptedContentInfo;
 use der::asn1::{Any, AnyRef, ObjectIdentifier as Oid, OctetStringRef};
@@ -154,11 +156,11 @@ impl Pkcs12<'_> {
             }),
             PKCS_12_CERT_BAG_OID => {
                 let der = value.decode_as::<CertBag>()?.cert_value.into_bytes();
-                if der.len() > certificate::MAX_BYTES {
+                if der.len() > x509::MAX_BYTES {
                     return Err(StoreProblem::malformed("a certificate is too large"));
                 }
                 let der = CertificateDer::from(der);
-                let parsed = certificate::parse(&der);
+                let parsed = x509::parse(&der);
                 let parsed = parsed.ok_or(StoreProblem::malformed("a certificate is invalid"))?;
                 let subject = parsed.subject().as_raw().to_vec();
                 let issuer = parsed.issuer().as_raw().to_vec();

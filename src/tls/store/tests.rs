@@ -1,7 +1,9 @@
 //! Tests with stores that keytool and OpenSSL created. `tests/tls/README.md` describes them.
 
+use super::decoding::decode;
 use super::*;
 use crate::subject;
+use der::asn1::AnyRef;
 
 fn store(name: &str, password: &str) -> Store {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/tls");

@@ -1,0 +1,172 @@
+//! Evaluates the invariants of the disk model after each recovery and each write.
+
+use crate::bounds::Corruptions;
+use crate::corruption::Duty;
+use crate::invariants::{
+    DETECTED, EPOCHS, Findings, IDEMPOTENT, REPAIRED, SAVES_SURVIVE, SNAPSHOTS, STARTS, VOTES,
+};
+use crate::model::{Model, RETAINED_SNAPSHOTS, file_name};
+use crate::payload::Storage;
+use crate::state::{Execution, Expected, Server, State, Task, View};
+use zab::DiskState;
+
+impl Model {
+    /// Evaluates the invariants when a task ends in `state`.
+    pub(crate) fn check(&self, execution: &Execution, state: &State) -> Findings {
+        let (mut findings, expected) = (Findings::default(), &*state.expected);
+        match &execution.result {
+            // An I/O error may stop the server.
+            Err(_) if execution.failing.is_some() => {}
+            Err(error) => check_rejection(&mut findings, expected, error),
+            Ok(server) => {
+                if execution.task == Task::Start {
+                    let has_mark = self.bounds.options.corruption != Corruptions::Unmarked;
+                    check_recovery(&mut findings, expected, &server.storage, has_mark);
+                }
+                self.check_snapshots(&mut findings, execution, state, server);
+            }
+        }
+        findings
+    }
+
+    /// Checks that the server's snapshot is the newest one on the disk, and that a purge keeps as
+    /// many snapshots as configured.
+    fn check_snapshots(
+        &self,
+        findings: &mut Findings,
+        execution: &Execution,
+        state: &State,
+        server: &Server,
+    ) {
+        let budget = state.budget;
+        let is_corrupt = self.bounds.has_corruption() && !budget.can_corrupt;
+        let has_failed = budget.disk_errors < self.bounds.disk_errors;
+        if is_corrupt || has_failed || server.log.has_pending_snapshot() {
+            return;
+        }
+        let (stored, zxid) = (
+            self.snapshots(&state.files),
+            server.storage.history.snapshot().zxid,
+        );
+        let mut holds = stored.last() == Some(&zxid);
+        if execution.task == Task::Snapshot {
+            let count = self.snapshots(&execution.origin.files).len() + 1;
+            holds &= stored.len() == count.min(RETAINED_SNAPSHOTS);
+            findings.witness(SNAPSHOTS, count > RETAINED_SNAPSHOTS);
+        }
+        findings.ensure(SNAPSHOTS, holds, &|| {
+            let stored = Vec::from_iter(stored.iter().map(ToString::to_string)).join(" ");
+            format!(
+                "server 1 has taken a snapshot at {zxid} and must retain {RETAINED_SNAPSHOTS} \
+                 snapshots, but its disk has the snapshots [{stored}]"
+            )
+        });
+    }
+}
+
+/// Checks a task that has stopped the server although no file operation failed.
+fn check_rejection(findings: &mut Findings, expected: &Expected, error: &str) {
+    let explain = || format!("server 1 stops: {error}");
+    match expected
+        .corruption
+        .as_ref()
+        .map(|corruption| corruption.duty)
+    {
+        None => findings.ensure(STARTS, false, &explain),
+        Some(duty) => findings.ensure(REPAIRED, duty != Duty::Repair, &explain),
+    }
+    findings.ensure(IDEMPOTENT, expected.recovered.is_none(), &explain);
+    findings.witness(DETECTED, expected.corruption.is_some());
+}
+
+/// Compares the result of a successful recovery with the expected states. `has_mark` is false if
+/// corruption also removes the high-water mark.
+fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storage, has_mark: bool) {
+    let (found, allowed) = (View::of(storage), &expected.allowed);
+    let reported = &allowed[0];
+    let explain = || format!("server 1 recovers {found}, but it has reported {reported}");
+    let duty = expected
+        .corruption
+        .as_ref()
+        .map(|corruption| corruption.duty);
+    let votes = |view: &View| view.disk_state.has_all_promises(view.current);
+
+    let is_same = expected
+        .recovered
+        .as_ref()
+        .is_none_or(|before| before == storage);
+    findings.ensure(IDEMPOTENT, is_same && !expected.was_rejected, &|| {
+        format!("server 1 recovers {found}, but its previous recovery had another result")
+    });
+    findings.witness(IDEMPOTENT, expected.recovered.is_some());
+    findings.witness(VOTES, !votes(&found));
+    if duty == Some(Duty::StartAsNew) {
+        return findings.ensure(VOTES, !votes(&found), &explain);
+    }
+
+    let is_wiped = |view: &View| view.disk_state == DiskState::Wiped;
+    let may_vote = !votes(&found) || allowed.iter().any(votes);
+    let stays_wiped = is_wiped(&found) || !allowed.iter().all(is_wiped);
+    findings.ensure(VOTES, may_vote && stays_wiped, &explain);
+
+    // Without its copy in the mark, a lost epoch follows from the other epoch and the history.
+    let is_lost = |name| {
+        !has_mark
+            && expected
+                .corruption
+                .as_ref()
+                .is_some_and(|it| file_name(&it.path) == name)
+    };
+    let last = storage.history.last_zxid().epoch();
+    let accepted = if is_lost("acceptedEpoch") {
+        reported.current.max(last)
+    } else {
+        reported.accepted
+    };
+    let current = match reported.disk_state {
+        _ if !is_lost("currentEpoch") => reported.current,
+        DiskState::Intact => last,
+        DiskState::New | DiskState::Wiped => Default::default(),
+    };
+    let keeps_epochs = found.accepted >= accepted && found.current >= current;
+    findings.ensure(
+        EPOCHS,
+        keeps_epochs && found.accepted >= found.current,
+        &explain,
+    );
+    findings.witness(EPOCHS, reported.accepted.0 > 0);
+
+    let is_consistent = found.history.starts_with(&storage.history.snapshot().state);
+    let Some(duty) = duty else {
+        findings.ensure(
+            SAVES_SURVIVE,
+            is_consistent && allowed.contains(&found),
+            &explain,
+        );
+        let was_interrupted = allowed.len() > 1;
+        findings.witness(
+            SAVES_SURVIVE,
+            was_interrupted && !reported.history.is_empty(),
+        );
+        findings.witness(STARTS, was_interrupted);
+        return;
+    };
+    let explains = |view: &View| {
+        let lost = view.history.strip_prefix(&found.history[..]);
+        let may_be_lost = |zxid| match duty {
+            Duty::DetectBelowMark => Some(zxid) > expected.marked,
+            Duty::DetectUpTo(proven) => zxid > proven,
+            _ => false,
+        };
+        // A transaction proves that the history contains the initial history of its epoch.
+        let highest = view.current.max(storage.history.last_zxid().epoch());
+        found.current <= highest
+            && lost.is_some_and(|lost| lost.iter().all(|entry| may_be_lost(entry.zxid)))
+    };
+    findings.ensure(
+        DETECTED,
+        duty != Duty::Reject && is_consistent && allowed.iter().any(explains),
+        &explain,
+    );
+    findings.witness(REPAIRED, duty == Duty::Repair);
+}
