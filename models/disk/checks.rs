@@ -1,13 +1,12 @@
 //! Evaluates the invariants of the disk model after each recovery and each write.
 
 use crate::bounds::Corruptions;
-use crate::corruption::Duty;
 use crate::invariants::{
     DETECTED, EPOCHS, Findings, IDEMPOTENT, REPAIRED, SAVES_SURVIVE, SNAPSHOTS, STARTS, VOTES,
 };
 use crate::model::{Model, RETAINED_SNAPSHOTS, file_name};
 use crate::payload::Storage;
-use crate::state::{Execution, Expected, Server, State, Task, View};
+use crate::state::{Duty, Execution, Expected, Server, State, Task, View};
 use zab::DiskState;
 
 impl Model {

@@ -3,7 +3,7 @@
 use crate::bounds::Corruptions;
 use crate::model::{Model, file_name};
 use crate::payload::{LOG_HEADER_BYTES, RECORD_BYTES};
-use crate::state::{Corruption, Kind, State};
+use crate::state::{Corruption, Duty, Kind, State};
 use std::path::Path;
 use storage::Codec;
 use storage::testing::{FileOp, FileSystem, log_file};
@@ -19,25 +19,6 @@ const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
 /// The offsets of the high bytes of a record's header. A changed bit there makes the checksum
 /// impossible, moves the end of the record beyond the file, or moves it into the body.
 const HIGH_BYTES: [usize; 3] = [3, 8, 10];
-
-/// The reaction that the specification requires of recovery.
-#[derive(Clone, Copy, Debug, PartialEq, Hash)]
-pub enum Duty {
-    /// Other files contain the same information, so the server must start and must lose nothing.
-    Repair,
-    /// The server must lose nothing, or it must not start.
-    Detect,
-    /// The corruption can look like an interrupted write, so only the transactions up to the
-    /// high-water mark are protected (S10, S11).
-    DetectBelowMark,
-    /// The files do not belong together, so the server must not start.
-    Reject,
-    /// The high-water mark is lost too, so only the transactions up to this zxid are protected. The
-    /// remaining files prove that they existed.
-    DetectUpTo(Zxid),
-    /// Nothing remains of `dataDir`. If the server starts, it must not count toward a quorum.
-    StartAsNew,
-}
 
 impl Model {
     /// Returns the corruption that can occur in `state`.

@@ -1,7 +1,6 @@
 //! The states and actions of the disk model.
 
 use crate::changes::Change;
-use crate::corruption::Duty;
 use crate::invariants::Findings;
 use crate::payload::{Digests, Entry, Format, Storage, transactions};
 use std::fmt;
@@ -212,4 +211,23 @@ pub enum Kind {
     Forge(usize),
     /// Replaces the marker of the log directory with that of another server.
     Foreign,
+}
+
+/// The reaction that the specification requires of recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub enum Duty {
+    /// Other files contain the same information, so the server must start and must lose nothing.
+    Repair,
+    /// The server must lose nothing, or it must not start.
+    Detect,
+    /// The corruption can look like an interrupted write, so only the transactions up to the
+    /// high-water mark are protected (S10, S11).
+    DetectBelowMark,
+    /// The files do not belong together, so the server must not start.
+    Reject,
+    /// The high-water mark is lost too, so only the transactions up to this zxid are protected. The
+    /// remaining files prove that they existed.
+    DetectUpTo(Zxid),
+    /// Nothing remains of `dataDir`. If the server starts, it must not count toward a quorum.
+    StartAsNew,
 }

@@ -3,7 +3,7 @@
 use crate::catalogue::{self, PAIR, clients};
 use crate::scenario::Fault::{Crash, Timeout};
 use crate::scenario::{Allowance, Bounds, Scenario, kinds};
-use crate::{Model, World, invariants};
+use crate::{Model, World};
 use models::service::script::{Op, client};
 use search::engine::{self, End, Limits, Progress};
 use search::intern::fingerprint;

@@ -248,6 +248,7 @@ mod tests {
     use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConnection};
     use rustls::{SupportedProtocolVersion, version};
     use std::path::PathBuf;
+    use x509_parser::prelude::FromDer;
 
     fn file(name: &str) -> PathBuf {
         [env!("CARGO_MANIFEST_DIR"), "../../tests/tls", name]
