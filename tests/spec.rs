@@ -263,7 +263,7 @@ fn service_invariants() -> Vec<(String, String)> {
 
 /// Returns the (invariant, witness) pairs of the replica model.
 fn replica_invariants() -> Vec<(String, String)> {
-    let source = read("models/replica/invariants.rs");
+    let source = read("models/replica/violation.rs") + &read("models/replica/invariants.rs");
     let pair = |row: &str| {
         let name = row.split(',').next().unwrap_or_default().trim();
         let id = between(&source, &format!("const {name}: &str = \""), "\"");

@@ -169,6 +169,7 @@ mod tests {
                 "joiner_not_awaited",
                 "acknowledged_while_joint",
                 "unlimited_learner_log",
+                "batch_overlap_logged",
                 "empty_disks_vote",
                 "stale_commit_readmits",
                 "bootstrap_without_search",
@@ -176,7 +177,7 @@ mod tests {
                 "lineage_gap_ignored",
                 "epoch_ids_ignored"
             ],
-            "only the mutants about empty disks and flow control need a bounded model"
+            "only the mutants about empty disks, flow control and batches need a bounded model"
         );
     }
 }

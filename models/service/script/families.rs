@@ -312,11 +312,8 @@ pub fn options() -> Vec<Scenario> {
     // The write can be committed while the requests before it wait for two different rounds.
     all.extend(product!(
         (sessions, feature) in options,
-        second in [Sync("/a"), Get("/a", false)]
-        => {
-            let script = sending(client(2, 3), &[Sync("/a"), second, Set("/a", -1)]);
-            Scenario { sessions, feature, ..of([script]) }
-        }
+        ops in [Sync("/a"), Get("/a", false)].map(|second| [Sync("/a"), second, Set("/a", -1)])
+        => Scenario { sessions, feature, ..of([sending(client(2, 3), &ops)]) }
     ));
     all
 }
