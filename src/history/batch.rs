@@ -23,7 +23,7 @@ impl<T> Batch<T> {
     }
 
     /// Splits a part of a history into batches. A batch ends when the sum of its
-    /// [weights](Payload::weight) reaches `max_bytes`, so its last transaction may exceed the limit.
+    /// [weights](Payload::weight) reaches `max_bytes`, which its last transaction may exceed.
     pub fn split<P: Payload<Txn = T>>(
         entries: impl IntoIterator<Item = Entry<T>>,
         max_bytes: usize,

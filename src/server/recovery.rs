@@ -15,8 +15,8 @@ use tokio::sync::mpsc::UnboundedSender;
 use zab::{DiskState, Snapshot, Storage};
 use znode::Tree;
 
-/// The most that a restart has to replay because snapshots were deferred. These transactions stay in
-/// memory until the server serves again.
+/// The size of the log at which a deferred snapshot is written. A restart replays about this much,
+/// and holds those transactions in memory until the server serves again.
 ///
 /// Departs from ZooKeeper: D189 in `spec/deviations.toml`.
 const MAX_REPLAY_BYTES: usize = 256 << 20;

@@ -319,7 +319,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.write_mark(self.mark.accepted, kept, None)
     }
 
-    /// Returns the new snapshot to write, unless there is none or it is deferred. After each new
+    /// Returns the new snapshot to write, if one is due and is not deferred. After each new
     /// snapshot the log continues in a new file, so that the old one can be purged later.
     /// Call it after a flush.
     pub(crate) fn snapshot_due(&mut self) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {

@@ -215,7 +215,7 @@ impl Varints<'_> {
     #[inline(always)]
     fn put(&mut self, mut number: u64) {
         if (0x80..1 << 56).contains(&number) {
-            // Spread the groups of seven bits over a word, and write all bytes at once.
+            // Move each group of seven bits into its own byte, and write all bytes at once.
             let last = number.ilog2() as usize / 7;
             let word = number & 0x0fff_ffff | (number & !0x0fff_ffff) << 4;
             let word = word & 0x0000_3fff_0000_3fff | (word & !0x0000_3fff_0000_3fff) << 2;

@@ -19,7 +19,7 @@ use znode::{
 };
 
 /// After a larger transaction, the leader's trees share their memory without waiting for
-/// [`Config::share_interval`]. Together, the two limits bound the data that is stored twice.
+/// [`Config::share_interval`]. These two limits bound the data that is stored twice.
 const MAX_UNSHARED_TXN_BYTES: usize = 4 << 10;
 
 impl Service {
@@ -81,8 +81,8 @@ impl Service {
         self.step_down_if_transferred(self.applied);
     }
 
-    /// Replaces the tree after `zxid` with an equal copy of the leader's tree of proposals, if there
-    /// is one. The leader applies each transaction to both trees, and would otherwise store each
+    /// Replaces the committed tree with an equal copy of the leader's tree of proposals, if one
+    /// exists. The leader applies each transaction to both trees, and would otherwise store each
     /// znode twice.
     fn share_with_proposed(&mut self, config: &Config, zxid: Zxid, txn: &Txn) {
         let ServingRole::Leader(leading) = &mut self.role else {
