@@ -76,11 +76,18 @@ impl ChildList {
 
     /// Adds a znode unless its name exists. Returns whether it was added.
     pub(super) fn insert(&mut self, znode: Znode<'_>) -> bool {
-        let mut is_new = false;
+        let (mut is_new, is_long) = (false, self.pages.is_large());
         self.change(znode.name, |page| {
-            let gap = page.gap(znode.name)?;
+            let (offset, previous) = page.gap(znode.name)?;
             is_new = true;
-            Some(page.with(gap, Some(znode)))
+            // Consecutive creates in the order of their names will soon fill the page. In any other
+            // case, and in a short list, spare capacity would waste much memory.
+            let is_run = is_long
+                && previous.is_some_and(|it| znode.czxid().0.wrapping_sub(it.czxid().0) <= 1);
+            if is_run && page.insert_with_capacity(offset, znode) {
+                return None;
+            }
+            Some(page.with(offset..offset, Some(znode)))
         });
         is_new
     }
@@ -91,7 +98,10 @@ impl ChildList {
             let (before, position) = page.find(name)?;
             let mut after = Packed::default();
             change(before, &mut after);
-            if page.overwrite(position.clone(), &after) {
+            if after
+                .whole()
+                .is_some_and(|bytes| page.splice(position.clone(), bytes))
+            {
                 return None;
             }
             Some(page.with(position, Some(after.znode(page.acl()))))

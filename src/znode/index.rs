@@ -69,6 +69,14 @@ impl<T: Item> Index<T> {
         self.0.is_none()
     }
 
+    /// Returns whether the index has several levels, or enough items to fill half of a branch.
+    pub(super) fn is_large(&self) -> bool {
+        let Some(Link::Branch(root)) = &self.0 else {
+            return false;
+        };
+        root.entries.len() >= MAX_BRANCH_ENTRIES / 2 || matches!(root.entries[0].1, Link::Branch(_))
+    }
+
     /// Returns whether both indexes share their root, which implies that they are equal.
     pub(super) fn is(&self, other: &Self) -> bool {
         matches!((&self.0, &other.0), (Some(Link::Branch(one)), Some(Link::Branch(other))) if Arc::ptr_eq(one, other))

@@ -179,6 +179,11 @@ impl<'a> Znode<'a> {
         }
     }
 
+    /// Returns the zxid of the znode's creation, without unpacking the other fields.
+    pub(super) fn czxid(self) -> Zxid {
+        Zxid(take(&mut &self.after_name[FIXED_BYTES..]))
+    }
+
     /// Returns whether the znode has ever had a child.
     pub(super) fn was_parent(self) -> bool {
         self.after_name[0] & PARENT != 0

@@ -1,7 +1,7 @@
 //! A page: consecutive [packed](super::packed) siblings in one allocation, sorted by name.
 //!
 //! One allocation per znode would add half of a typical znode's size, and iteration would miss the
-//! cache at every znode. Pages are small, because a change copies the whole page.
+//! cache at every znode. Pages are small, because most changes copy the whole page.
 //!
 //! A page is never empty, and all of its znodes have the same ACL. A znode with a long name or long
 //! data has its own page, so a change to a neighbour does not copy it.
@@ -36,6 +36,8 @@ struct Header {
     acl: AclList,
     /// The out-of-line data of the page's only znode, if it has any.
     data: Option<Box<Bytes>>,
+    /// The number of bytes that the znodes occupy. The rest of the page is spare capacity.
+    length: usize,
 }
 
 /// The pages that replace one page after a change.
@@ -49,7 +51,11 @@ impl Page {
 
     fn new(bytes: &[u8], acl: &AclList, long: Option<&Bytes>) -> Self {
         let (acl, data) = (acl.clone(), long.cloned().map(Box::new));
-        Self(ThinArc::from_header_and_slice(Header { acl, data }, bytes))
+        let length = bytes.len();
+        Self(ThinArc::from_header_and_slice(
+            Header { acl, data, length },
+            bytes,
+        ))
     }
 
     /// Creates a page from packed znodes that have this page's ACL and no out-of-line data.
@@ -88,18 +94,43 @@ impl Page {
         }
     }
 
-    /// Returns the empty byte range at which a znode with this name would be inserted, or `None` if
-    /// the name exists.
-    pub(super) fn gap(&self, name: &[u8]) -> Option<Range<usize>> {
-        let mut position = 0;
+    /// Returns the offset at which a znode with this name would be inserted, and the znode before
+    /// it. Returns `None` if the name exists.
+    pub(super) fn gap(&self, name: &[u8]) -> Option<(usize, Option<Znode<'_>>)> {
+        let (mut previous, mut offset) = (0, 0);
         for znode in self.znodes() {
             match znode.name.cmp(name) {
-                Ordering::Less => position += znode.bytes.len(),
+                Ordering::Less => (previous, offset) = (offset, offset + znode.bytes.len()),
                 Ordering::Equal => return None,
                 Ordering::Greater => break,
             }
         }
-        Some(position..position)
+        let mut previous = &self.bytes()[previous..offset];
+        Some((offset, Znode::take(&mut previous, self.acl(), self.long())))
+    }
+
+    /// Inserts a znode at `offset`, which must not be 0, and leaves spare capacity for as many more
+    /// znodes of its size as the page may have. Returns `false` if the znode does not fit.
+    pub(super) fn insert_with_capacity(&mut self, offset: usize, znode: Znode<'_>) -> bool {
+        let length = self.bytes().len() + znode.bytes.len();
+        if length > FILL_LIMIT_BYTES || !self.takes(znode) {
+            return false;
+        }
+        if !self.splice(offset..offset, znode.bytes) {
+            let spare = FILL_LIMIT_BYTES - length;
+            let spare = &[0; FILL_LIMIT_BYTES][..spare - spare % znode.bytes.len()];
+            let (before, after) = self.bytes().split_at(offset);
+            let header = Header {
+                acl: self.acl().clone(),
+                data: None,
+                length,
+            };
+            self.0 = pieces::join::<FILL_LIMIT_BYTES, _>(
+                &[before, znode.bytes, after, spare],
+                |bytes| ThinArc::from_header_and_slice(header, bytes),
+            );
+        }
+        true
     }
 
     /// Returns the pages that result from replacing a byte range with a znode, or from removing it.
@@ -131,18 +162,25 @@ impl Page {
         pages
     }
 
-    /// Overwrites a byte range in place if the znode has the same length and the page is not
-    /// shared. Returns whether it did.
-    pub(super) fn overwrite(&mut self, position: Range<usize>, packed: &Packed) -> bool {
-        let Some(bytes) = packed.whole().filter(|_| self.long().is_none()) else {
+    /// Replaces a byte range in place with a packed znode that is at least as long. Returns `false`
+    /// if the znode is shorter, or if the page is shared, lacks capacity or has out-of-line data.
+    pub(super) fn splice(&mut self, range: Range<usize>, znode: &[u8]) -> bool {
+        let (length, end) = (self.bytes().len(), range.start + znode.len());
+        let new_length = length - range.len() + znode.len();
+        if !(length..=self.0.slice.len()).contains(&new_length) || self.long().is_some() {
             return false;
-        };
-        bytes.len() == position.len()
-            && self.0.with_arc_mut(|page| {
-                let page = Arc::get_mut(page).map(|page| page.slice_mut());
-                page.map(|page| page[position].copy_from_slice(bytes))
-                    .is_some()
-            })
+        }
+        self.0.with_arc_mut(|page| {
+            let Some(page) = Arc::get_mut(page) else {
+                return false;
+            };
+            if new_length > length {
+                page.header_mut().length = new_length;
+                page.slice_mut().copy_within(range.end..length, end);
+            }
+            page.slice_mut()[range.start..end].copy_from_slice(znode);
+            true
+        })
     }
 
     /// Returns whether a change of `before` has left so little that the page should be merged with
@@ -163,7 +201,7 @@ impl Page {
     }
 
     fn bytes(&self) -> &[u8] {
-        &self.0.slice
+        &self.0.slice[..self.0.header.header.length]
     }
 
     pub(super) fn acl(&self) -> &AclList {
