@@ -277,8 +277,10 @@ impl Connection<'_> {
             } else {
                 (frames.take(length).await?, None)
             };
-            let others = std::iter::from_fn(|| frames.take_now(small));
             let mut batch = InputBatch::default();
+            let expected = 1 + frames.buffered_bytes() / (LENGTH_PREFIX_BYTES + length);
+            batch.inputs.reserve(expected.min(max_requests));
+            let others = std::iter::from_fn(|| frames.take_now(small));
             for message in std::iter::once(first).chain(others).take(max_requests) {
                 batch.size += LENGTH_PREFIX_BYTES + message.len();
                 match self.admit(authenticator, &message) {

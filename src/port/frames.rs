@@ -75,6 +75,11 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         })
     }
 
+    /// Returns the number of bytes that have been read but not consumed.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Reads more bytes. The read size adapts to the traffic, so that one system call can return
     /// many requests.
     async fn fill(&mut self) -> io::Result<()> {

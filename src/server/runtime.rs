@@ -344,23 +344,12 @@ async fn run_loop(
         }
         tokio::select! {
             () = server.io.network.wake.notified() => on_datagrams(&mut server),
-            () = port.requests(), if !requests_paused => {
-                let start = Instant::now();
-                on_requests(&mut server);
-                pause_until = Instant::now() + start.elapsed();
-            }
+            () = port.requests(), if !requests_paused => pause_until = Instant::now(),
             // This branch becomes ready when there is no other work.
             () = yield_now(), if requests_paused => pause_until = Instant::now(),
-            event = log_events.recv() => match event {
-                Some((at, LogEvent::Saved(count))) => {
-                    if let Some(elapsed) = server.io.flushes.on_saved(at, count) {
-                        warn_slow_fsync(&config, elapsed);
-                    }
-                    server.on_saved(count);
-                }
-                Some((_, LogEvent::Failed(error))) => return Err(error.into()),
-                None => return Err(RunError::LogWriterGone),
-            },
+            event = log_events.recv() => {
+                on_log_event(&config, &mut server, event.ok_or(RunError::LogWriterGone)?)?;
+            }
             () = &mut timer => {
                 server.on_timers();
                 timer.as_mut().reset(server.deadline().into());
@@ -379,6 +368,20 @@ async fn run_loop(
                     return Ok(());
                 },
             },
+        }
+        // All events that are ready share one iteration, and thus its packets and its flush.
+        if pin!(server.io.network.wake.notified()).enable() {
+            on_datagrams(&mut server);
+        }
+        while let Ok(event) = log_events.try_recv() {
+            on_log_event(&config, &mut server, event)?;
+        }
+        if port.has_requests()
+            && let start = Instant::now()
+            && start >= pause_until
+        {
+            on_requests(&mut server);
+            pause_until = Instant::now() + start.elapsed();
         }
     }
     tracing::info!("shutting down; flushing queued writes");
@@ -402,6 +405,23 @@ fn end_iteration(server: &mut Server) {
         let network = Arc::clone(&server.io.network);
         spawn_blocking(move || encoding.run(|| network.wake.notify_one()));
     }
+}
+
+/// Handles an event that the log writer has reported at the given time.
+fn on_log_event(
+    config: &Config,
+    server: &mut Server,
+    (at, event): (Instant, LogEvent),
+) -> Result<(), StorageError> {
+    let count = match event {
+        LogEvent::Saved(count) => count,
+        LogEvent::Failed(error) => return Err(error),
+    };
+    if let Some(elapsed) = server.io.flushes.on_saved(at, count) {
+        warn_slow_fsync(config, elapsed);
+    }
+    server.on_saved(count);
+    Ok(())
 }
 
 /// Warns about a slow disk, which is the most common cause of a slow ensemble.
