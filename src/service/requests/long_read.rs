@@ -137,7 +137,7 @@ impl LongRead {
                     features,
                     events: Vec::new(),
                 }
-                .read(request.clone()),
+                .read(request),
             },
         }
     }

@@ -42,45 +42,40 @@ pub struct Reader<'a> {
 
 impl Reader<'_> {
     /// Executes a read and sets the watch that it requests. Any other request fails.
-    pub fn read(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    pub fn read(&mut self, request: &Request) -> Result<Response, ErrorCode> {
         let (tree, auth, connection) = (self.tree, self.auth, self.connection);
-        if let Some(response) = self
-            .features
-            .and_then(|features| features.respond(&request))
-        {
+        if let Some(response) = self.features.and_then(|features| features.respond(request)) {
             return Ok(response);
         }
         match request {
-            Request::Exists { path, watch } => self.exists(&path, watch),
+            Request::Exists { path, watch } => self.exists(path, *watch),
             Request::GetData { path, watch } => {
-                let node = visible::readable(tree, auth, &path)?;
-                self.watch_if(watch, WatchKind::Data, &path);
-                let stat = visible::stat(tree, &path, &node);
+                let node = visible::readable(tree, auth, path)?;
+                self.watch_if(*watch, WatchKind::Data, path);
+                let stat = visible::stat(tree, path, &node);
                 Ok(Response::Data(node.data.into(), stat))
             }
             Request::GetChildren {
-                ref path,
-                with_stat,
-                ..
+                path, with_stat, ..
             } => {
-                self.watch_children(&request);
-                get_children(tree, auth, path, with_stat)
+                self.watch_children(request);
+                get_children(tree, auth, path, *with_stat)
             }
-            Request::GetAcl { path } => get_acl(tree, auth, &path),
+            Request::GetAcl { path } => get_acl(tree, auth, path),
             Request::MultiRead(reads) => Ok(Response::Multi(self.multi(reads))),
-            Request::GetEphemerals { prefix } => Ok(Response::Ephemerals(self.ephemerals(&prefix))),
-            Request::GetAllChildrenNumber { path } => descendants(tree, auth, &path),
+            Request::GetEphemerals { prefix } => Ok(Response::Ephemerals(self.ephemerals(prefix))),
+            Request::GetAllChildrenNumber { path } => descendants(tree, auth, path),
             Request::WhoAmI => Ok(Response::WhoAmI(auth.iter().map(client_info).collect())),
             Request::AddWatch { path, mode } => {
-                let kind = WatchKind::of_mode(mode).ok_or(ErrorCode::MarshallingError)?;
-                self.watches.add(kind, &path, connection);
+                let kind = WatchKind::of_mode(*mode).ok_or(ErrorCode::MarshallingError)?;
+                self.watches.add(kind, path, connection);
                 Ok(Response::WatchAdded)
             }
             Request::CheckWatches { path, kind } => {
-                for_kinds(kind, |kind| self.watches.has(kind, &path, connection))
+                for_kinds(*kind, |kind| self.watches.has(kind, path, connection))
             }
             Request::RemoveWatches { path, kind } => {
-                for_kinds(kind, |kind| self.watches.remove(kind, &path, connection))
+                for_kinds(*kind, |kind| self.watches.remove(kind, path, connection))
             }
             Request::SetWatches(watches) => {
                 self.set_watches(watches);
@@ -96,13 +91,13 @@ impl Reader<'_> {
     /// Executes the reads of a multiRead. Once the response reaches its size limit, the remaining
     /// reads fail. Without the limit, a small request could fetch one large znode thousands of
     /// times.
-    fn multi(&mut self, reads: Vec<Request>) -> Vec<MultiResult> {
+    fn multi(&mut self, reads: &[Request]) -> Vec<MultiResult> {
         let mut remaining_bytes = MAX_RESPONSE_BYTES;
         let mut respond = |read| {
             if remaining_bytes == 0 {
                 return MultiResult::Error(Some(ErrorCode::MarshallingError));
             }
-            let opcode = self.features.and_then(|_| opcode_of(&read));
+            let opcode = self.features.and_then(|_| opcode_of(read));
             let result = match (self.read(read), opcode) {
                 (Err(error), Some(opcode)) => MultiResult::Failed(opcode, error),
                 (result, _) => part(result),
@@ -121,7 +116,7 @@ impl Reader<'_> {
             remaining_bytes = remaining_bytes.saturating_sub(size);
             result
         };
-        reads.into_iter().map(&mut respond).collect()
+        reads.iter().map(&mut respond).collect()
     }
 
     /// Sets the watch of a getChildren request. A long read calls this before another thread builds
@@ -135,14 +130,18 @@ impl Reader<'_> {
 
     /// Executes a Keeper listing. A listing with data also watches the children's data, because the
     /// client's cached response would otherwise become stale unnoticed.
-    fn keeper_list(&mut self, requested: KeeperRead) -> Result<Response, ErrorCode> {
-        let KeeperRead { path, watch, list } = requested;
-        let result = listing::list(self.tree, self.auth, &path, list);
+    fn keeper_list(&mut self, requested: &KeeperRead) -> Result<Response, ErrorCode> {
+        let KeeperRead {
+            ref path,
+            watch,
+            list,
+        } = *requested;
+        let result = listing::list(self.tree, self.auth, path, list);
         let kind = match list {
             KeeperList::WithStatsAndData { data: true, .. } => WatchKind::Contents,
             _ => WatchKind::Children,
         };
-        self.watch_if(watch && result.is_ok(), kind, &path);
+        self.watch_if(watch && result.is_ok(), kind, path);
         result
     }
 
@@ -178,41 +177,41 @@ impl Reader<'_> {
     ///
     /// A client learns about a change only if it may read the znode. Deletions need no permission,
     /// because `exists` reveals them too.
-    fn set_watches(&mut self, requested: SetWatches) {
+    fn set_watches(&mut self, requested: &SetWatches) {
         let (tree, auth, seen) = (self.tree, self.auth, requested.relative_zxid);
         // Zxids are compared as signed numbers, because a client that has seen nothing may send -1.
         let is_unseen = |zxid: Zxid| zxid.0 as i64 > seen.0 as i64;
-        for path in requested.data {
-            match visible::readable(tree, auth, &path) {
+        for path in &requested.data {
+            match visible::readable(tree, auth, path) {
                 Err(ErrorCode::NoNode) => self.fire(EventType::Deleted, path),
                 Ok(node) if is_unseen(node.mzxid) => self.fire(EventType::DataChanged, path),
-                _ => self.watches.add(WatchKind::Data, &path, self.connection),
+                _ => self.watches.add(WatchKind::Data, path, self.connection),
             }
         }
-        for path in requested.exists {
-            match visible::readable(tree, auth, &path) {
+        for path in &requested.exists {
+            match visible::readable(tree, auth, path) {
                 Ok(_) => self.fire(EventType::Created, path),
-                Err(_) => self.watches.add(WatchKind::Data, &path, self.connection),
+                Err(_) => self.watches.add(WatchKind::Data, path, self.connection),
             }
         }
         let connection = self.connection;
-        for path in requested.children {
-            match visible::readable(tree, auth, &path) {
+        for path in &requested.children {
+            match visible::readable(tree, auth, path) {
                 Err(ErrorCode::NoNode) => self.fire(EventType::Deleted, path),
                 Ok(node) if is_unseen(node.pzxid) => self.fire(EventType::ChildrenChanged, path),
-                _ => self.watches.add(WatchKind::Children, &path, connection),
+                _ => self.watches.add(WatchKind::Children, path, connection),
             }
         }
-        for path in requested.persistent {
-            self.watches.add(WatchKind::Persistent, &path, connection);
+        for path in &requested.persistent {
+            self.watches.add(WatchKind::Persistent, path, connection);
         }
-        for path in requested.recursive {
-            self.watches.add(WatchKind::Recursive, &path, connection);
+        for path in &requested.recursive {
+            self.watches.add(WatchKind::Recursive, path, connection);
         }
     }
 
-    fn fire(&mut self, kind: EventType, path: String) {
-        let zxid = NO_ZXID;
+    fn fire(&mut self, kind: EventType, path: &str) {
+        let (path, zxid) = (path.to_owned(), NO_ZXID);
         self.events.push(WatchEvent { kind, path, zxid });
     }
 }

@@ -129,7 +129,7 @@ impl SessionView<'_> {
             features: view.features,
             events: Vec::new(),
         };
-        let (zxid, result) = (view.applied, reader.read(read));
+        let (zxid, result) = (view.applied, reader.read(&read));
         let reply = Reply { xid, zxid, result };
         Some(ClientOutput::Reply { session, reply })
     }

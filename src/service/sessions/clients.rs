@@ -15,9 +15,7 @@ use crate::sessions::connection::{
     Attachment, Connection, Handshake, Pending, SessionStage, Waiting,
 };
 use crate::sessions::secret::{self, Secret};
-use crate::{
-    ClientInput, ClientOutput, Config, Effect, Env, Service, ServingRole, sessions::tracker,
-};
+use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
 use bytes::Bytes;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
 use stateright::actor::Id;
@@ -197,7 +195,7 @@ impl Service {
         match disposition {
             Disposition::Read(read) if is_idle && may_serve => {
                 let auth = connection.auth.clone();
-                self.serve_read(env, id, xid, &auth, read)
+                self.serve_read(env, id, xid, &auth, read, None)
             }
             Disposition::Read(read) => connection.wait(xid, Waiting::ForEarlierRequests(read)),
             Disposition::Sync(read) => {
@@ -279,68 +277,29 @@ impl Service {
             if connection.gap.is_some() && connection.writes().next().is_some() {
                 return; // The snapshot may include a later write, which the reads must not see.
             }
-            match connection.pending.pop_front() {
-                Some(Pending {
-                    xid,
-                    auth,
-                    request: Waiting::ForEarlierRequests(read),
-                }) => self.serve_queued_read(env, id, xid, &auth, read),
-                Some(Pending {
-                    xid,
-                    auth,
-                    request: Waiting::ForRound(round, read),
-                }) if round <= last_round => self.serve_queued_read(env, id, xid, &auth, read),
-                Some(other) => return connection.pending.push_front(other),
-                None => return,
-            }
+            let Some((xid, auth, read)) = connection.take_read(last_round) else {
+                return;
+            };
+            let max_bytes = Some(env.config.max_queued_response_bytes);
+            self.serve_read(env, id, xid, &auth, read, max_bytes);
         }
     }
 
-    /// Serves a read that has waited for an earlier request.
-    ///
-    /// The runtime admitted the read because its response would have been small, but the writes
-    /// since then may have made it large. The read cannot wait for the client, because the
-    /// connection's next write may already be committed. A large response is therefore replaced by
-    /// a [`LongRead`], which shares the tree instead of copying from it.
-    pub(crate) fn serve_queued_read(
-        &mut self,
-        env: &mut Env,
-        id: Id,
-        xid: i32,
-        auth: &Identities,
-        read: Read,
-    ) {
-        let request = match &read {
-            Read::Request(request) if size::depends_on_tree(request) => request.clone(),
-            _ => return self.serve_read(env, id, xid, auth, read),
-        };
-        // Executing the read sets exactly the right watches, and gives the exact size.
-        self.serve_read(env, id, xid, auth, read);
-        let config = env.config;
-        if let Some(Effect::ToClient(to, output)) = env.out.last_mut()
-            && let ClientOutput::Reply { session, reply } = output
-            && (*to, reply.xid) == (id, xid)
-            && let Ok(response) = &reply.result
-            && let size = size::of_built(response)
-            && size > config.max_queued_response_bytes
-        {
-            let query = Query::Any {
-                request,
-                features: Features::of(config),
-                size,
-            };
-            let read = LongRead::new((*session, xid, reply.zxid), &self.tree, auth, (query, ""));
-            *output = ClientOutput::LongRead(Box::new(read));
-        }
-    }
     /// Serves a read. `auth` holds the identities that the client had when it sent the request.
-    pub(crate) fn serve_read(
+    ///
+    /// `max_bytes` is set for a read that has waited for an earlier request. The runtime admitted it
+    /// because its response would have been small, but the writes since then may have made it
+    /// large. The read cannot wait for the client, because the connection's next write may already
+    /// be committed. A larger response is therefore replaced by a [`LongRead`], which shares the
+    /// tree instead of copying from it.
+    fn serve_read(
         &mut self,
         env: &mut Env,
         id: Id,
         xid: i32,
         auth: &Identities,
         read: Read,
+        max_bytes: Option<usize>,
     ) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -348,7 +307,7 @@ impl Service {
         mutant!(env.config.hooks, read = before_read(self));
         mutant!(env.config.hooks, auth = read_identities(&read));
         let (session, zxid) = (connection.session, self.applied);
-        let ends = read == Read::EndLocal;
+        let ends = matches!(read, Read::EndLocal);
         let mut reader = Reader {
             tree: &self.tree,
             watches: &mut self.watches,
@@ -358,14 +317,31 @@ impl Service {
             features: Features::of(env.config),
             events: Vec::new(),
         };
+        let deferred = |query: (Query, &str)| {
+            let read = LongRead::new((session, xid, zxid), &self.tree, auth, query);
+            ClientOutput::LongRead(Box::new(read))
+        };
         let result = match read {
             Read::Request(request) => {
                 if let Some(query) = Query::of(&request, &self.tree) {
                     reader.watch_children(&request);
-                    let read = LongRead::new((session, xid, zxid), &self.tree, auth, query);
-                    return env.send_to_client(id, ClientOutput::LongRead(Box::new(read)));
+                    return env.send_to_client(id, deferred(query));
                 }
-                reader.read(request)
+                // Executing the read sets exactly the right watches, and gives the exact size.
+                let result = reader.read(&request);
+                if let (Some(max_bytes), Ok(response)) = (max_bytes, &result)
+                    && let size = size::of_built(response)
+                    && size > max_bytes
+                    && size::depends_on_tree(&request)
+                {
+                    let query = Query::Any {
+                        request,
+                        features: reader.features,
+                        size,
+                    };
+                    return env.send_to_client(id, deferred((query, "")));
+                }
+                result
             }
             Read::EndLocal => Ok(Response::Empty),
             Read::Decided(result) => result,
@@ -393,7 +369,7 @@ impl Service {
     pub fn fail_connection(&mut self, env: &mut Env, id: Id, error: ErrorCode) {
         let is_certain = |it: &&Connection| it.gap.is_none() && !env.config.is_migrating;
         if let Some(connection) = self.connections.get(&id).filter(is_certain) {
-            for &Pending { xid, .. } in &connection.pending {
+            for &Pending { xid, .. } in connection.pending.iter() {
                 let (zxid, result) = (self.applied, Err(error));
                 env.reply(id, connection.session, Reply { xid, zxid, result });
             }

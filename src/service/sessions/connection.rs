@@ -10,7 +10,7 @@ use stateright::actor::Id;
 use std::net::IpAddr;
 use std::sync::Arc;
 use types::Zxid;
-use types::persistent::Vector;
+use types::persistent::Fifo;
 use znode::{AuthId, Identities, SessionId};
 
 /// The first message of the connection `id`, with what the runtime knows about the client.
@@ -35,7 +35,7 @@ pub struct Connection {
     pub auth: Identities,
     /// Requests without a response, oldest first. While the connection is open and attached, the
     /// first is always a write or a sync.
-    pub pending: Vector<Pending>,
+    pub pending: Fifo<Pending>,
     pub attachment: Attachment,
     /// If a snapshot has skipped transactions since the connection was last attached, the last
     /// transaction before them.
@@ -99,7 +99,7 @@ impl Connection {
             stage,
             address: handshake.from,
             auth: [AuthId::ip(handshake.from)].into(),
-            pending: Vector::new(),
+            pending: Fifo::default(),
             attachment: Attachment::Attached,
             gap: None,
             is_abandoned: false,
@@ -140,6 +140,23 @@ impl Connection {
         first.is_some_and(|it| !matches!(it.request, Waiting::ForTransaction(..)))
     }
 
+    /// Removes the oldest request if it is a read, or a sync whose round is at most `last_round`.
+    /// Returns it with its xid and its identities.
+    pub fn take_read(&mut self, last_round: u64) -> Option<(i32, Identities, Read)> {
+        match self.pending.front()?.request {
+            Waiting::ForTransaction(..) => return None,
+            Waiting::ForRound(round, _) if round > last_round => return None,
+            Waiting::ForEarlierRequests(_) | Waiting::ForRound(..) => {}
+        }
+        let Pending { xid, auth, request } = self.pending.pop_front()?;
+        match request {
+            Waiting::ForEarlierRequests(read) | Waiting::ForRound(_, read) => {
+                Some((xid, auth, read))
+            }
+            Waiting::ForTransaction(..) => unreachable!("a write stays in the queue"),
+        }
+    }
+
     /// Returns whether a new read can be served immediately.
     pub fn is_idle(&self) -> bool {
         self.stage == SessionStage::Open && self.pending.is_empty()
@@ -148,10 +165,13 @@ impl Connection {
     /// Returns whether the client has requested to close its session. Later requests are ignored.
     pub fn is_closing(&self) -> bool {
         let ends = |request: &Waiting| {
-            matches!(request, Waiting::ForTransaction(ResponseKind::Closed, _))
-                || *request == Waiting::ForEarlierRequests(Read::EndLocal)
+            matches!(
+                request,
+                Waiting::ForTransaction(ResponseKind::Closed, _)
+                    | Waiting::ForEarlierRequests(Read::EndLocal)
+            )
         };
-        self.pending.last().is_some_and(|last| ends(&last.request))
+        self.pending.back().is_some_and(|last| ends(&last.request))
     }
 
     /// Adds identities that the client has authenticated as.
