@@ -3,6 +3,7 @@
 //! `keepright bench` and the benchmarks in `benches/servers` use it. Each client reads and writes
 //! its own ephemeral znode, so a test leaves no data behind with [`Pattern::Sets`].
 
+mod pacer;
 mod results;
 mod table;
 mod worker;
@@ -11,6 +12,7 @@ pub use results::Results;
 
 use crate::{ConnectString, Connector};
 use futures_util::future::join_all;
+use pacer::Pacer;
 use results::Recorder;
 use std::cell::RefCell;
 use std::io;
@@ -94,11 +96,14 @@ impl LoadTest {
         let (phase, _) = watch::channel(Phase::Connecting);
         let (ready, all_ready) = mpsc::channel();
         let completed = Arc::<AtomicU64>::default();
+        let pacer = workload
+            .rate
+            .map(|rate| Arc::new(Pacer::new(rate, clients)));
         let mut threads = Vec::new();
         for first in (0..).take(thread_count) {
             let worker = |index| {
                 let path = format!("{prefix}-{index}");
-                Worker::new(workload, target, connector, &path, index, clients)
+                Worker::new(workload, target, connector, &path, index, pacer.clone())
             };
             let workers = (first..clients).step_by(thread_count).map(worker).collect();
             let (phase, ready) = (phase.subscribe(), ready.clone());
@@ -112,6 +117,7 @@ impl LoadTest {
             all_ready.recv().map_err(|_| thread_failed())??;
         }
         let started = Instant::now();
+        pacer.iter().for_each(Pacer::start);
         phase.send_replace(Phase::Running);
         Ok(Self {
             phase,

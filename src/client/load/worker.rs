@@ -3,6 +3,7 @@
 //! The client encodes its requests once and decodes only reply headers, so that the test measures
 //! the server. It never sends a request twice.
 
+use super::pacer::Pacer;
 use super::results::Recorder;
 use super::table::Table;
 use super::{Pattern, Phase, Workload};
@@ -11,12 +12,14 @@ use crate::requests::{create_with_mode, get_data, set_data};
 use crate::wire::{self, CONNECT_TIMEOUT, Credentials, take_frame, with_timeout};
 use crate::{ConnectString, Connector};
 use bytes::BytesMut;
+use futures_util::future::OptionFuture;
 use jute::{CreateMode, Request, decode_reply_header, encode_request};
 use members::Endpoint;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::sync::watch;
@@ -52,10 +55,11 @@ pub(super) struct Worker {
     table: Option<Table>,
     /// Grows by the read percentage with each request. A request is a read when this reaches 100.
     read_credit: u8,
-    /// With a fixed rate: the delay before the first request, and the interval between requests.
-    schedule: Option<(Duration, Duration)>,
-    /// With a fixed rate: the time at which the next request is due.
-    next_due: Option<Instant>,
+    /// The schedule, if the rate is fixed.
+    pacer: Option<Arc<Pacer>>,
+    /// The client's position in the schedule, and the number of its requests so far.
+    index: usize,
+    sent: u64,
     /// For each request without a reply: when it was due, and whether it is a read.
     in_flight: VecDeque<(Instant, bool)>,
     /// The start of the current wait for a reply.
@@ -63,14 +67,14 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Creates client number `index` of `count`. It uses the znode at `path`.
+    /// Creates client number `index`. It uses the znode at `path`.
     pub(super) fn new(
         workload: &Workload,
         target: &ConnectString,
         connector: &Connector,
         path: &str,
         index: u32,
-        count: u32,
+        pacer: Option<Arc<Pacer>>,
     ) -> Self {
         let data = || vec![b'x'; workload.data_bytes];
         let write = if workload.pattern == Pattern::Creates {
@@ -78,9 +82,6 @@ impl Worker {
         } else {
             set_data(path, data())
         };
-        // The clients share the rate and send in rotation.
-        let second = Duration::from_secs(1);
-        let interval = workload.rate.map(|rate| second / rate.max(1));
         let create = create_with_mode(path, data(), CreateMode::Ephemeral);
         Self {
             workload: workload.clone(),
@@ -95,8 +96,9 @@ impl Worker {
             table: (workload.pattern == Pattern::Table)
                 .then(|| Table::new(format!("{path}-table"), data())),
             read_credit: 0,
-            schedule: interval.map(|interval| (interval * index, interval * count)),
-            next_due: None,
+            pacer,
+            index: index as usize,
+            sent: 0,
             in_flight: VecDeque::new(),
             waiting_since: None,
         }
@@ -148,7 +150,6 @@ impl Worker {
         if started.map(drop).is_err() {
             return; // Another client failed to connect.
         }
-        self.next_due = self.schedule.map(|(delay, _)| Instant::now() + delay);
         loop {
             let error = match self.stream.take() {
                 Some(stream) => match self.serve(stream, &mut phase, &recorder).await {
@@ -181,6 +182,7 @@ impl Worker {
         recorder: &RefCell<Recorder>,
     ) -> io::Result<()> {
         let (mut reader, mut writer) = split(stream);
+        let pacer = self.pacer.clone();
         let (mut received, mut unsent) = (BytesMut::new(), BytesMut::new());
         let (mut is_sending, mut last_received) = (false, Instant::now());
         loop {
@@ -196,9 +198,7 @@ impl Worker {
                 is_sending |= self.queue_due_requests(&mut unsent);
             }
             received.reserve(RECEIVE_BUFFER_BYTES);
-            let deadline = last_received + REPLY_TIMEOUT;
-            let next_due = self.next_due.filter(|_| !stopping);
-            let wake = next_due.map_or(deadline, |due| due.min(deadline));
+            let next_due = OptionFuture::from(pacer.as_ref().map(|it| it.wait(self.index)));
             tokio::select! {
                 biased;
                 sent = drain(&mut writer, &mut unsent), if is_sending => {
@@ -213,7 +213,8 @@ impl Worker {
                     self.on_replies(last_received, &mut received, &mut recorder.borrow_mut())?;
                 }
                 _ = phase.changed(), if !stopping => {}
-                () = sleep_until(wake.into()) => {
+                Some(()) = next_due, if !stopping => {}
+                () = sleep_until((last_received + REPLY_TIMEOUT).into()) => {
                     if self.in_flight.is_empty() {
                         last_received = Instant::now();
                     } else if last_received.elapsed() >= REPLY_TIMEOUT {
@@ -229,13 +230,12 @@ impl Worker {
         let now = Instant::now();
         let before = self.in_flight.len();
         loop {
-            let due = match (&mut self.next_due, self.schedule) {
-                (Some(due), Some((_, interval))) if *due <= now => {
-                    std::mem::replace(due, *due + interval)
-                }
-                (None, _) if self.in_flight.len() < self.workload.outstanding.max(1).into() => now,
+            let due = match self.pacer.as_ref().map(|it| it.due(self.index, self.sent)) {
+                Some(due) if due <= now => due,
+                None if self.in_flight.len() < self.workload.outstanding.max(1).into() => now,
                 _ => break,
             };
+            self.sent += 1;
             if let Some((request, is_read)) = self.table.as_mut().map(Table::next_request) {
                 unsent.extend_from_slice(&encode_request(XID, &request));
                 self.in_flight.push_back((due, is_read));
