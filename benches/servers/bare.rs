@@ -3,15 +3,17 @@
 //! The server stores no data and does not parse requests beyond their opcode. Every read gets the
 //! same reply. A write goes to the leader, which proposes it to all servers. The client gets its
 //! reply only after a majority has flushed the write to disk. One thread does all the work,
-//! including the flushes, and the server tolerates no failures.
+//! including the flushes, and the server tolerates no failures. It still sends heartbeats as often
+//! as keepright does, which shows the lowest cost of an idle ensemble.
 
 use bytes::{Buf, BufMut, BytesMut};
 use client::wire::take_frame;
-use jute::opcode::{GET_DATA, PING};
+use jute::opcode::{EXISTS, GET_CHILDREN, GET_DATA, PING};
 use jute::{ConnectResponse, encode_connect_response};
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
 use nix::sys::socket::{setsockopt, sockopt};
+use peer::transport::HEARTBEAT_INTERVAL;
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::fs::{self, File};
@@ -19,6 +21,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::Instant;
 use znode::SessionId;
 
 /// The size of the log file, which is used as a ring buffer.
@@ -37,6 +40,7 @@ const FORWARD: u8 = 0;
 const PROPOSE: u8 = 1;
 const ACK: u8 = 2;
 const COMMIT: u8 = 3;
+const HEARTBEAT: u8 = 4;
 
 const LEADER: usize = 0;
 const LISTENER: Token = Token(usize::MAX);
@@ -89,9 +93,14 @@ pub fn serve(config: &Path) -> Result<(), Box<dyn Error>> {
     registry.register(&mut listener, LISTENER, Interest::READABLE)?;
     registry.register(&mut server.socket, PEERS, Interest::READABLE)?;
     let (mut buffer, mut next) = (vec![0; 1 << 16], 0);
+    let mut heartbeat = Instant::now();
     loop {
+        if heartbeat <= Instant::now() {
+            heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+            (0..server.peers.len()).try_for_each(|to| server.send(to, (HEARTBEAT, 0, 0), &[]))?;
+        }
         // perf interrupts this call.
-        let _ = poll.poll(&mut events, None);
+        let _ = poll.poll(&mut events, Some(heartbeat - Instant::now()));
         for event in &events {
             match event.token() {
                 LISTENER => {
@@ -180,7 +189,7 @@ impl Server {
                     password: vec![0; 16].into(),
                     read_only: Some(false),
                 });
-            } else if [GET_DATA, PING].contains(&(&request[4..]).get_i32()) {
+            } else if [EXISTS, GET_CHILDREN, GET_DATA, PING].contains(&(&request[4..]).get_i32()) {
                 client.queue_reply(READ_REPLY_BYTES);
             } else {
                 if self.unsent.1.len() + request.len() > MAX_DATAGRAM_BYTES {
@@ -226,6 +235,7 @@ impl Server {
                 self.proposed += 1;
                 self.unflushed.extend_from_slice(rest);
             }
+            HEARTBEAT => {}
             ACK => {
                 self.flushed[origin] = number;
                 self.commit()?;

@@ -162,10 +162,11 @@ impl Ensemble {
     pub fn start_load(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
         let secure = Vec::from_iter(self.members.iter().filter_map(|member| member.secure));
         Ok(match self.program.kind {
-            Kind::Etcd | Kind::Bare
-                if !secure.is_empty() || load.workload.pattern == Pattern::Table =>
-            {
-                return Err("only keepright and ZooKeeper support TLS and the table load".into());
+            Kind::Etcd | Kind::Bare if !secure.is_empty() => {
+                return Err("only keepright and ZooKeeper support TLS".into());
+            }
+            Kind::Etcd if load.workload.pattern == Pattern::Table => {
+                return Err("etcd does not support the table load".into());
             }
             _ if !secure.is_empty() => {
                 let [ca, cert] =
@@ -183,10 +184,22 @@ impl Ensemble {
         self.processes.iter().map(Child::id)
     }
 
+    /// Sends a signal to each server.
+    pub fn signal(&self, signal: Signal) -> Result<(), Box<dyn Error>> {
+        self.pids()
+            .try_for_each(|pid| Ok(kill(Pid::from_raw(pid.try_into()?), signal)?))
+    }
+
+    /// Appends a line to each server's configuration. It takes effect at the next restart.
+    pub fn add_setting(&self, line: &str) -> std::io::Result<()> {
+        let mut files = self.members.iter().map(|it| it.home.join("server.cfg"));
+        files.try_for_each(|file| fs::write(&file, fs::read_to_string(&file)? + line + "\n"))
+    }
+
     /// Stops the servers cleanly and restarts them. Returns the time until all serve clients.
     pub fn restart(&mut self) -> Result<Duration, Box<dyn Error>> {
+        self.signal(Signal::SIGTERM)?;
         for process in &mut self.processes {
-            kill(Pid::from_raw(process.id().try_into()?), Signal::SIGTERM)?;
             process.wait()?;
         }
         self.processes.clear();

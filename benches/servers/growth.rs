@@ -3,7 +3,7 @@
 use super::Others;
 use super::ensemble::{Ensemble, Shape};
 use super::program::Program;
-use super::tree::{FILLERS, PIPELINE, Tree};
+use super::tree::{PIPELINE, Tree};
 use super::zookeeper::{connect, create, send_all, set, time};
 use clap::Parser;
 use client::requests::{exists, get_children};
@@ -15,8 +15,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The number of requests that each client keeps in flight while write latency is measured.
-const STEADY_PIPELINE: usize = 8;
 /// The time for a server to release the memory that it needed only during startup.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
@@ -95,31 +93,6 @@ fn list(address: SocketAddr) -> io::Result<([Duration; 2], Duration)> {
     })
 }
 
-/// Writes in small batches while the server takes a snapshot. Returns the slowest batch's duration.
-fn slowest_write(address: SocketAddr, options: &Options) -> io::Result<Duration> {
-    std::thread::scope(|scope| {
-        let share = options.writes / FILLERS;
-        let work = move |writer: usize| {
-            let first = writer * options.tree.znodes / FILLERS;
-            let indexes =
-                (0..share).map(|number| first + number % (options.tree.znodes / FILLERS).max(1));
-            let requests = indexes.map(|number| set(options.tree.path(number), options.tree.bytes));
-            send_all(&mut connect(address)?, requests, STEADY_PIPELINE)
-        };
-        let writers: Vec<_> = (0..FILLERS)
-            .map(|writer| scope.spawn(move || work(writer)))
-            .collect();
-        let times = writers
-            .into_iter()
-            .map(|writer| writer.join().expect("a client does not panic"));
-        Ok(times
-            .collect::<io::Result<Vec<_>>>()?
-            .into_iter()
-            .max()
-            .unwrap_or_default())
-    })
-}
-
 /// Sets the watches and returns the server's memory growth per watch, in bytes.
 fn watch(server: &Ensemble, options: &Options) -> Result<u64, Box<dyn Error>> {
     let mut client = connect(server.addresses()[0])?;
@@ -143,7 +116,7 @@ fn measure(program: Program, options: &Options) -> Result<Measurements, Box<dyn 
     let memory = server.memory()?;
     let (list, neighbour) = list(address)?;
     let start = Instant::now();
-    let slowest_write = slowest_write(address, options)?;
+    let slowest_write = options.tree.overwrite(address, 0, options.writes)?;
     let writes_per_second = options.writes as f64 / start.elapsed().as_secs_f64();
     let restart = server.restart()?;
     connect(address)?.call_batch(&[set("/many".to_owned(), options.tree.bytes)])?;

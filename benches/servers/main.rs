@@ -9,6 +9,7 @@
 //! | `requests` | the throughput, latency and cost of reads and writes |
 //! | `neighbours` | the latency of small writes while other clients write large values |
 //! | `growth` | one server with many znodes |
+//! | `scale` | the writes to a large tree, relative to a small one |
 //! | `rejoin` | the effect on clients while a follower resynchronizes |
 //!
 //! The benchmarks need Linux, because they read CPU time and memory use from `/proc`, and free
@@ -28,6 +29,7 @@ mod program;
 mod rejoin;
 mod requests;
 mod rounds;
+mod scale;
 mod syscalls;
 mod tree;
 mod zookeeper;
@@ -53,6 +55,7 @@ enum Benchmark {
     Requests(requests::Options),
     Neighbours(neighbours::Options),
     Growth(growth::Options),
+    Scale(scale::Options),
     Rejoin(rejoin::Options),
     /// Run one of the servers for `requests --bare`
     #[command(hide = true)]
@@ -98,13 +101,17 @@ fn main() -> ExitCode {
         (Some(Benchmark::Requests(options)), _) => requests::compare(&options),
         (Some(Benchmark::Neighbours(options)), _) => neighbours::compare(&options),
         (Some(Benchmark::Growth(options)), _) => growth::compare(&options),
+        (Some(Benchmark::Scale(options)), _) => scale::compare(&options),
         (Some(Benchmark::Rejoin(options)), _) => rejoin::compare(&options),
         (Some(Benchmark::Bare { config }), _) => bare::serve(&config),
-        (None, true) => Err("specify a benchmark: requests, neighbours, growth or rejoin".into()),
+        (None, true) => {
+            Err("specify a benchmark: requests, neighbours, growth, scale or rejoin".into())
+        }
         // Under `cargo test`, run short versions of the benchmarks as a test.
         (None, false) => requests::smoke_test()
             .and_then(|()| neighbours::smoke_test())
-            .and_then(|()| growth::smoke_test()),
+            .and_then(|()| growth::smoke_test())
+            .and_then(|()| scale::smoke_test()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

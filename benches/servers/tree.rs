@@ -1,18 +1,21 @@
 //! Describes and creates a large tree of znodes.
 
-use super::zookeeper::{connect, create, send_all};
+use super::zookeeper::{connect, create, send_all, set};
 use std::net::SocketAddr;
+use std::time::Duration;
 use std::{fmt, io};
 
 /// The number of requests that a client keeps in flight while it creates znodes.
 pub const PIPELINE: usize = 200;
-/// The number of clients that create znodes.
-pub const FILLERS: usize = 4;
+/// The number of requests that a client keeps in flight while write latency is measured.
+const STEADY_PIPELINE: usize = 8;
+/// The number of clients that write to the tree.
+const CLIENTS: usize = 4;
 /// The number of children of each parent.
 const SIBLINGS: usize = 1000;
 
 /// The number and the shape of the znodes.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct Tree {
     /// The number of znodes. Each parent has 1,000 children
     #[arg(long, default_value_t = 1_000_000)]
@@ -48,9 +51,9 @@ impl Tree {
     /// Creates the znodes. Each client creates a share of the parents and their children.
     pub fn fill(&self, address: SocketAddr) -> io::Result<()> {
         let parents = self.znodes.div_ceil(SIBLINGS);
-        let work = |filler: usize| -> io::Result<()> {
+        let work = |filler: usize| {
             let mut client = connect(address)?;
-            let own = (filler..parents).step_by(FILLERS);
+            let own = (filler..parents).step_by(CLIENTS);
             let requests = own.flat_map(|parent| {
                 let first = parent * SIBLINGS;
                 let znodes = first..self.znodes.min(first + SIBLINGS);
@@ -58,19 +61,40 @@ impl Tree {
                 std::iter::once(parent)
                     .chain(znodes.map(|number| create(self.path(number), self.bytes)))
             });
-            send_all(&mut client, requests, PIPELINE)?;
-            Ok(())
+            send_all(&mut client, requests, PIPELINE)
         };
-        std::thread::scope(|scope| {
-            let fillers: Vec<_> = (0..FILLERS)
-                .map(|filler| scope.spawn(move || work(filler)))
-                .collect();
-            let mut done = fillers
-                .into_iter()
-                .map(|filler| filler.join().expect("a client does not panic"));
-            done.try_for_each(|done| done)
+        on_each_client(work).map(drop)
+    }
+
+    /// Sets the data of `count` znodes in small batches, and returns the duration of the slowest
+    /// batch. Each client visits its share of the tree in order, and skips the first `skip` znodes.
+    pub fn overwrite(
+        &self,
+        address: SocketAddr,
+        skip: usize,
+        count: usize,
+    ) -> io::Result<Duration> {
+        let share = (self.znodes / CLIENTS).max(1);
+        on_each_client(|client| {
+            let numbers = (skip..skip + count / CLIENTS)
+                .map(|it| client * self.znodes / CLIENTS + it % share);
+            let requests = numbers.map(|number| set(self.path(number), self.bytes));
+            send_all(&mut connect(address)?, requests, STEADY_PIPELINE)
         })
     }
+}
+
+/// Calls `work` with the index of each client, in parallel. Returns the greatest result.
+fn on_each_client(work: impl Fn(usize) -> io::Result<Duration> + Sync) -> io::Result<Duration> {
+    let work = &work;
+    std::thread::scope(|scope| {
+        let clients = Vec::from_iter((0..CLIENTS).map(|index| scope.spawn(move || work(index))));
+        clients
+            .into_iter()
+            .try_fold(Duration::ZERO, |slowest, client| {
+                Ok(slowest.max(client.join().expect("a client does not panic")?))
+            })
+    })
 }
 
 impl fmt::Display for Tree {
