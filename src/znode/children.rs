@@ -146,3 +146,47 @@ impl PartialEq for ChildList {
         self.key == other.key && (self.pages.is(&other.pages) || self.znodes().eq(other.znodes()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Node;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+    use types::Zxid;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        /// Each run creates znodes with the same prefix, and then changes the size of its first one.
+        #[test]
+        fn pages_that_grow_in_place_keep_their_znodes_and_leave_clones_unchanged(
+            runs in prop::collection::vec(("[a-c]", 1..30, 0..200usize, any::<bool>()), 20..30),
+        ) {
+            let acl = Node::initial().acl;
+            let pack = |name: &str, zxid: usize, bytes| {
+                let data = vec![zxid as u8; bytes];
+                let mut node = Node { data: data.as_slice().into(), ..Node::initial() };
+                node.czxid = Zxid(zxid as u64);
+                Packed::new("/", name.as_bytes(), &node)
+            };
+            let mut expected = BTreeMap::from([("b".to_owned(), (0, 0))]);
+            let mut list = ChildList::of(Key::new("/"), [Page::of(pack("b", 0, 0).znode(acl))]);
+            let mut versions = Vec::new();
+            for (prefix, count, bytes, is_cloned) in runs {
+                let (name, first) = (|zxid| format!("{prefix}{zxid:04}"), expected.len());
+                for zxid in (first..).take(count as usize) {
+                    prop_assert!(list.insert(pack(&name(zxid), zxid, 50).znode(acl)));
+                    expected.insert(name(zxid), (zxid, 50));
+                }
+                list.edit(name(first).as_bytes(), |_, it| *it = pack(&name(first), first, bytes));
+                expected.insert(name(first), (first, bytes));
+                versions.extend(is_cloned.then(|| (list.clone(), expected.clone())));
+            }
+            for (list, expected) in versions.into_iter().chain([(list, expected)]) {
+                let all = expected.iter().map(|(name, (zxid, bytes))| pack(name, *zxid, *bytes));
+                prop_assert!(list.znodes().eq(Vec::from_iter(all).iter().map(|it| it.znode(acl))));
+            }
+        }
+    }
+}
