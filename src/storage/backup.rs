@@ -239,7 +239,7 @@ fn write_private(
     content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), BackupError> {
     let hide = || fs::set_permissions(temporary(file), Permissions::from_mode(0o600));
-    let disk = Disk::default().paced(&std::sync::Arc::new(1.into()));
+    let disk = Disk::default().paced(&Default::default(), 1);
     Ok(disk.write_file(file, |out| hide().and_then(|()| content(out)))?)
 }
 

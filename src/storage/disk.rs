@@ -15,23 +15,20 @@ use crate::fault_model::Faults;
 use crate::files::{self, OpenFile, in_memory};
 use crate::identity::ensure_same_file;
 use crate::limits::Limits;
+use crate::pacing::{LogProgress, Pacer};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// A large file is flushed each time this many bytes were written. A flush waits for all data that
 /// the device has received, so without this limit a flush of the log could wait for a whole
 /// snapshot.
 const MAX_UNFLUSHED_BYTES: usize = 1 << 20;
-
-/// The longest pause of a [paced](Disk::paced) write.
-const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs all changes to the data directories.
 #[derive(Clone, Debug, Default)]
@@ -39,8 +36,8 @@ pub(crate) struct Disk {
     /// The data directories, which must not be moved or replaced. They are held open, so that their
     /// inode numbers cannot be reused.
     pinned_dirs: Arc<[(PathBuf, File)]>,
-    /// The length of the pause after each flush of a large file, relative to the work before it.
-    pacing: Option<Arc<AtomicU32>>,
+    /// The log whose progress [paces](crate::pacing) large files, and the factor for their pauses.
+    pacing: Option<(LogProgress, usize)>,
     pub(crate) limits: Limits,
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) faults: Option<Arc<Faults>>,
@@ -114,10 +111,10 @@ impl Disk {
         if self.is_simulated() { Ok(()) } else { step() }
     }
 
-    /// Returns a handle for writing large files in the background. It pauses `factor` times as
-    /// long as it works, which leaves the device and the processor to other threads.
-    pub(crate) fn paced(mut self, factor: &Arc<AtomicU32>) -> Self {
-        self.pacing = (!self.is_simulated()).then(|| Arc::clone(factor));
+    /// Returns a handle for writing large files in the background. It pauses up to `factor` times
+    /// as long as it works, which leaves the device and the processor to other threads.
+    pub(crate) fn paced(mut self, log: &LogProgress, factor: usize) -> Self {
+        self.pacing = (!self.is_simulated()).then(|| (log.clone(), factor));
         self
     }
 
@@ -244,6 +241,7 @@ impl Disk {
                 length: 0,
                 unflushed: 0,
                 resumed: None,
+                pacer: self.pacing.as_ref().map(|(log, factor)| log.pacer(*factor)),
             };
             let mut buffer = BufWriter::with_capacity(1 << 18, appender);
             content(&mut buffer)?;
@@ -415,6 +413,7 @@ struct Appender<'a> {
     unflushed: usize,
     /// The end of the last pause.
     resumed: Option<Instant>,
+    pacer: Option<Pacer<'a>>,
 }
 
 impl Write for Appender<'_> {
@@ -426,8 +425,10 @@ impl Write for Appender<'_> {
             let begun = self.resumed.unwrap_or_else(Instant::now);
             self.disk.flush(&self.file, self.path)?;
             self.unflushed = 0;
-            if let Some(factor) = &self.disk.pacing {
-                thread::sleep(MAX_PAUSE.min(factor.load(Ordering::Relaxed) * begun.elapsed()));
+            if let Some(pacer) = &self.pacer {
+                pacer
+                    .sleeps(self.length, begun.elapsed())
+                    .for_each(thread::sleep);
             }
             self.resumed = Some(Instant::now());
         }

@@ -50,6 +50,7 @@ mod lineage;
 #[path = "tests/memory.rs"]
 mod memory;
 pub mod new_ensemble;
+mod pacing;
 mod pairing;
 mod parallel;
 mod purge;

@@ -12,22 +12,21 @@ use crate::error::StorageError;
 use crate::files;
 use crate::format::Codec;
 use crate::layout::Layout;
+use crate::pacing::LogProgress;
 use crate::purge::purge;
 use crate::settings::Purge;
 use crate::worker::Worker;
 use metrics::Distribution;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use types::Zxid;
 use zab::{Payload, Snapshot};
 
-/// The snapshot thread pauses this many times as long as it works. The factor falls to 1 while
-/// another snapshot is due, and to 0 while a thread waits for it.
-const PAUSE_FACTOR: u32 = 4;
+/// The snapshot thread pauses up to this many times as long as it works.
+const PAUSE_FACTOR: usize = 9;
 
 /// Writes a snapshot file atomically and durably.
 pub(crate) fn write<P: Payload, C: Codec<P>>(
@@ -127,6 +126,8 @@ fn purge_or_log(layout: &Layout, disk: &Disk) {
 pub(crate) struct SnapshotWriter<S> {
     worker: Worker<Job>,
     pending: Arc<Pending<S>>,
+    /// The log writer must keep this up to date.
+    pub(crate) log: LogProgress,
     /// Drops large values. On the snapshot thread, they would accumulate during a long write.
     cleaner: Worker<Box<dyn Send>>,
     pub(crate) status: Arc<Status>,
@@ -139,13 +140,9 @@ pub(crate) struct Status {
     pub(crate) times: Mutex<Distribution>,
 }
 
-/// The next snapshot to write, and the pace of the current write.
-struct Pending<S> {
-    /// Only the newest snapshot is kept, because each one holds an old version of the state.
-    snapshot: Mutex<Option<Snapshot<S>>>,
-    /// The thread pauses this many times as long as it works.
-    pause_factor: Arc<AtomicU32>,
-}
+/// The next snapshot to write. Only the newest one is kept, because each one holds an old version
+/// of the state.
+type Pending<S> = Mutex<Option<Snapshot<S>>>;
 
 enum Job {
     /// Writes the pending snapshot.
@@ -162,31 +159,23 @@ impl<S: Send + 'static> SnapshotWriter<S> {
     ) -> io::Result<Self> {
         let status = Arc::<Status>::default();
         let shared = Arc::clone(&status);
-        let pause_factor = Arc::new(AtomicU32::new(PAUSE_FACTOR));
-        let disk = disk.paced(&pause_factor);
-        let snapshot = Mutex::new(None);
-        let pending = Arc::new(Pending {
-            snapshot,
-            pause_factor,
-        });
+        let log = LogProgress::default();
+        let disk = disk.paced(&log, PAUSE_FACTOR);
+        let pending = Arc::new(Mutex::new(None));
         let source = Arc::clone(&pending);
         let run = move |jobs| work(&layout, &codec, &disk, &jobs, &source, &shared);
         Ok(Self {
             worker: Worker::spawn("snapshot", run)?,
             cleaner: Worker::spawn("cleaner", |values| values.iter().for_each(drop))?,
             pending,
+            log,
             status,
         })
     }
 
     /// Queues a snapshot. The thread skips it if a newer one is queued before the write starts.
     pub(crate) fn write(&self, snapshot: Snapshot<S>) {
-        let mut slot = self
-            .pending
-            .snapshot
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        self.pending.pause_factor.store(1, Ordering::Relaxed);
+        let mut slot = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         match slot.replace(snapshot) {
             Some(skipped) => self.drop_in_background(skipped),
             None => self.worker.send(Job::Write),
@@ -201,7 +190,7 @@ impl<S: Send + 'static> SnapshotWriter<S> {
     /// Blocks until all queued jobs are done.
     pub(crate) fn wait(&self) {
         let (done, wait) = channel();
-        self.pending.pause_factor.store(0, Ordering::Relaxed);
+        self.log.end_pauses();
         self.worker.send(Job::Wait(done));
         // An error means that the thread has exited, so no job is pending either.
         let _ = wait.recv();
@@ -211,7 +200,7 @@ impl<S: Send + 'static> SnapshotWriter<S> {
 impl<S> Drop for SnapshotWriter<S> {
     fn drop(&mut self) {
         // Dropping the worker waits for the current write.
-        self.pending.pause_factor.store(0, Ordering::Relaxed);
+        self.log.end_pauses();
     }
 }
 
@@ -235,16 +224,10 @@ fn work<P: Payload, C: Codec<P>>(
     loop {
         match jobs.recv_timeout(interval.saturating_sub(purged.elapsed())) {
             Ok(Job::Write) => {
-                let mut slot = pending
-                    .snapshot
+                let snapshot = pending
                     .lock()
-                    .unwrap_or_else(PoisonError::into_inner);
-                let (snapshot, order) = (slot.take(), Ordering::Relaxed);
-                // No other snapshot is due now, but a thread may still be waiting.
-                let _ = pending
-                    .pause_factor
-                    .compare_exchange(1, PAUSE_FACTOR, order, order);
-                drop(slot);
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .take();
                 if let Some(snapshot) = snapshot
                     && let Some(took) = write_and_purge(layout, codec, disk, &snapshot)
                 {

@@ -75,6 +75,8 @@ pub(crate) struct Store<P: Payload, C> {
     pub(crate) max_deferred_bytes: usize,
     /// The size of the transactions since the last snapshot file, or `usize::MAX` if it is unknown.
     logged_bytes: usize,
+    /// The size of all records that this store has written.
+    pub(crate) written_bytes: u64,
 }
 
 impl<P: Payload, C: Codec<P>> Store<P, C> {
@@ -101,6 +103,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             provisional_snapshots: false,
             max_deferred_bytes: 0,
             logged_bytes: usize::MAX,
+            written_bytes: 0,
         })
     }
 
@@ -344,6 +347,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             && !self.buffer.is_empty()
         {
             log.append(&self.disk, &self.buffer)?;
+            self.written_bytes += self.buffer.len() as u64;
             self.buffer.clear();
         }
         Ok(())

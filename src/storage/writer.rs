@@ -168,6 +168,7 @@ fn write_log<P: Payload, C: Codec<P>>(
             log_marker_failure(store.sync_flush_marker());
             recorded = Instant::now();
         }
+        snapshots.log.set(store.written_bytes);
         if let Some(outdated) = store.outdated.take() {
             snapshots.drop_in_background(outdated);
         }

@@ -1,0 +1,80 @@
+//! Limits the rate at which a snapshot is written, so that it delays few flushes of the log.
+//!
+//! The snapshot thread normally works a tenth of the time. It works more if the log grows quickly,
+//! because the server keeps the old log files and the old version of the tree until the snapshot is
+//! complete.
+//!
+//! Spec: `spec/6-server.md`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The longest sleep between two checks of the log.
+const MAX_SLEEP: Duration = Duration::from_millis(25);
+/// A snapshot pauses only while it has grown more than this many times as much as the log.
+const MIN_LEAD: u64 = 2;
+
+/// The number of bytes that the log writer has appended. Clones share the count.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogProgress(Arc<AtomicU64>);
+
+impl LogProgress {
+    /// Records the total number of bytes so far.
+    pub(crate) fn set(&self, bytes: u64) {
+        self.0.store(bytes, Relaxed);
+    }
+
+    /// Ends all pauses until the next [`Self::set`], because a thread waits for the snapshot.
+    pub(crate) fn end_pauses(&self) {
+        self.set(u64::MAX);
+    }
+
+    /// Returns the pacer for a file that starts now. A pause lasts at most `factor` times as long as
+    /// the work before it.
+    pub(crate) fn pacer(&self, factor: usize) -> Pacer<'_> {
+        let start = self.0.load(Relaxed);
+        Pacer {
+            log: self,
+            start,
+            factor,
+        }
+    }
+}
+
+/// Decides the pauses for one file.
+pub(crate) struct Pacer<'a> {
+    log: &'a LogProgress,
+    /// The progress of the log when the file started.
+    start: u64,
+    factor: usize,
+}
+
+impl Pacer<'_> {
+    /// Yields the sleeps of one pause. The file has `length` bytes, and its last part took `work`.
+    pub(crate) fn sleeps(&self, length: u64, work: Duration) -> impl Iterator<Item = Duration> {
+        let end = self.start.saturating_add(length / MIN_LEAD);
+        let sleeps = std::iter::repeat_n(work.min(MAX_SLEEP), self.factor);
+        sleeps.take_while(move |_| self.log.0.load(Relaxed) < end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_pauses_only_while_it_is_ahead_of_the_log_and_no_thread_waits() {
+        let log = LogProgress::default();
+        log.set(5000);
+        let pacer = log.pacer(9);
+        let sleeps = |length| pacer.sleeps(length, MAX_SLEEP).count();
+        log.set(5499);
+        assert_eq!(sleeps(1000), 9);
+        log.set(5500);
+        assert_eq!([sleeps(1000), sleeps(2000)], [0, 9]);
+        log.end_pauses();
+        assert_eq!(sleeps(2000), 0);
+        assert_eq!(log.pacer(9).sleeps(2000, MAX_SLEEP).count(), 0);
+    }
+}
