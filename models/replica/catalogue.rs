@@ -35,6 +35,8 @@ const WATCH: Op = Get("/a", true);
 const TWO: &str = "server.1=a:1:2;9,server.2=b:1:2;9";
 const THREE: &str = "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9";
 const WITH_OBSERVER: &str = "server.1=a:1:2:observer;9,server.2=b:1:2;9,server.3=c:1:2;9";
+/// A member list whose only quorum consists of all three servers.
+const UNANIMOUS: &str = "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9,group.1=1,group.2=2:3";
 /// The member list of a server 3 that does not know its own address.
 const WILDCARD: &str = "server.1=a:1:2;9,server.2=b:1:2;9,server.3=0.0.0.0:1:2;9";
 /// The member list after server 1 has moved to another host.
@@ -603,6 +605,19 @@ pub const ALL: &[Scenario] = &[
     elections::LEADER_HOLDS,
     elections::READ_ONLY_AGAIN,
     operators::JOINT_SYNC,
+    operators::MOVE_BACK,
+    operators::NEEDED_LEADER,
+    Scenario {
+        name: "large_quorum",
+        about: "syncs and a write need the responses of two followers, as with five voters",
+        members: |_| Some(UNANIMOUS),
+        workload: clients(&[
+            without_reconnect(1, 1).sends(&[Sync("/a")]),
+            without_reconnect(3, 1).sends(&[WRITE, Sync("/a")]),
+        ]),
+        unreliable: SERVICE,
+        ..BASE
+    },
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

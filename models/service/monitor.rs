@@ -30,7 +30,8 @@ pub fn check(before: &Server, input: Input, after: &Server, outputs: &Outputs) -
         return Vec::new();
     };
     let problem = match input {
-        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs, gaps),
+        Input::Committed(entry) => find_survivor(before, &entry.txn, outputs, gaps)
+            .or_else(|| find_disturbed(before, &entry.txn, outputs)),
         Input::Client(message) => find_lost_local_session(before, &message.input, after, outputs),
         _ => None,
     };
@@ -107,6 +108,25 @@ fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs, gaps: &[Id]) ->
         let session = txn.session;
         format!("does not fail the requests of {session} with {error:?} and close their connection")
     })
+}
+
+/// If `txn` rejects a handshake, checks that the session's open connection stays open. The leader
+/// rejects each attempt to resume a local session on another server.
+fn find_disturbed(before: &Service, txn: &Txn, outputs: &Outputs) -> Option<String> {
+    if !is_handshake(txn) || !matches!(txn.body, TxnBody::Error(Some(_))) {
+        return None;
+    }
+    let session = txn.session;
+    let open = before
+        .connections()
+        .find(|it| it.session == Some(session))?;
+    let mut own = outputs.iter().filter(|(id, _)| *id == open.id);
+    // The same step can complete a sync, and with it a closeSession that has waited behind it.
+    let is_disturbed = match own.next()?.1.get() {
+        ClientOutput::Reply { reply, .. } => reply.result == Err(ErrorCode::SessionMoved),
+        output => *output == ClientOutput::Close,
+    };
+    is_disturbed.then(|| format!("closes the connection of {session} after a rejected handshake"))
 }
 
 /// Checks that a local session outlasts its connection.

@@ -11,7 +11,7 @@ use service::leader::NO_CXID;
 use service::requests::classify::{Submission, Write};
 use service::requests::forward::{Forward, StreamId};
 use service::sessions::secret;
-use service::{ClientInput, ClientOutput, Config, Effect, Env, PeerMsg};
+use service::{ClientInput, ClientOutput, Config, Effect, Env, PeerMsg, Service};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{ServerId, Zxid};
@@ -33,7 +33,11 @@ pub fn check(server: &Server, config: &Config) -> Result<(), String> {
     let Some(alone) = Alone::new(server, config, 0) else {
         return Ok(());
     };
-    let checks: [(Check, &str); 7] = [
+    let checks: [(Check, &str); 8] = [
+        (
+            waits_for_secret,
+            "grants a session that a learner without the secret mishandles",
+        ),
         (
             ignores_failed_handshakes,
             "disturbs a session because another connection fails to resume it",
@@ -64,6 +68,29 @@ pub fn check(server: &Server, config: &Config) -> Result<(), String> {
         .iter()
         .find(|(holds, _)| holds(alone.clone()) != Some(true));
     failed.map_or(Ok(()), |(_, what)| Err((*what).to_owned()))
+}
+
+/// In a new ensemble, a learner can serve before it has applied the secret. It can then neither
+/// check nor create a password, so it must let the client try another server.
+fn waits_for_secret(mut alone: Alone) -> Option<bool> {
+    let own = alone.connect(0, &new_session())?;
+    let resumption = ConnectRequest {
+        session: own.session,
+        password: own.password,
+        ..new_session()
+    };
+    let cases = [
+        (false, &resumption),
+        (true, &resumption),
+        (true, &new_session()),
+    ];
+    Some(cases.into_iter().all(|(local_sessions, request)| {
+        alone.config.local_sessions = local_sessions;
+        let (mut learner, mut env) = (Service::default(), Env::new(&alone.config));
+        learner.begin_following(&mut env, OTHER_SERVER, alone.copy.epoch);
+        learner.on_client(&mut env, connection(0), handshake(request));
+        matches!(env.out[..], [Effect::ToClient(_, ClientOutput::Close)])
+    }))
 }
 
 /// Incarnation ids are random, so a server can generate the same session id twice.

@@ -5,7 +5,8 @@
 
 use super::{
     ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE,
-    WITH_OBSERVER, WRITE, change, clients, move_server_1, move_to, operator,
+    WITH_OBSERVER, WRITE, address, change, clients, move_server_1, move_to, operator,
+    shown_address,
 };
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
@@ -277,6 +278,36 @@ pub const JOINT_SYNC: Scenario = Scenario {
     ]),
     faulty: &[3],
     faults: &[(Partition, 1), (Timeout, 2)],
+    ..BASE
+};
+
+pub const MOVE_BACK: Scenario = Scenario {
+    name: "move_back",
+    about: "an operator reverts a stored address change, and then another server leads",
+    configure: |service, _| move_server_1(service),
+    workload: clients(&[operator(3, 1).sends(&[
+        Reconfigure(&change("change a port", "server.2=b:1:2;8", "")),
+        Reconfigure(&change("move 1 back", "server.1=a:1:2;9", "")),
+        move_to(2),
+    ])]),
+    ticking: &[2, 3],
+    goal: |world| {
+        let mut all = world.running();
+        let (id, _) = all.find(|(_, state)| shown_address(state, 1) != address(THREE, 1))?;
+        Some(format!("server {id} shows the reverted address"))
+    },
+    faults: &[(Tick, 1)],
+    ..BASE
+};
+
+pub const NEEDED_LEADER: Scenario = Scenario {
+    name: "needed_leader",
+    about: "a leader prepares to stop while the others may not be a quorum without it",
+    workload: clients(&[operator(3, 1).sends(&[move_to(1)])]),
+    reports: || vec![Input::Stopping],
+    suspects: Suspects::LostPeer,
+    faulty: &[2],
+    faults: &[(Crash, 1), (Timeout, 1), (Report, 1)],
     ..BASE
 };
 

@@ -90,7 +90,8 @@ pub fn sizes() -> Vec<Scenario> {
 }
 
 /// Tests each watch of a held connection with changes that a snapshot skips. The further changes
-/// undo each other, or are far from the watched znode, so a comparison of trees can overlook them.
+/// undo or hide each other, or are far from the watched znode, so a comparison of trees can
+/// overlook them.
 pub fn skips() -> Vec<Scenario> {
     let (add, delete) = (|path| Create(path, PERSISTENT), |path| Delete(path, -1));
     let (hide, show) = (Permit("/a/b", Restricted), Permit("/a/b", Public));
@@ -100,6 +101,7 @@ pub fn skips() -> Vec<Scenario> {
         vec![multi(&[remove_all("/a", 2), add("/a"), add("/a/b")])],
         vec![multi(&[add("/a/b/n"), delete("/a/b/n")])],
         vec![multi(&[add("/a/n"), add("/a/n/n"), remove_all("/a/n", 2)])],
+        vec![multi(&[Set("/a", -1), add("/a/n")])],
         vec![branch, Set("/a/b/n/n", -1)],
         vec![hide, Set("/a/b", -1), show],
         vec![hide, show, delete("/a/b")],
