@@ -10,7 +10,6 @@
 //! | [`sessions`] | connections, handshakes, session timeouts and passwords |
 //! | [`requests`] | reads, and the path of a write from the client to the commit |
 //! | [`watches`] | watches and the events that they fire |
-//! | `keeper` | ClickHouse Keeper's extensions |
 //! | [`leader`] | work that only the leader does |
 //! | [`replication`] | the interface to the replicated log |
 //!
@@ -36,7 +35,6 @@ pub mod sessions;
 pub mod stats;
 
 mod addresses;
-mod keeper;
 mod payload;
 
 pub use crate::replica::input::Input;
@@ -56,13 +54,14 @@ use crate::leader::transfer::Transfer;
 
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
+use crate::requests::connection::Connection;
 use crate::requests::forward::{self, Forward, Outbox, StreamId};
 use crate::requests::sync::Rounds;
-use crate::sessions::connection::Connection;
 use crate::sessions::hold::Hold;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::reattach::LastTransactions;
 use crate::sessions::secret;
+use ::requests::keeper::features::Features;
 use jute::Reply;
 use members::{Members, Moves};
 use serde::{Deserialize, Serialize};
@@ -166,6 +165,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the advertised features of Keeper, or `None` if its operations are disabled.
+    fn features(&self) -> Option<Features> {
+        self.keeper_operations
+            .then(|| Features::new(self.extended_types))
+    }
+
     /// Returns ZooKeeper's defaults for a tickTime: session timeouts of 2 to 20 ticks, and a
     /// snapshot every 100,000 transactions or 4 GiB.
     pub fn new(sid: ServerId, incarnation: u64, tick_time: Duration) -> Self {

@@ -1,7 +1,7 @@
 //! Statistics that a server reports through four-letter commands and metrics.
 
 use crate::leader::LeaderState;
-use crate::sessions::connection::SessionStage;
+use crate::requests::connection::SessionStage;
 use crate::{Service, ServingRole};
 use stateright::actor::Id;
 use std::net::IpAddr;

@@ -69,11 +69,11 @@ const FILES: &[(&str, &[&str])] = &[
     ("connections_need_service", &["service/sessions/clients"]),
     ("tree_matches_history", &["service/replication"]),
     ("snapshots_on_schedule", &["service/replication"]),
-    ("writes_exactly_once", &["service/requests/forward"]),
+    ("writes_exactly_once", &["requests/forward"]),
     ("responses_consistent", &["service/requests/commit"]),
     (
         "forwarding_exact",
-        &["service/requests/forward", "service/replica/resend"],
+        &["requests/forward", "service/replica/resend"],
     ),
     ("session_gets_full_timeout", &["service/sessions/tracker"]),
     ("reconfig_validated", &["service/leader/membership"]),

@@ -6,8 +6,8 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
+use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
-use crate::sessions::connection::{Pending, SessionStage, Waiting};
 use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper};
 use jute::Reply;
 use stateright::actor::Id;

@@ -9,16 +9,13 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-pub mod classify;
-pub mod forward;
-pub mod long_read;
 pub mod sync;
 pub mod view;
-pub mod visible;
 
 pub(crate) mod commit;
+mod keeper;
 pub(crate) mod missed;
 pub(crate) mod prepare;
-pub(crate) mod response;
-mod runs;
-pub(crate) mod size;
+
+pub use ::requests::{classify, forward, long_read, visible};
+pub(crate) use ::requests::{connection, response, size};

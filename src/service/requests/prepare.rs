@@ -8,8 +8,8 @@
 
 use crate::Config;
 use crate::hooks::condition::Condition::MayOwnEphemerals;
-use crate::keeper;
 use crate::requests::classify::Operation;
+use crate::requests::keeper;
 use crate::requests::visible;
 use jute::CreateMode;
 use std::fmt::Write;
@@ -95,7 +95,7 @@ pub fn operation(
             check(tree, requester, &path, version)?;
             Ok(TxnBody::Check { path, version })
         }
-        Operation::Keeper(requested) => keeper::writes::operation(tree, requester, requested),
+        Operation::Keeper(requested) => keeper::operation(tree, requester, requested),
     }
 }
 

@@ -9,7 +9,7 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
 
-use crate::sessions::connection::{Pending, SessionStage, Waiting};
+use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::{Env, Service};
 use stateright::actor::Id;
 use types::Zxid;

@@ -9,14 +9,14 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::keeper::features::Features;
 use crate::requests::classify::{Disposition, Read};
+use crate::requests::connection::Connection;
 use crate::requests::response::Reader;
-use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::tracker::Expiry;
 use crate::{ClientOutput, Config, Service, ServingRole, requests::size};
 use jute::{Reply, Request};
+use requests::keeper::features::Features;
 use stateright::actor::Id;
 use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
@@ -82,7 +82,7 @@ impl Service {
                 ServingRole::Learner { .. } => Activity::Learner(self.touched.clone()),
                 ServingRole::NotServing => Activity::Untracked,
             },
-            features: Features::of(config),
+            features: config.features(),
         })
     }
 }

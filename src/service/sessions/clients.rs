@@ -6,14 +6,14 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::hooks::condition::Condition::{ConnectionIsIdle, PasswordIsValid, ServerIsBehind};
-use crate::keeper::features::Features;
+
 use crate::requests::classify::{Disposition, Read, Write};
+use crate::requests::connection::{
+    Attachment, Connection, Handshake, Pending, SessionStage, Waiting,
+};
 use crate::requests::long_read::{LongRead, Query};
 use crate::requests::response::Reader;
 use crate::requests::size;
-use crate::sessions::connection::{
-    Attachment, Connection, Handshake, Pending, SessionStage, Waiting,
-};
 use crate::sessions::secret::{self, Secret};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
 use bytes::Bytes;
@@ -70,6 +70,12 @@ impl Service {
                 && Secret::of(&self.tree).is_some_and(is_invalid)
         };
         request.last_zxid_seen.0 as i64 > self.applied.0 as i64 && !is_from_replaced_ensemble()
+    }
+
+    /// Estimates the size of the response to `request` in bytes. Returns 0 for requests whose
+    /// responses are always small.
+    pub fn response_size(&self, request: &Request) -> usize {
+        size::of_response(&self.tree, request)
     }
 
     fn on_connect(&mut self, env: &mut Env, handshake: Handshake) {
@@ -314,7 +320,7 @@ impl Service {
             connection: id,
             session,
             auth,
-            features: Features::of(env.config),
+            features: env.config.features(),
             events: Vec::new(),
         };
         let deferred = |query: (Query, &str)| {

@@ -16,7 +16,7 @@
 //! `spec/deviations.toml`.
 
 use crate::hooks::condition::Condition::{ActivityIsReported, HoldHasEnded};
-use crate::sessions::connection::{Attachment, SessionStage};
+use crate::requests::connection::{Attachment, SessionStage};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};
 use stateright::actor::Id;
 use types::persistent::{OrdMap, Vector};

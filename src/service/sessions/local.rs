@@ -11,7 +11,7 @@
 use crate::hooks::condition::Condition::MayUpgradeSession;
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
-use crate::sessions::connection::{Attachment, Connection, Handshake, SessionStage};
+use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage};
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
 use crate::{ClientOutput, Env, Service};

@@ -11,7 +11,6 @@ pub mod local;
 pub mod secret;
 
 pub(crate) mod clients;
-pub(crate) mod connection;
 pub(crate) mod hold;
 pub(crate) mod read_only;
 pub(crate) mod reattach;

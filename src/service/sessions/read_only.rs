@@ -6,7 +6,7 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D42 in `spec/deviations.toml`.
 
 use crate::requests::classify::Write;
-use crate::sessions::connection::Handshake;
+use crate::requests::connection::Handshake;
 use crate::sessions::secret::Secret;
 use crate::{ClientOutput, Env, Service, sessions::tracker};
 use jute::{ConnectResponse, Reply, Response};

@@ -18,7 +18,7 @@
 //! Spec: `spec/19-elections-and-clients.md`.
 
 use crate::requests::classify::{Submission, Write};
-use crate::sessions::connection::Attachment;
+use crate::requests::connection::Attachment;
 use crate::{Env, Service};
 use stateright::actor::Id;
 use std::sync::Arc;

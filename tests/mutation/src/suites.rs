@@ -83,6 +83,14 @@ pub const SUBJECTS: &[Subject] = &[
         suites: SERVICE_SUITES,
     },
     Subject {
+        name: "requests",
+        // The tests of the service exercise this crate.
+        package: "keepright-service",
+        root: "src/requests/lib.rs",
+        files: &["src/requests/**"],
+        suites: SERVICE_SUITES,
+    },
+    Subject {
         name: "transport",
         package: "keepright-peer",
         root: "src/peer/lib.rs",

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::requests::classify::{Submission, Write};
+use crate::classify::{Submission, Write};
 use serde::{Deserialize, Deserializer, Serializer};
 use stateright::actor::Id;
 use std::sync::Arc;

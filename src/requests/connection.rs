@@ -4,7 +4,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::requests::classify::{Read, ResponseKind, Submission, Write};
+use crate::classify::{Read, ResponseKind, Submission, Write};
 use jute::ConnectRequest;
 use stateright::actor::Id;
 use std::net::IpAddr;
@@ -15,7 +15,9 @@ use znode::{AuthId, Identities, SessionId};
 
 /// The first message of the connection `id`, with what the runtime knows about the client.
 pub struct Handshake {
+    /// The actor id of the connection.
     pub id: Id,
+    /// The client's message.
     pub request: ConnectRequest,
     /// The client's IP address.
     pub from: IpAddr,
@@ -26,7 +28,9 @@ pub struct Handshake {
 /// An open connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Connection {
+    /// The session that the connection has or requests.
     pub session: SessionId,
+    /// The progress of the handshake.
     pub stage: SessionStage,
     /// The client's IP address.
     pub address: IpAddr,
@@ -36,6 +40,7 @@ pub struct Connection {
     /// Requests without a response, oldest first. While the connection is open and attached, the
     /// first is always a write or a sync.
     pub pending: Fifo<Pending>,
+    /// Whether the connection may send writes.
     pub attachment: Attachment,
     /// If a snapshot has skipped transactions since the connection was last attached, the last
     /// transaction before them.
@@ -44,14 +49,16 @@ pub struct Connection {
     pub is_abandoned: bool,
 }
 
-/// Whether a connection may send writes to the leader. See [`super::reattach`].
+/// Whether a connection may send writes to the leader. See `spec/19-elections-and-clients.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Attachment {
+    /// The connection may send writes.
     Attached,
     /// The connection is from an earlier serving period.
     Detached,
     /// The transaction with this cxid is in flight.
     Reattaching {
+        /// The cxid of the transaction that reattaches the connection.
         cxid: i32,
     },
 }
@@ -66,6 +73,7 @@ pub enum SessionStage {
         /// Whether the handshake response must include the read-only flag.
         send_read_only_flag: bool,
     },
+    /// The handshake is complete.
     Open,
 }
 
@@ -76,18 +84,18 @@ pub struct Pending {
     pub xid: i32,
     /// The client's identities when the request arrived. Later authentication does not apply to it.
     pub auth: Identities,
+    /// The request, and the event for which it waits.
     pub request: Waiting,
 }
 
 /// The reason why a request is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::enum_variant_names, reason = "the names read as phrases")]
 pub enum Waiting {
     /// A write waits for its transaction to be applied. It may have to be sent again.
     ForTransaction(ResponseKind, Arc<Submission>),
     /// A read waits for the handshake, for earlier writes on the connection, or for a leader.
     ForEarlierRequests(Read),
-    /// A sync also waits for the [round](crate::requests::sync) with this number.
+    /// A sync also waits for the round of syncs with this number.
     ForRound(u64, Read),
 }
 

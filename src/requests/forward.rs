@@ -2,7 +2,7 @@
 //!
 //! The server that holds the client's connection is the *origin*. It numbers its writes from 1 in
 //! each *stream*. A stream lasts as long as the origin serves clients under one leader without
-//! interruption. [`crate::sessions`] sends the writes of an ended stream again if they were lost.
+//! interruption. The service sends the writes of an ended stream again if they were lost.
 //!
 //! The leader accepts the writes of a stream strictly in sequence and acknowledges them
 //! cumulatively. The origin retransmits unacknowledged writes.
@@ -14,7 +14,7 @@
 //!
 //! Deviations from ZooKeeper: D20 in `spec/deviations.toml`. Spec: `spec/5-service.md`.
 
-use crate::requests::classify::Submission;
+use crate::classify::Submission;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::Epoch;
@@ -81,7 +81,7 @@ pub struct Forward {
 
 impl Forward {
     /// Returns whether this message's writes directly follow those of `previous`.
-    pub(crate) fn continues(&self, previous: &Self) -> bool {
+    pub fn continues(&self, previous: &Self) -> bool {
         self.stream == previous.stream
             && self.first == previous.first + previous.writes.len() as u64
     }
@@ -251,7 +251,7 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::requests::classify::{Operation, Write};
+    use crate::classify::{Operation, Write};
     use proptest::prelude::*;
     use stateright::actor::Id;
     use znode::SessionId;

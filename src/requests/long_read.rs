@@ -8,8 +8,8 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::keeper::features::Features;
-use crate::requests::response::{self, Reader};
-use crate::{keeper::listing, requests::visible};
+use crate::response::{self, Reader};
+use crate::{keeper::listing, visible};
 use jute::{KeeperList, KeeperRead, Reply, Request};
 use serde::{Serialize, Serializer};
 use stateright::actor::Id;
@@ -47,7 +47,7 @@ pub struct ListVersion {
 
 /// The kind of a long read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Query {
+pub enum Query {
     /// Lists the names of a znode's children.
     Names {
         /// Whether the response includes the znode's stat.
@@ -59,7 +59,9 @@ pub(crate) enum Query {
     Keeper(KeeperList),
     /// A read of any kind that has been executed once already, so its watches are set.
     Any {
+        /// The read.
         request: Request,
+        /// The features of Keeper that the server advertises.
         features: Option<Features>,
         /// The size of the response in bytes.
         size: usize,
@@ -68,7 +70,7 @@ pub(crate) enum Query {
 
 impl Query {
     /// Returns the kind and path of `request` if it is a long read.
-    pub(crate) fn of<'a>(request: &'a Request, tree: &Tree) -> Option<(Self, &'a str)> {
+    pub fn of<'a>(request: &'a Request, tree: &Tree) -> Option<(Self, &'a str)> {
         match request {
             Request::GetChildren {
                 path, with_stat, ..
@@ -97,7 +99,8 @@ impl Query {
 }
 
 impl LongRead {
-    pub(crate) fn new(
+    /// Captures a read of `path` in `tree` by a client with the identities `auth`.
+    pub fn new(
         (session, xid, zxid): (SessionId, i32, Zxid),
         tree: &Tree,
         auth: &Identities,
@@ -242,7 +245,7 @@ mod tests {
             "/zookeeper",
             "/zookeeper/a",
             "/zookeeper/é",
-            crate::sessions::secret::PATH,
+            visible::SECRET_PATH,
         ] {
             builder.node(path, Node::initial()).expect("a path");
         }

@@ -6,14 +6,16 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::clock::checkpoint;
-use crate::sessions::secret;
 use znode::{Acl, ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path};
 
+/// The path of the hidden znode that stores the ensemble's secret.
+pub const SECRET_PATH: &str = "/zookeeper/keepright";
+/// The path of the hidden znode that stores the age checkpoint.
+pub const CHECKPOINT_PATH: &str = "/zookeeper/keepright/ages";
 /// The parent of the hidden subtree.
 const PARENT: &str = "/zookeeper";
 /// The hidden znodes. The first is the parent of the second.
-const HIDDEN: [&str; 2] = [secret::PATH, checkpoint::PATH];
+const HIDDEN: [&str; 2] = [SECRET_PATH, CHECKPOINT_PATH];
 
 /// Returns whether clients cannot see the znode at `path`.
 pub fn is_hidden(path: &str) -> bool {
@@ -34,8 +36,11 @@ pub fn readable<'a>(tree: &'a Tree, auth: &Identities, path: &str) -> Result<Nod
     permit(&node, Perms::READ, auth).map(|()| node)
 }
 
-/// Fails with `NoAuth` unless one of the identities `auth` has `perms` on the znode.
-pub(crate) fn permit(node: &Node<'_>, perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
+/// Checks that one of the identities `auth` has `perms` on the znode.
+///
+/// # Errors
+/// Returns `NoAuth` if none has.
+pub fn permit(node: &Node<'_>, perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
     let permits = acl::permits(node.acl, perms, auth);
     permits.then_some(()).ok_or(ErrorCode::NoAuth)
 }
@@ -59,7 +64,7 @@ pub fn stat(tree: &Tree, path: &str, node: &Node<'_>) -> Stat {
 }
 
 /// Adjusts the stats in a transaction's outcome so that they do not reveal the hidden znode.
-pub(crate) fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
+pub fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
     match (body, outcome) {
         (
             TxnBody::SetData { path, .. } | TxnBody::SetAcl { path, .. },
@@ -74,7 +79,7 @@ pub(crate) fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
 }
 
 fn shown(tree: &Tree, path: &str, stat: Stat) -> Stat {
-    let Some(hidden) = (path == PARENT).then(|| tree.node(secret::PATH)).flatten() else {
+    let Some(hidden) = (path == PARENT).then(|| tree.node(SECRET_PATH)).flatten() else {
         return stat;
     };
     // Report the stat as if the hidden znode had never been created.
@@ -91,14 +96,14 @@ fn shown(tree: &Tree, path: &str, stat: Stat) -> Stat {
 pub fn children(tree: &Tree, path: &str) -> Option<Vec<String>> {
     let mut names = tree.children(path)?;
     if path == PARENT {
-        names.retain(|name| name != path::basename(secret::PATH));
+        names.retain(|name| name != path::basename(SECRET_PATH));
     }
     Some(names)
 }
 
 /// Iterates over the same names without copying them. Yields nothing if the znode does not exist.
 pub fn names<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let hidden = (path == PARENT).then(|| path::basename(secret::PATH).as_bytes());
+    let hidden = (path == PARENT).then(|| path::basename(SECRET_PATH).as_bytes());
     tree.names(path).filter(move |name| Some(*name) != hidden)
 }
 

@@ -2,20 +2,12 @@
 //!
 //! An estimate costs only a few tree lookups.
 
-use crate::{Service, requests::response};
+use crate::response;
 use jute::{KeeperList, KeeperRead, MultiResult, Request, Response};
 use znode::Tree;
 
-impl Service {
-    /// Estimates the size of the response to `request` in bytes. Returns 0 for requests whose
-    /// responses are always small.
-    pub fn response_size(&self, request: &Request) -> usize {
-        of_response(&self.tree, request)
-    }
-}
-
 /// Estimates the size in bytes of the response that `tree` gives to `request`.
-pub(crate) fn of_response(tree: &Tree, request: &Request) -> usize {
+pub fn of_response(tree: &Tree, request: &Request) -> usize {
     match request {
         Request::GetData { path, .. } => tree
             .node(root_if_empty(path))
@@ -37,7 +29,7 @@ pub(crate) fn of_response(tree: &Tree, request: &Request) -> usize {
 }
 
 /// Returns whether a write can make the response to `request` large.
-pub(crate) fn depends_on_tree(request: &Request) -> bool {
+pub fn depends_on_tree(request: &Request) -> bool {
     matches!(
         request,
         Request::GetData { .. }
@@ -50,7 +42,7 @@ pub(crate) fn depends_on_tree(request: &Request) -> bool {
 }
 
 /// Returns the size in bytes of the response to a read. Fields of a fixed size are approximated.
-pub(crate) fn of_built(response: &Response) -> usize {
+pub fn of_built(response: &Response) -> usize {
     /// The size of a length prefix.
     const PREFIX: usize = 4;
     /// The size of a stat, plus the header of a result in a multiRead.

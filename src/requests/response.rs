@@ -6,11 +6,11 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D96 and D98 in `spec/deviations.toml`.
 
+use crate::classify::ResponseKind;
 use crate::keeper::features::Features;
 use crate::keeper::listing;
 use crate::keeper::result::KeeperResultKind;
-use crate::requests::classify::ResponseKind;
-use crate::requests::visible;
+use crate::visible;
 use jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Request, Response, SetWatches,
     WatchEvent, opcode,
@@ -29,10 +29,15 @@ const AVERAGE_NAME_BYTES: usize = 32;
 
 /// Executes reads against a tree on behalf of one connection.
 pub struct Reader<'a> {
+    /// The tree to read.
     pub tree: &'a Tree,
+    /// The table in which reads set their watches.
     pub watches: &'a mut Watches,
+    /// The actor id of the connection.
     pub connection: Id,
+    /// The client's session.
     pub session: SessionId,
+    /// The client's identities.
     pub auth: &'a Identities,
     /// The ClickHouse Keeper features that this server advertises, if any.
     pub features: Option<Features>,
@@ -41,7 +46,10 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Executes a read and sets the watch that it requests. Any other request fails.
+    /// Executes a read and sets the watch that it requests.
+    ///
+    /// # Errors
+    /// Returns the error for the client, which is `Unimplemented` if the request is not a read.
     pub fn read(&mut self, request: &Request) -> Result<Response, ErrorCode> {
         let (tree, auth, connection) = (self.tree, self.auth, self.connection);
         if let Some(response) = self.features.and_then(|features| features.respond(request)) {
@@ -267,19 +275,23 @@ fn client_info(id: &AuthId) -> ClientInfo {
     }
 }
 
-pub fn descendants(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, ErrorCode> {
+pub(crate) fn descendants(
+    tree: &Tree,
+    auth: &Identities,
+    path: &str,
+) -> Result<Response, ErrorCode> {
     visible::readable(tree, auth, path)?;
     let count = visible::descendants(tree, path).ok_or(ErrorCode::NoNode)?;
     Ok(Response::Count(i32::try_from(count).unwrap_or(i32::MAX)))
 }
 
 /// Estimates the size in bytes of the list of a znode's children.
-pub fn list_size(tree: &Tree, path: &str) -> usize {
+pub(crate) fn list_size(tree: &Tree, path: &str) -> usize {
     tree.node(path)
         .map_or(0, |node| node.num_children as usize * AVERAGE_NAME_BYTES)
 }
 
-pub fn get_children(
+pub(crate) fn get_children(
     tree: &Tree,
     auth: &Identities,
     path: &str,
@@ -302,6 +314,9 @@ fn get_acl(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, Error
 }
 
 /// Converts the outcome of a transaction to the kind of response that its request expects.
+///
+/// # Errors
+/// Returns the error of the transaction, or `SystemError` if its outcome is of another kind.
 pub fn written(
     form: ResponseKind,
     outcome: Result<Outcome, ErrorCode>,

@@ -6,7 +6,6 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::Config;
 use jute::{Request, Response};
 use znode::{Data, Stat};
 
@@ -34,17 +33,14 @@ pub struct Features {
 }
 
 impl Features {
-    /// Returns the flags for a configuration, or `None` if Keeper's operations are disabled.
-    pub fn of(config: &Config) -> Option<Self> {
-        if !config.keeper_operations {
-            return None;
-        }
-        let ttl = config.extended_types.then_some(TTL);
+    /// Returns the flags of a server with or without support for TTL znodes.
+    pub fn new(has_ttl: bool) -> Self {
+        let ttl = has_ttl.then_some(TTL);
         let mut flags = [0; 2];
         for flag in ALWAYS.into_iter().chain(ttl) {
             flags[usize::from(flag / 8)] |= 0x80 >> (flag % 8);
         }
-        Some(Self { flags })
+        Self { flags }
     }
 
     /// Returns the response if `read` targets a generated znode, and `None` otherwise.

@@ -2,7 +2,6 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-pub(crate) mod features;
+pub mod features;
 pub(crate) mod listing;
-pub(crate) mod result;
-pub(crate) mod writes;
+pub mod result;
