@@ -220,10 +220,7 @@ const SERVICE_SUITES: &[Suite] = &[
         name: "units",
         description: "unit tests",
         target: "lib service",
-        arguments: &[
-            "--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2], "--skip", LARGE[3],
-            "--skip", LARGE[4],
-        ],
+        arguments: &["--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2]],
         timeout_s: 5,
     },
     Suite {
@@ -231,6 +228,13 @@ const SERVICE_SUITES: &[Suite] = &[
         description: "unit tests with many or large inputs",
         target: "lib service",
         arguments: LARGE,
+        timeout_s: 15,
+    },
+    Suite {
+        name: "requests",
+        description: "unit tests of the crate `requests`",
+        target: "lib requests",
+        arguments: &[],
         timeout_s: 15,
     },
     Suite {
@@ -249,8 +253,6 @@ const LARGE: &[&str] = &[
     "oversized_multi_read",
     "long_listing_shows_the_tree",
     "writes_beyond_the_window",
-    "on_an_unreliable_network",
-    "listing_larger_than_64_mib",
 ];
 
 const ZAB_SUITES: &[Suite] = &[

@@ -194,8 +194,8 @@ impl Workspace {
                 _ if *target == MODELS_TARGET => {
                     ["--package=keepright-models", "--lib"].map(str::to_owned)
                 }
-                Some(("lib", "simulation")) => {
-                    ["--package=keepright-simulation", "--lib"].map(str::to_owned)
+                Some(("lib", name @ ("simulation" | "requests"))) => {
+                    [format!("--package=keepright-{name}"), "--lib".to_owned()]
                 }
                 Some(("test", name)) => [own.clone(), format!("--test={name}")],
                 _ => [own.clone(), "--lib".to_owned()],
