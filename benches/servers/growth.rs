@@ -116,7 +116,7 @@ fn measure(program: Program, options: &Options) -> Result<Measurements, Box<dyn 
     let memory = server.memory()?;
     let (list, neighbour) = list(address)?;
     let start = Instant::now();
-    let slowest_write = options.tree.overwrite(address, 0, options.writes)?;
+    let slowest_write = options.tree.overwrite(address, 0, 1, options.writes)?;
     let writes_per_second = options.writes as f64 / start.elapsed().as_secs_f64();
     let restart = server.restart()?;
     connect(address)?.call_batch(&[set("/many".to_owned(), options.tree.bytes)])?;

@@ -1,8 +1,11 @@
 //! Compares the writes to a large tree with those to a small one, on two standalone servers.
 //!
-//! The first table is for the default configuration, in which a large tree is rarely written to
-//! disk. For the second one, the servers restart with a low `snapCount`, so that the server with
-//! the large tree writes snapshots all the time.
+//! The first two tables are for the default configuration, in which a large tree is rarely written
+//! to disk. For the third one, the servers restart with a `snapCount` at which two snapshots become
+//! due in each measurement.
+//!
+//! Most writes to the large tree are the first change of their znode, which enlarges it. The znodes
+//! of the small tree change repeatedly.
 
 use super::ensemble::{Ensemble, Shape};
 use super::rounds::Rounds;
@@ -13,6 +16,9 @@ use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 use std::cell::Cell;
 use std::error::Error;
 use std::time::Instant;
+
+/// A prime distance between consecutive writes, which puts them below different parents.
+const SCATTERED_STRIDE: usize = 1_000_003;
 
 /// Compare the writes to a large tree with those to a small one
 #[derive(Parser)]
@@ -55,9 +61,12 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         "{}; {} rounds of {} writes",
         trees[0], options.rounds, options.writes
     );
-    measure(&servers, &trees, options)?;
+    println!("\nIn the order of the paths");
+    measure(&servers, &trees, 1, options)?;
+    println!("\nScattered over the tree");
+    measure(&servers, &trees, SCATTERED_STRIDE, options)?;
     let setting = format!("snapCount={}", (options.writes / 2).max(2));
-    println!("\nWith {setting}");
+    println!("\nIn the order of the paths, with {setting}");
     for (server, tree) in servers.iter_mut().zip(&trees) {
         server.add_setting(&setting)?;
         println!(
@@ -66,11 +75,16 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
             server.restart()?
         );
     }
-    measure(&servers, &trees, options)
+    measure(&servers, &trees, 1, options)
 }
 
 /// Measures the servers in turn, and prints a table.
-fn measure(servers: &[Ensemble], trees: &[Tree], options: &Options) -> Result<(), Box<dyn Error>> {
+fn measure(
+    servers: &[Ensemble],
+    trees: &[Tree],
+    stride: usize,
+    options: &Options,
+) -> Result<(), Box<dyn Error>> {
     let skipped = Cell::new(0);
     let samples = Rounds::of(servers, options.rounds, |server| {
         let index = usize::from(!std::ptr::eq(server, &servers[0]));
@@ -79,7 +93,7 @@ fn measure(servers: &[Ensemble], trees: &[Tree], options: &Options) -> Result<()
         // Otherwise the other server's snapshot would slow this one down.
         other.signal(SIGSTOP)?;
         let start = Instant::now();
-        let slowest = tree.overwrite(server.addresses()[0], skip, options.writes)?;
+        let slowest = tree.overwrite(server.addresses()[0], skip, stride, options.writes)?;
         let per_second = options.writes as f64 / start.elapsed().as_secs_f64();
         other.signal(SIGCONT)?;
         Ok(Sample {
@@ -89,7 +103,7 @@ fn measure(servers: &[Ensemble], trees: &[Tree], options: &Options) -> Result<()
         })
     })?;
     println!(
-        "\n| znodes | writes/s | large tree, relative | slowest write, ms | bytes per znode |"
+        "\n| znodes | writes/s | rate of the first row, relative | slowest write, ms | bytes per znode |"
     );
     println!("{}|", "| --- ".repeat(5));
     for (index, tree) in trees.iter().enumerate() {
