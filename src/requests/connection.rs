@@ -10,7 +10,7 @@ use stateright::actor::Id;
 use std::net::IpAddr;
 use std::sync::Arc;
 use types::Zxid;
-use types::persistent::Fifo;
+use types::persistent::Vector;
 use znode::{AuthId, Identities, SessionId};
 
 /// The first message of the connection `id`, with what the runtime knows about the client.
@@ -39,7 +39,7 @@ pub struct Connection {
     pub auth: Identities,
     /// Requests without a response, oldest first. While the connection is open and attached, the
     /// first is always a write or a sync.
-    pub pending: Fifo<Pending>,
+    pub pending: Vector<Pending>,
     /// Whether the connection may send writes.
     pub attachment: Attachment,
     /// If a snapshot has skipped transactions since the connection was last attached, the last
@@ -107,7 +107,7 @@ impl Connection {
             stage,
             address: handshake.from,
             auth: [AuthId::ip(handshake.from)].into(),
-            pending: Fifo::default(),
+            pending: Vector::new(),
             attachment: Attachment::Attached,
             gap: None,
             is_abandoned: false,

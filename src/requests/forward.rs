@@ -18,7 +18,7 @@ use crate::classify::Submission;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::Epoch;
-use types::persistent::{Fifo, OrdMap};
+use types::persistent::{OrdMap, Vector};
 
 /// Maximum number of writes that an origin sends without an acknowledgement.
 pub const WINDOW_WRITES: u64 = 1024;
@@ -94,7 +94,7 @@ pub struct Outbox {
     began: Epoch,
     /// The sequence number of the first write in `unaccepted`.
     first: u64,
-    unaccepted: Fifo<Arc<Submission>>,
+    unaccepted: Vector<Arc<Submission>>,
     /// The number of writes in `unaccepted` that have been sent.
     sent: usize,
     sent_bytes: usize,
@@ -108,7 +108,7 @@ impl Outbox {
             stream,
             began,
             first: 1,
-            unaccepted: Fifo::default(),
+            unaccepted: Vector::new(),
             sent: 0,
             sent_bytes: 0,
             limits: Limits::default(),

@@ -1,4 +1,4 @@
-//! The parts of request processing that do not depend on the role of a server.
+//! The parts of request processing that need neither Zab nor the state of the whole service.
 //!
 //! | module | contents |
 //! | --- | --- |

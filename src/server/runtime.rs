@@ -344,6 +344,7 @@ async fn run_loop(
         }
         tokio::select! {
             () = server.io.network.wake.notified() => on_datagrams(&mut server),
+            // The requests are handled after this statement.
             () = port.requests(), if !requests_paused => pause_until = Instant::now(),
             // This branch becomes ready when there is no other work.
             () = yield_now(), if requests_paused => pause_until = Instant::now(),

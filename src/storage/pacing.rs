@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The longest sleep between two checks of the log.
 const MAX_SLEEP: Duration = Duration::from_millis(25);
-/// A snapshot pauses only while it has grown more than this many times as much as the log.
+/// The number of bytes that a snapshot must write for each new byte of the log before it pauses.
 const MIN_LEAD: u64 = 2;
 
 /// The number of bytes that the log writer has appended. Clones share the count.
@@ -30,8 +30,8 @@ impl LogProgress {
         self.set(u64::MAX);
     }
 
-    /// Returns the pacer for a file that starts now. A pause lasts at most `factor` times as long as
-    /// the work before it.
+    /// Returns the pacer for a file that starts now. A pause lasts at most `factor` times as long
+    /// as the work before it.
     pub(crate) fn pacer(&self, factor: usize) -> Pacer<'_> {
         let start = self.0.load(Relaxed);
         Pacer {

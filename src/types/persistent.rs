@@ -1,6 +1,6 @@
 //! Persistent collections. A clone costs O(1), and a modified clone shares its unchanged parts.
 //!
-//! Most types wrap the collections of `im` and add the length to the hash. Without the length, the
+//! These types wrap the collections of `im` and add the length to the hash. Without the length, the
 //! adjacent lists `[1]`, `[2]` would have the same hash as `[1, 2]`, `[]`. The checker identifies
 //! states by their hash, so it would confuse two such states and skip the successors of one of
 //! them.
@@ -12,11 +12,9 @@
 #![allow(clippy::disallowed_types)] // This is the only module that may use `im`.
 
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
-use triomphe::Arc;
 
 /// A persistent list.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,53 +42,6 @@ pub struct OrdMap<K: Ord, V>(im::OrdMap<K, V>);
     )
 )]
 pub struct OrdSet<T: Ord>(im::OrdSet<T>);
-
-/// A copy-on-write FIFO queue. The first change after a clone copies all elements.
-///
-/// Its operations are cheaper than those of [`Vector`], so it suits a queue that is short or rarely
-/// cloned.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Fifo<T>(Arc<VecDeque<T>>);
-
-impl<T: Clone> Fifo<T> {
-    /// The largest capacity that an empty queue keeps, in elements.
-    const RETAINED_CAPACITY: usize = 128;
-
-    /// Appends an element.
-    pub fn push_back(&mut self, element: T) {
-        Arc::make_mut(&mut self.0).push_back(element);
-    }
-
-    /// Removes and returns the oldest element.
-    pub fn pop_front(&mut self) -> Option<T> {
-        self.0.front()?;
-        let elements = Arc::make_mut(&mut self.0);
-        if elements.len() == 1 {
-            elements.shrink_to(Self::RETAINED_CAPACITY);
-        }
-        elements.pop_front()
-    }
-}
-
-impl<T> Default for Fifo<T> {
-    fn default() -> Self {
-        Self(Arc::default())
-    }
-}
-
-impl<T> Deref for Fifo<T> {
-    type Target = VecDeque<T>;
-
-    fn deref(&self) -> &VecDeque<T> {
-        &self.0
-    }
-}
-
-impl<T> FromIterator<T> for Fifo<T> {
-    fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Self {
-        Self(Arc::new(elements.into_iter().collect()))
-    }
-}
 
 impl<T: Clone> Vector<T> {
     /// Creates a list with one element.
@@ -249,7 +200,6 @@ mod tests {
         #[test]
         fn collections_that_differ_only_in_where_one_ends_hash_differently(all in vec(0u8..3, 0..12)) {
             prop_assert!(all_differ(split::<Vector<u8>, u8>(&all)));
-            prop_assert!(all_differ(split::<Fifo<u8>, u8>(&all)));
             // The elements ascend, so a set keeps all of them in the same order.
             let ascending: Vec<u16> = (0..).zip(&all).map(|(index, n)| 3 * index + u16::from(*n)).collect();
             prop_assert!(all_differ(split::<OrdSet<u16>, u16>(&ascending)));
@@ -277,16 +227,6 @@ mod tests {
             fingerprint(&nothing),
             fingerprint(&Vector::unit(Vector::<u8>::new()))
         );
-    }
-
-    #[test]
-    fn a_drained_fifo_releases_its_memory_and_leaves_its_clone_unchanged() {
-        let mut queue: Fifo<u16> = (0..1000).collect();
-        let clone = queue.clone();
-        queue.push_back(1000);
-        assert!(std::iter::from_fn(|| queue.pop_front()).eq(0..=1000));
-        assert!(queue.capacity() <= Fifo::<u16>::RETAINED_CAPACITY);
-        assert!(clone.iter().copied().eq(0..1000));
     }
 
     #[test]

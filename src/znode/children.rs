@@ -158,7 +158,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
 
-        /// Each run creates znodes with the same prefix, and then changes the size of its first one.
+        /// Each run creates znodes with the same prefix, and then resizes its first one.
         #[test]
         fn pages_that_grow_in_place_keep_their_znodes_and_leave_clones_unchanged(
             runs in prop::collection::vec(("[a-c]", 1..30, 0..200usize, any::<bool>()), 20..30),

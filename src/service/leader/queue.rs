@@ -10,7 +10,7 @@
 //! Spec: `spec/5-service.md`.
 
 use types::Zxid;
-use types::persistent::Fifo;
+use types::persistent::Vector;
 use znode::SessionId;
 
 /// A write is large if its size exceeds this.
@@ -28,11 +28,11 @@ const THROTTLED_WRITES: u8 = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Queue<T> {
     /// Small writes, in arrival order.
-    small: Fifo<Item<T>>,
+    small: Vector<Item<T>>,
     /// Large writes and all later writes of the same sessions, in arrival order.
-    large: Fifo<Item<T>>,
+    large: Vector<Item<T>>,
     /// The large transactions that are proposed but not known to be committed, with their sizes.
-    in_flight: Fifo<(Zxid, u64)>,
+    in_flight: Vector<(Zxid, u64)>,
     /// The last transaction that is durable on this server.
     saved: Zxid,
     /// The number of large writes that will still be throttled.
@@ -45,9 +45,9 @@ type Item<T> = (SessionId, usize, T);
 impl<T: Clone> Queue<T> {
     pub(crate) fn new() -> Self {
         Self {
-            small: Fifo::default(),
-            large: Fifo::default(),
-            in_flight: Fifo::default(),
+            small: Vector::new(),
+            large: Vector::new(),
+            in_flight: Vector::new(),
             saved: Zxid::ZERO,
             throttled: 0,
         }

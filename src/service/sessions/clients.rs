@@ -293,8 +293,8 @@ impl Service {
 
     /// Serves a read. `auth` holds the identities that the client had when it sent the request.
     ///
-    /// `max_bytes` is set for a read that has waited for an earlier request. The runtime admitted it
-    /// because its response would have been small, but the writes since then may have made it
+    /// `max_bytes` is set for a read that has waited for an earlier request. The runtime admitted
+    /// it because its response would have been small, but the writes since then may have made it
     /// large. The read cannot wait for the client, because the connection's next write may already
     /// be committed. A larger response is therefore replaced by a [`LongRead`], which shares the
     /// tree instead of copying from it.
