@@ -4,7 +4,7 @@
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s};
 use crate::sim::Sim;
 use types::quorum::ServerSet;
-use types::{Epoch, Round};
+use types::{Epoch, Round, Zxid};
 use zab::{
     DiskHealth, ElectionReason, Ignored, Message, Msg, Notice, Notification, PeerState, Role,
     StepOutcome, Timer, Vote,
@@ -302,6 +302,28 @@ fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
     assert!(gives_way(&mut cluster, later));
     let outcome = cluster.fire(s(3), Timer::Abandon).outcome;
     assert_eq!(outcome, election(ElectionReason::GaveWay));
+}
+
+#[test]
+fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
+    let gives_way = |cluster: &mut Cluster, has_membership| {
+        let vote = Vote {
+            leader: s(4),
+            current_epoch: Epoch(5),
+            last_zxid: Zxid::ZERO,
+            change: Zxid::ZERO,
+            has_membership,
+            penalty: zab::Penalty::NONE,
+        };
+        let (round, peer_state) = (Round::first(Epoch(5)), PeerState::Looking(vote));
+        let message = Message::Notification(Notification { round, peer_state });
+        starts(&send(cluster, 4, 3, message), Timer::Abandon)
+    };
+    let mut cluster = elected();
+    assert!(!gives_way(&mut cluster, true), "it has only just begun");
+    cluster.fire(s(3), Timer::Overdue);
+    assert!(!gives_way(&mut cluster, false), "no member was added");
+    assert!(gives_way(&mut cluster, true));
 }
 
 #[test]

@@ -136,7 +136,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 if leader.is_overdue
                     && (round > leader.round || !self.is_quorum_with_me(&leader.active)) =>
             {
-                self.give_way_to(peer);
+                self.give_way_to(peer, false);
             }
             _ => return StepOutcome::Ignored(Ignored::Obsolete),
         }
@@ -176,7 +176,10 @@ impl<P: Payload> Step<'_, '_, P> {
                 };
                 // Until it proposes an epoch, the leader loses nothing by joining the later round.
                 if is_usable && (leader.is_overdue || leader.epoch().is_none()) {
-                    self.give_way_to(peer);
+                    // A usable vote from an unknown server shows that this leader has missed a
+                    // reconfiguration, after which it may need that server for a quorum.
+                    let has_vote = matches!(notification.peer_state, PeerState::Looking(_));
+                    self.give_way_to(peer, has_vote && leader.is_overdue);
                 }
             }
             Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
@@ -208,11 +211,12 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Leader: abandons its attempt to become established, so that the voter `peer` can take part
-    /// in the next one. It does not interrupt a state transfer.
-    fn give_way_to(&mut self, peer: ServerId) {
+    /// in the next one. It does not interrupt a state transfer. Unless `may_be_new` is set, `peer`
+    /// must be one of the [possible voters](Self::possible_voters).
+    fn give_way_to(&mut self, peer: ServerId, may_be_new: bool) {
         let gives_way = self.is_establishing()
             && !self.needs_more_time()
-            && self.possible_voters().contains(peer)
+            && (may_be_new || self.possible_voters().contains(peer))
             && self.may_cooperate_with(peer);
         mutant!(self.hooks, gives_way = gives_way());
         if gives_way {
