@@ -83,7 +83,7 @@ impl ChildList {
             // Consecutive creates in the order of their names will soon fill the page. In any other
             // case, and in a short list, spare capacity would waste much memory.
             let is_run = is_long
-                && previous.is_some_and(|it| znode.czxid().0.wrapping_sub(it.czxid().0) <= 1);
+                && previous.is_some_and(|it| znode.czxid().0.wrapping_sub(it.czxid().0) == 1);
             if is_run && page.insert_with_capacity(offset, znode) {
                 return None;
             }
