@@ -18,7 +18,7 @@ use std::error::Error;
 use std::time::Instant;
 
 /// A prime distance between consecutive writes, which puts them below different parents.
-const SCATTERED_STRIDE: usize = 1_000_003;
+const SCATTERED_DISTANCE: usize = 1_000_003;
 
 /// Compare the writes to a large tree with those to a small one
 #[derive(Parser)]
@@ -64,7 +64,7 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     println!("\nIn the order of the paths");
     measure(&servers, &trees, 1, options)?;
     println!("\nScattered over the tree");
-    measure(&servers, &trees, SCATTERED_STRIDE, options)?;
+    measure(&servers, &trees, SCATTERED_DISTANCE, options)?;
     let setting = format!("snapCount={}", (options.writes / 2).max(2));
     println!("\nIn the order of the paths, with {setting}");
     for (server, tree) in servers.iter_mut().zip(&trees) {
@@ -82,7 +82,7 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
 fn measure(
     servers: &[Ensemble],
     trees: &[Tree],
-    stride: usize,
+    distance: usize,
     options: &Options,
 ) -> Result<(), Box<dyn Error>> {
     let skipped = Cell::new(0);
@@ -93,7 +93,7 @@ fn measure(
         // Otherwise the other server's snapshot would slow this one down.
         other.signal(SIGSTOP)?;
         let start = Instant::now();
-        let slowest = tree.overwrite(server.addresses()[0], skip, stride, options.writes)?;
+        let slowest = tree.overwrite(server.addresses()[0], skip, distance, options.writes)?;
         let per_second = options.writes as f64 / start.elapsed().as_secs_f64();
         other.signal(SIGCONT)?;
         Ok(Sample {

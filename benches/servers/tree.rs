@@ -67,19 +67,19 @@ impl Tree {
     }
 
     /// Sets the data of `count` znodes in small batches, and returns the duration of the slowest
-    /// batch. Each client visits its share of the tree in steps of `stride` znodes, and omits the
-    /// first `skip` steps.
+    /// batch. Each client visits its share of the tree in steps of `distance` znodes, and omits
+    /// the first `skip` steps.
     pub fn overwrite(
         &self,
         address: SocketAddr,
         skip: usize,
-        stride: usize,
+        distance: usize,
         count: usize,
     ) -> io::Result<Duration> {
         let share = (self.znodes / CLIENTS).max(1);
         on_each_client(|client| {
             let numbers = (skip..skip + count / CLIENTS)
-                .map(|it| client * self.znodes / CLIENTS + it * stride % share);
+                .map(|it| client * self.znodes / CLIENTS + it * distance % share);
             let requests = numbers.map(|number| set(self.path(number), self.bytes));
             send_all(&mut connect(address)?, requests, STEADY_PIPELINE)
         })
