@@ -15,6 +15,20 @@ fn vote(candidate: u8, last_zxid: Zxid, has_membership: bool) -> Vote {
     Vote::for_self(ServerId(candidate), summary, Zxid::ZERO, has_membership)
 }
 
+fn reject(server: &mut TestServer, peer: ServerId) {
+    let diverged = Diverged {
+        divergence: Divergence {
+            reason: Reason::DuplicateEpoch(Epoch(1)),
+            common: Zxid::ZERO,
+            last: Zxid::ZERO,
+            other: Zxid::ZERO,
+        },
+        summary: StateSummary::default(),
+        round: Round::default(),
+    };
+    server.state.to_mut().diverged.insert(peer, diverged);
+}
+
 #[test]
 fn vote_of_an_unknown_server_is_valid_only_with_a_newer_membership() {
     let is_valid = |last_zxid, has_membership| {
@@ -48,17 +62,7 @@ fn vote_for_a_lost_history_starts_a_new_round() {
 fn notification_has_no_effect_if_elections_are_external() {
     let mut server = TestServer::new();
     server.zab.config.elections = Elections::External;
-    let diverged = Diverged {
-        divergence: Divergence {
-            reason: Reason::DuplicateEpoch(Epoch(1)),
-            common: Zxid::ZERO,
-            last: Zxid::ZERO,
-            other: Zxid::ZERO,
-        },
-        summary: StateSummary::default(),
-        round: Round::default(),
-    };
-    server.state.to_mut().diverged.insert(ServerId(2), diverged);
+    reject(&mut server, ServerId(2));
     let notification = Notification {
         round: Round::default(),
         peer_state: PeerState::Looking(vote(2, at(1), false)),
@@ -80,4 +84,14 @@ fn server_waits_longer_for_a_successor_only_while_another_voter_is_reachable() {
     assert!(server.step().finalize_wait() > usual);
     let _ = server.step().on_links(set(&[2, 9]));
     assert_eq!(server.step().finalize_wait(), usual, "9 is not a voter");
+}
+
+#[test]
+fn rejected_voter_is_not_awaited_as_a_successor() {
+    let mut server = TestServer::new();
+    let _ = server.step().on_yield(true);
+    server.step().add_supporter(ServerId(2));
+    reject(&mut server, ServerId(3));
+    let usual = server.zab.config.finalize_wait;
+    assert_eq!(server.step().finalize_wait(), usual);
 }

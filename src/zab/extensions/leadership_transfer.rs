@@ -13,7 +13,7 @@ use history::Payload;
 use std::time::Duration;
 
 /// The factor by which the wait for a better vote is longer if the best known candidate yields. It
-/// applies only while a reachable voter, which may be the successor, does not support the vote.
+/// applies only while an available voter, which may be the successor, does not support the vote.
 const SUCCESSOR_WAIT_FACTOR: u32 = 5;
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -35,7 +35,7 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn finalize_wait(&self) -> Duration {
         let wait = self.zab.config.finalize_wait;
         let election = self.election();
-        let voters = self.zab.reachable_voters(self.state);
+        let voters = self.zab.available_voters(self.state);
         if election.vote.penalty.yields && !voters.difference(&election.supporters).is_empty() {
             wait * SUCCESSOR_WAIT_FACTOR
         } else {

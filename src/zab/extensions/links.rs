@@ -48,12 +48,11 @@ impl<P: Payload> Zab<P> {
         declines
     }
 
-    /// Returns the voters whose votes can still arrive.
-    pub(crate) fn reachable_voters(&self, state: &State<P>) -> ServerSet {
+    /// Returns the voters that a server can reach and has not rejected.
+    pub(crate) fn available_voters(&self, state: &State<P>) -> ServerSet {
         let voters = self.voter_config(state).voters();
-        state
-            .links
-            .map_or(voters, |links| voters.intersection(&links))
+        let reachable = voters.intersection(&state.links.unwrap_or(voters));
+        reachable.difference(&state.rejected_peers())
     }
 
     /// Returns whether a server must not lead, because its service forbids it or because it cannot
@@ -68,9 +67,7 @@ impl<P: Payload> Zab<P> {
         if state.links.is_none() && state.diverged.is_empty() {
             return false;
         }
-        let peers = self
-            .reachable_voters(state)
-            .difference(&state.rejected_peers());
+        let peers = self.available_voters(state);
         let is_isolated =
             !self.is_quorum(self.voter_config(state), &peers.union(&ServerSet::of(me)));
         mutant!(self.hooks, is_isolated = is_isolated());
