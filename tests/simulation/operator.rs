@@ -231,9 +231,10 @@ impl World {
     /// its promises and acknowledgements, and no server can detect that.
     fn restore(&mut self, sid: u8) -> bool {
         let (epoch, last) = (self.oracle.epoch(), self.oracle.last());
-        let members = self.members();
-        let mut others = members.servers().keys().filter(|id| id.0 != sid);
-        let are_caught_up = others.all(|id| self.machines[&id.0].is_caught_up(epoch, last));
+        // A former member that has missed its removal could form a quorum with the old copy.
+        let may_vote = |it: &&Machine| self.is_member(it.sid) || (it.has_data && !it.is_retired);
+        let mut servers = self.machines.values().filter(may_vote);
+        let are_caught_up = servers.all(|it| it.sid == sid || it.is_caught_up(epoch, last));
         if !are_caught_up || !self.oracle.is_membership_active() {
             return false;
         }

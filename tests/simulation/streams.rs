@@ -165,7 +165,12 @@ impl World {
         match self.clients[number].act(now, &mut self.rng, floor) {
             Step::Idle => {}
             Step::Connect(connect_request) => {
-                let any = 1 + self.rng.below(self.machines.len() as u64) as u8;
+                let mut sids = self.sids();
+                if self.clients[number].only_pings {
+                    // The final checks assume that pings arrive. A former member may never serve.
+                    sids.retain(|sid| self.is_member(*sid));
+                }
+                let any = sids[self.rng.below(sids.len() as u64) as usize];
                 let sid = self.clients[number].server.unwrap_or(any);
                 let Some(process) = &self.machines[&sid].process else {
                     return; // The server is down. The client retries at its next action.
