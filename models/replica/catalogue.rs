@@ -618,6 +618,31 @@ pub const ALL: &[Scenario] = &[
         unreliable: SERVICE,
         ..BASE
     },
+    elections::UNEQUAL_HOLDS,
+    Scenario {
+        name: "slow_disks",
+        about: "any two disks commit a write before the third, while a follower's client syncs",
+        workload: clients(&[
+            without_reconnect(3, 1).sends(&[WRITE]),
+            without_reconnect(1, 1).sends(&[Sync("/a"), READ]),
+        ]),
+        unreliable: COMMITS,
+        only_at: Some(1),
+        pending_saves: true,
+        ..BASE
+    },
+    Scenario {
+        name: "repair",
+        about: "a snapshot from the leader replaces the corrupt tree of a follower",
+        configure: |service, zab| (service.snap_count, zab.retain) = (1, 0),
+        workload: clients(&[client(2, 1).sends(&[WRITE])]),
+        start: Start::Corrupt(1),
+        // The leader keeps its log for a follower until it times that follower out.
+        suspects: Suspects::LostPeer,
+        faulty: &[1],
+        faults: &[(Partition, 1), (Timeout, 1), (Reconnect, 1)],
+        ..BASE
+    },
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -282,7 +282,7 @@ impl Model {
     /// Checks that the tree and the snapshot of a server result from the committed history.
     fn check_trees(&self, server: &Server, log: Interned<Log>) -> Option<String> {
         let (id, state) = (server.id, server.state.as_ref()?);
-        if self.scenario().start == Start::Corrupt(id.0) {
+        if self.is_corrupt(id, state) {
             return None;
         }
         let (service, snapshot) = (state.service(), state.zab().storage().history.snapshot());
@@ -299,11 +299,17 @@ impl Model {
                 ));
             }
         }
-        let is_intact = !matches!(self.scenario().start, Start::Corrupt(_));
-        let zxid = service.mismatch().filter(|_| is_intact)?.zxid;
-        Some(format!(
-            "server {id} has the correct tree, but its leader wrote another digest at {zxid}"
-        ))
+        let zxid = service.mismatch()?.zxid;
+        // Only the digests of a leader with a corrupt tree can justify the mismatch.
+        let has_wrong_digest = |entry: &Transaction| {
+            let correct = self.committed(log).tree(entry.zxid).map(Tree::digest);
+            entry.txn.digest.is_some() && entry.txn.digest != correct
+        };
+        let is_justified =
+            matches!(self.scenario().start, Start::Corrupt(_)) && log.iter().any(has_wrong_digest);
+        (!is_justified).then(|| {
+            format!("server {id} has the correct tree, but reports a digest mismatch at {zxid}")
+        })
     }
 }
 

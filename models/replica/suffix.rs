@@ -32,6 +32,8 @@ const MAX_ROUNDS: usize = 24;
 const FIRST_TICK_ROUND: usize = 2;
 /// The number of rounds between timeouts.
 const TIMEOUT_ROUNDS: usize = 4;
+/// The extra znode of a corrupt tree. No response to a client shows it.
+const STRAY: &str = "/stray";
 
 /// The end of a fault-free run that has not reached its goal.
 pub struct Failure {
@@ -116,11 +118,16 @@ impl Model {
         };
         let mut txn = znode::Txn::clone(&last.txn);
         if let TxnBody::Create { path, .. } = &mut txn.body {
-            "/stray".clone_into(path); // No response to a client shows this znode.
+            STRAY.clone_into(path);
         }
         let _ = state.apply(zxid, &txn);
         let history = History::from_snapshot(Snapshot { zxid, state });
         world.servers[index(id)] = self.with_history(&world.server(id), history);
+    }
+
+    /// Returns whether a server has started with a corrupt tree that no snapshot has replaced yet.
+    pub(crate) fn is_corrupt(&self, id: ServerId, state: &State) -> bool {
+        self.scenario().start == Start::Corrupt(id.0) && state.service().tree().contains(STRAY)
     }
 
     /// Runs the fault-free suffix of `world`. Returns `None` if it reaches its goal.
@@ -300,7 +307,7 @@ impl Model {
         let last = state.zab().storage().history.last_zxid();
         for (id, state) in world.running() {
             let is_member = members.votes(id) || members.observers().contains(id);
-            if !is_member || (id != leader && self.scenario().start == Start::Corrupt(id.0)) {
+            if !is_member || (id != leader && self.is_corrupt(id, state)) {
                 continue;
             }
             let (service, applied) = (state.service(), state.service().applied());
@@ -348,7 +355,7 @@ impl Model {
         if let Start::Corrupt(id) = self.scenario().start
             && world
                 .state(ServerId(id))
-                .is_some_and(|it| it.service().is_serving())
+                .is_some_and(|it| it.service().is_serving() && self.is_corrupt(ServerId(id), it))
         {
             return Some(format!("server {id} serves its corrupt tree"));
         }

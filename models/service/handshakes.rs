@@ -179,7 +179,7 @@ impl Probe {
                 Output::Reply(Some(ErrorCode::NotReadOnly)),
             );
             self.expect("the response to a write", request(write), &[rejected])?;
-            self.clone().serve_again()?;
+            self.leave_read_only_mode()?;
         }
         self.expect(
             "the response to closeSession",
@@ -192,15 +192,26 @@ impl Probe {
             .ok_or_else(|| "the closed session remains".to_owned())
     }
 
-    /// Checks that a new serving period ends read-only mode and closes its connections.
-    fn serve_again(mut self) -> Result<(), String> {
-        let mut env = Env::new(&self.config);
-        self.service
-            .begin_following(&mut env, ServerId(1), Default::default());
-        let has_ended = outputs(env) == [Output::Close] && !self.service.is_read_only();
-        has_ended
-            .then_some(())
-            .ok_or_else(|| "read-only mode continues under a leader".to_owned())
+    /// Checks that a new serving period or a snapshot ends read-only mode and closes its
+    /// connections, whether or not the server holds connections during elections.
+    fn leave_read_only_mode(&self) -> Result<(), String> {
+        let exits: [fn(&mut Service, &mut Env); 3] = [
+            |service, env| service.begin_following(env, ServerId(1), Default::default()),
+            |service, env| service.begin_leading(env, Default::default(), std::iter::empty()),
+            |service, env| service.restore(env, service.tree().clone(), service.applied()),
+        ];
+        for exit in exits {
+            for holds in [false, true] {
+                let mut copy = self.clone();
+                copy.config.hold_connections = holds;
+                let mut env = Env::new(&copy.config);
+                exit(&mut copy.service, &mut env);
+                if outputs(env) != [Output::Close] || copy.service.is_read_only() {
+                    return Err("read-only mode continues under a leader".to_owned());
+                }
+            }
+        }
+        Ok(())
     }
 
     fn connect(&self, handshake: Handshake, session: SessionId) -> ClientInput {

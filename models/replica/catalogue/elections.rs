@@ -8,7 +8,7 @@ use crate::scenario::kinds::{COMMITS, PROPOSALS, SERVICE};
 use crate::scenario::{Scenario, Suspects};
 use crate::time::TIMEOUT_TICKS;
 use models::service::script::Op::Sync;
-use models::service::script::{client, without_reconnect};
+use models::service::script::{Script, client, without_reconnect};
 
 /// The default field values for a scenario with real time.
 const TIMED: Scenario = Scenario {
@@ -108,6 +108,28 @@ pub const LEADER_HOLDS: Scenario = Scenario {
         without_reconnect(2, 1),
     ]),
     ticking: &[2],
+    ..TWO_HOLDS
+};
+
+pub const UNEQUAL_HOLDS: Scenario = Scenario {
+    name: "unequal_holds",
+    about: "a follower holds the connections of two sessions with different timeouts",
+    configure: |service, _| {
+        // The two limits and the two timeouts would each end a hold at a different tick.
+        service.min_session_timeout_ms = 2;
+        service.max_session_timeout_ms = 9;
+    },
+    workload: clients(&[
+        Script {
+            timeouts_ms: [3; 2],
+            ..without_reconnect(1, 1)
+        },
+        Script {
+            timeouts_ms: [8; 2],
+            ..without_reconnect(1, 1)
+        },
+    ]),
+    faults: &[(Timeout, 1), (Tick, 3)],
     ..TWO_HOLDS
 };
 

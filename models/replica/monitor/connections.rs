@@ -40,6 +40,8 @@ pub struct Connection {
     id: Id,
     /// The session, once the handshake is complete.
     pub session: Option<SessionId>,
+    /// The session timeout in the response to the handshake.
+    timeout_ms: i32,
     pub is_superuser: bool,
     /// Whether a snapshot has skipped transactions since the connection last forwarded a request.
     has_gap: bool,
@@ -92,7 +94,7 @@ impl Connections {
         let ticks = self.held.unwrap_or(0);
         match connection.session {
             Some(_) if !t.is_tick() => false,
-            Some(_) => 3 * i32::from(ticks) > t.config().max_session_timeout_ms,
+            Some(_) => 3 * i32::from(ticks) > connection.timeout_ms,
             None => ticks >= HANDSHAKE_TICKS && !t.after.service().is_serving(),
         }
     }
@@ -112,6 +114,7 @@ impl Connections {
             self.open.push(Connection {
                 id: Id::from(*id as usize),
                 session: None,
+                timeout_ms: 0,
                 is_superuser: auth_ids.contains(&superuser()),
                 has_gap: false,
             });
@@ -127,7 +130,7 @@ impl Connections {
                 Output::Client(id, ClientOutput::Connected(response)) => {
                     let own = self.open.iter_mut().filter(|it| it.id == *id);
                     let session = (response.timeout_ms > 0).then_some(response.session);
-                    own.for_each(|it| it.session = session);
+                    own.for_each(|it| (it.session, it.timeout_ms) = (session, response.timeout_ms));
                 }
                 _ => {}
             }
