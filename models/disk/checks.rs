@@ -1,12 +1,13 @@
 //! Evaluates the invariants of the disk model after each recovery and each write.
 
-use crate::bounds::Corruptions;
+use crate::bounds::{Corruptions, Start};
 use crate::invariants::{
     DETECTED, EPOCHS, Findings, IDEMPOTENT, REPAIRED, SAVES_SURVIVE, SNAPSHOTS, STARTS, VOTES,
 };
 use crate::model::{Model, RETAINED_SNAPSHOTS, file_name};
 use crate::payload::Storage;
 use crate::state::{Duty, Execution, Expected, Server, State, Task, View};
+use std::sync::OnceLock;
 use zab::DiskState;
 
 impl Model {
@@ -21,11 +22,58 @@ impl Model {
                 if execution.task == Task::Start {
                     let has_mark = self.bounds.options.corruption != Corruptions::Unmarked;
                     check_recovery(&mut findings, expected, &server.storage, has_mark);
+                    if execution.failing.is_none() {
+                        self.check_repairs(&mut findings, state, &server.storage);
+                    }
+                    if self.bounds.options.start == Start::Zookeeper && self.bounds.has_corruption()
+                    {
+                        static MISREAD: OnceLock<Option<String>> = OnceLock::new();
+                        if let Some(why) = MISREAD.get_or_init(|| self.find_misread_files()) {
+                            findings.ensure(DETECTED, false, &|| why.clone());
+                        }
+                    }
                 }
                 self.check_snapshots(&mut findings, execution, state, server);
             }
         }
         findings
+    }
+
+    /// Checks that recovery leaves nothing for the next one to repair. A missing repair would only
+    /// show after a second fault, or when the disk is full.
+    fn check_repairs(&self, findings: &mut Findings, state: &State, storage: &Storage) {
+        let mut require = |holds: bool, name: &str| {
+            findings.ensure(IDEMPOTENT, holds, &|| {
+                format!("server 1 recovers, but does not repair or remove {name}")
+            });
+        };
+        for name in self
+            .dirs
+            .iter()
+            .flat_map(|dir| state.files.list(dir))
+            .map(file_name)
+        {
+            require(
+                !name.ends_with(".tmp") && name != "keepright.incoming",
+                name,
+            );
+        }
+        let read = |name| state.files.read(&self.dirs[0].join(name));
+        for (name, epoch) in [
+            ("acceptedEpoch", storage.accepted_epoch),
+            ("currentEpoch", storage.current_epoch),
+        ] {
+            let start = format!("{epoch}\nadler32");
+            require(
+                read(name).is_some_and(|it| it.starts_with(start.as_bytes())),
+                name,
+            );
+        }
+        let name = "keepright.lineage";
+        require(
+            storage.disk_state == DiskState::Intact || read(name).is_some(),
+            name,
+        );
     }
 
     /// Checks that the server's snapshot is the newest one on the disk, and that a purge keeps as

@@ -13,6 +13,7 @@ mod changes;
 mod checks;
 mod corruption;
 mod explain;
+mod foreign;
 pub mod invariants;
 mod model;
 pub mod mutants;

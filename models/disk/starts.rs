@@ -129,7 +129,7 @@ impl Model {
         files.set(&self.dirs[0].join(name), Some(epoch.to_string().into()));
     }
 
-    fn add_log(&self, files: &mut FileSystem, entries: &[Entry], tail: &[u8]) {
+    pub(crate) fn add_log(&self, files: &mut FileSystem, entries: &[Entry], tail: &[u8]) {
         let path = self.log_dir().join(format!("log.{:x}", entries[0].zxid.0));
         let content = [&log_file(&self.format, entries), tail].concat();
         files.set(&path, Some(content));

@@ -22,7 +22,7 @@ use models::service::script::{
     self, MembershipChange, Script, client, privileged, without_reconnect,
 };
 use service::Input;
-use service::replica::State;
+use service::replica::{Restriction, State};
 use service::requests::forward::Limits;
 use types::ServerId;
 use types::quorum::ServerSet;
@@ -643,6 +643,20 @@ pub const ALL: &[Scenario] = &[
         faults: &[(Partition, 1), (Timeout, 1), (Reconnect, 1)],
         ..BASE
     },
+    Scenario {
+        name: "restricted",
+        about: "a migration makes a leader pause its writes or step down",
+        workload: clients(&[operator(2, 1).sends(&[move_to(1), WRITE])]),
+        reports: || {
+            [Restriction::Pauses, Restriction::Declines]
+                .map(Input::Restrict)
+                .to_vec()
+        },
+        faults: &[(Report, 2)],
+        ..BASE
+    },
+    operators::REPORTED,
+    operators::MISREPORTED,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -17,7 +17,7 @@ use members::Members;
 use models::service::script::Op;
 use search::intern::Interned;
 use search::memo::Memo;
-use service::replica::{State, Timer};
+use service::replica::{Restriction, State, Timer};
 use service::{ClientInput, Input};
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -215,6 +215,9 @@ impl Model {
             }
             if zab.disk_health != DiskHealth::Healthy {
                 self.fire(world, id, Input::Disk(DiskHealth::Healthy));
+            }
+            if world.server(id).monitor.restriction != Restriction::None {
+                self.fire(world, id, Input::Restrict(Restriction::None));
             }
             if zab.links.is_some() {
                 let peers = self.scenario().ids().filter(|peer| *peer != id);

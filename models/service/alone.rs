@@ -5,18 +5,23 @@
 
 use super::client::ADDRESS;
 use super::oracle::{BelievedRole, Copy, Oracle};
+use super::script::Op;
 use super::state::Server;
 use jute::{ConnectRequest, ConnectResponse, Request};
 use service::clock::Time;
 use service::replication::settle;
 use service::{ClientInput, ClientOutput, Config, Effect, Env, Service};
 use stateright::actor::Id;
+use std::sync::Arc;
 use types::{Epoch, Zxid};
 use zab::{History, Snapshot};
-use znode::{AuthId, SessionId};
+use znode::{AuthId, SessionId, Txn, TxnBody};
 
 /// The first id of the connections of a run. No scripted client has such an id.
 const CONNECTIONS: usize = 1 << 16;
+
+/// The number of rounds of commits after which a server counts as never coming to rest.
+const MAX_ROUNDS: usize = 100;
 
 /// A way in which a server gets its tree again.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -37,7 +42,10 @@ pub struct Alone {
     pub copy: Copy,
     /// The messages to the run's connections so far.
     pub outputs: Vec<ClientOutput>,
+    /// The true time.
     pub now_ms: i64,
+    /// The differences between the clocks and the true time.
+    pub skew: Time,
 }
 
 impl Alone {
@@ -60,6 +68,7 @@ impl Alone {
             copy,
             outputs,
             now_ms,
+            skew: Time::default(),
         };
         alone.lead();
         Some(alone)
@@ -77,8 +86,7 @@ impl Alone {
     /// Replaces the service by that of a new process with the same incarnation id.
     pub fn reload(&mut self, how: Reload) {
         if how != Reload::Log {
-            let (zxid, state) = (self.service.applied(), self.service.tree().clone());
-            self.copy.history = History::from_snapshot(Snapshot { zxid, state });
+            self.compact();
         }
         self.service = match how {
             Reload::Log | Reload::Snapshot => Service::recover(&self.copy.history),
@@ -88,67 +96,137 @@ impl Alone {
     }
 
     fn set_clock(&mut self) {
-        let (stamp_ms, elapsed_ms) = (self.now_ms, self.now_ms);
+        let (stamp_ms, elapsed_ms) = (
+            self.now_ms + self.skew.stamp_ms,
+            self.now_ms + self.skew.elapsed_ms,
+        );
         self.service.on_clock(Time {
             stamp_ms,
             elapsed_ms,
         });
     }
 
-    /// Lets `ms` milliseconds and one session tick pass, while all sessions are active.
-    pub fn tick(&mut self, ms: i64) {
+    /// Lets `ms` milliseconds pass without a session tick.
+    pub fn wait(&mut self, ms: i64) {
         self.now_ms += ms;
         self.set_clock();
+    }
+
+    /// Lets `ms` milliseconds and one session tick pass, while all sessions are active.
+    pub fn tick(&mut self, ms: i64) {
+        self.wait(ms);
         self.run(&|service, env| {
             service.on_session_timeout(env);
             service.on_touch(service.tree().sessions().keys().copied().collect(), 0);
         });
     }
 
-    /// Calls a handler of the service, and commits all proposals.
-    pub fn run(&mut self, handler: &dyn Fn(&mut Service, &mut Env)) {
-        let (mut env, me) = (Env::new(&self.config), self.config.sid);
+    /// Calls a handler of the service, and commits nothing. Returns the effects.
+    pub fn step(&mut self, handler: &dyn Fn(&mut Service, &mut Env)) -> Vec<Effect> {
+        let (mut env, me, copy) = (Env::new(&self.config), self.config.sid, &mut self.copy);
         handler(&mut self.service, &mut env);
-        loop {
+        settle(
+            &mut self.service,
+            &mut env,
+            &mut Oracle { me, copy },
+            &mut 0,
+        );
+        env.out
+    }
+
+    /// Calls a handler of the service, and commits all proposals. Returns the effects.
+    pub fn run(&mut self, handler: &dyn Fn(&mut Service, &mut Env)) -> Vec<Effect> {
+        self.copy.committed = self.copy.history.last_zxid();
+        let mut effects = self.step(handler);
+        let mut rounds = 0..MAX_ROUNDS;
+        while self.copy.committed < self.copy.history.last_zxid() {
+            rounds
+                .next()
+                .expect("a server without inputs stops proposing");
             self.copy.committed = self.copy.history.last_zxid();
-            settle(
-                &mut self.service,
-                &mut env,
-                &mut Oracle {
-                    me,
-                    copy: &mut self.copy,
-                },
-                &mut 0,
-            );
-            if self.copy.committed == self.copy.history.last_zxid() {
-                break;
-            }
+            effects.extend(self.step(&|_, _| {}));
         }
-        for effect in env.out {
-            match effect {
-                Effect::ToClient(id, output) if id >= connection(0) => self.outputs.push(output),
-                _ => {}
-            }
+        self.outputs
+            .extend(effects.iter().filter_map(|effect| match effect {
+                Effect::ToClient(id, output) if *id >= connection(0) => Some(output.clone()),
+                _ => None,
+            }));
+        effects
+    }
+
+    /// Appends a transaction of another leader to the log, and returns its zxid.
+    pub fn append(&mut self, txn: Txn) -> Zxid {
+        let last = self
+            .copy
+            .history
+            .last_zxid()
+            .max(Zxid::new(self.copy.epoch, 0));
+        self.copy.history.append(Zxid(last.0 + 1), Arc::new(txn));
+        self.copy.history.last_zxid()
+    }
+
+    /// Commits the whole log and replaces it by a snapshot, without a step of the service.
+    pub fn compact(&mut self) {
+        let (zxid, mut state) = (self.copy.history.last_zxid(), self.service.tree().clone());
+        for entry in self.copy.history.after(self.service.applied()) {
+            let _ = state.apply(entry.zxid, &entry.txn);
         }
+        (self.copy.history, self.copy.committed) =
+            (History::from_snapshot(Snapshot { zxid, state }), zxid);
+    }
+
+    /// Commits the writes of a temporary local session, which causes no other transaction.
+    pub fn commit(&mut self, ops: &[Op]) -> Result<(), String> {
+        let before = std::mem::replace(&mut self.config.local_sessions, true);
+        self.open(CONNECTIONS, &new_session())?;
+        self.config.local_sessions = before;
+        for op in ops.iter().chain([&Op::Close]) {
+            self.send(CONNECTIONS, &op.request(0));
+        }
+        self.outputs.clear();
+        Ok(())
+    }
+
+    /// Lets the server step down and receive a snapshot that includes these writes.
+    pub fn skip(&mut self, ops: &[Op]) -> Result<Vec<Effect>, String> {
+        let mut leader = self.clone();
+        leader.commit(ops)?;
+        leader.compact();
+        self.copy = Copy {
+            role: BelievedRole::Looking,
+            ..leader.copy
+        };
+        Ok(self.step(&|_, _| {}))
+    }
+
+    /// Like [`Self::connect`], but the handshake must succeed.
+    pub fn open(
+        &mut self,
+        number: usize,
+        request: &ConnectRequest,
+    ) -> Result<ConnectResponse, String> {
+        let response = self.connect(number, request).filter(|it| it.timeout_ms > 0);
+        response.ok_or_else(|| "rejects a valid handshake".to_owned())
     }
 
     /// Sends a handshake on the connection `number`, and returns the response.
     pub fn connect(&mut self, number: usize, request: &ConnectRequest) -> Option<ConnectResponse> {
+        let id = connection(number);
+        let effects = self.run(&|service, env| service.on_client(env, id, handshake(request)));
         self.outputs.clear();
-        self.run(&|service, env| service.on_client(env, connection(number), handshake(request)));
-        match std::mem::take(&mut self.outputs).into_iter().next() {
-            Some(ClientOutput::Connected(response)) => Some(response),
+        match outputs_to(id, &effects).next() {
+            Some(ClientOutput::Connected(response)) => Some(response.clone()),
             _ => None,
         }
     }
 
     /// Sends a request on the connection `number`.
-    pub fn send(&mut self, number: usize, request: &Request) {
+    pub fn send(&mut self, number: usize, request: &Request) -> Vec<Effect> {
         let input = || ClientInput::Request {
             xid: 1,
             request: request.clone(),
         };
-        self.run(&|service, env| service.on_client(env, connection(number), input()));
+        self.run(&|service, env| service.on_client(env, connection(number), input()))
     }
 }
 
@@ -175,5 +253,33 @@ pub fn handshake(request: &ConnectRequest) -> ClientInput {
         request: request.clone(),
         from: ADDRESS,
         auth_ids: vec![AuthId::superuser()],
+    }
+}
+
+/// Returns the handshake that resumes a session.
+pub fn resumption(of: &ConnectResponse) -> ConnectRequest {
+    ConnectRequest {
+        session: of.session,
+        password: of.password.clone(),
+        ..new_session()
+    }
+}
+
+/// Returns the outputs to one connection.
+pub fn outputs_to(id: Id, effects: &[Effect]) -> impl Iterator<Item = &ClientOutput> {
+    effects.iter().filter_map(move |effect| match effect {
+        Effect::ToClient(to, output) if *to == id => Some(output),
+        _ => None,
+    })
+}
+
+/// Returns a transaction without a time and without a digest.
+pub fn txn(session: SessionId, cxid: i32, body: TxnBody) -> Txn {
+    Txn {
+        session,
+        cxid,
+        time: 0,
+        body,
+        digest: None,
     }
 }

@@ -32,6 +32,7 @@ mod startup;
 pub(crate) mod state;
 mod successors;
 mod sweeps;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -196,6 +197,7 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::of("holds", &[Expiration, Snapshot, Snapshot]).on(2),
     Bounds::of("detours", &[Snapshot]).on(2),
     Bounds::of("detours", &[Election]).on(2),
+    Bounds::of("tables", &[]).on(1),
 ];
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.

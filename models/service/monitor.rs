@@ -11,7 +11,7 @@ use super::oracle::Transaction;
 use super::script::Op;
 use super::state::{Envelope, LocalStep, Server, Violations, World};
 use super::transition::Input;
-use super::{Model, SWEEP_MS, startup, sweeps};
+use super::{Model, SWEEP_MS, startup, sweeps, tables};
 use search::intern::Interned;
 use service::leader::NO_CXID;
 use service::{ClientInput, ClientOutput, PeerMsg, Service};
@@ -24,18 +24,27 @@ use znode::{ErrorCode, SessionId, Txn, TxnBody};
 type Outputs = [(Id, Interned<ClientOutput>)];
 
 /// Returns the rules that a step breaks, as far as they depend only on the server.
-pub fn check(before: &Server, input: Input, after: &Server, outputs: &Outputs) -> Violations {
+pub fn check(
+    before: &Server,
+    input: Input,
+    after: &Server,
+    outputs: &Outputs,
+    sent: &[Interned<Envelope>],
+) -> Violations {
     let (id, gaps) = (after.id, &before.gaps);
     let (Some(before), Some(after)) = (&before.service, &after.service) else {
         return Vec::new();
     };
     let problem = match input {
         Input::Committed(entry) => find_survivor(before, &entry.txn, outputs, gaps)
-            .or_else(|| find_disturbed(before, &entry.txn, outputs)),
+            .or_else(|| find_disturbed(before, &entry.txn, outputs))
+            .or_else(|| find_unchecked_write(before, sent)),
         Input::Client(message) => find_lost_local_session(before, &message.input, after, outputs),
         _ => None,
     };
-    let problem = problem.or_else(|| find_stray_connection(after));
+    let problem = problem
+        .or_else(|| find_stray_connection(after))
+        .or_else(|| find_stray_watch(after));
     Vec::from_iter(problem.map(|what| ("connection_stays_open", format!("server {id} {what}"))))
 }
 
@@ -82,6 +91,29 @@ fn find_stray_connection(service: &Service) -> Option<String> {
         (!exists || !seen.insert(session))
             .then(|| format!("keeps a connection that has lost its session {session}"))
     })
+}
+
+/// Checks that a write which is sent again after an upgrade does not count as local. The leader
+/// would accept it even if the session has ended or moved.
+fn find_unchecked_write(service: &Service, sent: &[Interned<Envelope>]) -> Option<String> {
+    let mut writes = sent.iter().flat_map(|envelope| match &envelope.message {
+        PeerMsg::Forward(it) => &it.writes[..],
+        _ => &[],
+    });
+    let local = service.local_sessions();
+    let session = writes
+        .find(|it| it.cxid > 0 && it.is_local && !local.contains(it.session))?
+        .session;
+    Some(format!(
+        "marks a write of the global session {session} as local"
+    ))
+}
+
+/// Checks that each watch belongs to a connection.
+fn find_stray_watch(service: &Service) -> Option<String> {
+    let is_stray = |(_, id): &(&str, Id)| service.connections().all(|it| it.id != *id);
+    let (path, _) = service.watches().iter().find(is_stray)?;
+    Some(format!("keeps the watch of a closed connection on {path}"))
 }
 
 /// If `txn` moves or expires a session, checks that the session's connection is closed after its
@@ -185,6 +217,14 @@ impl Model {
                     })
                     .collect()
             });
+        }
+        let closes = |(_, output): &(Id, Interned<ClientOutput>)| **output == ClientOutput::Close;
+        if world.scenario.tests_tables && step.to_clients.iter().any(closes) {
+            let server = step.after.get();
+            neglected = server
+                .cache
+                .neglected
+                .get_or_init(|| tables::check(server, &self.config(server)));
         }
         for (invariant, how) in step.violations.iter().chain(neglected) {
             self.violate(world, invariant, how.clone());

@@ -21,6 +21,9 @@ use znode::{Tree, Txn};
 /// A transaction with its zxid.
 pub type Transaction = Entry<Arc<Txn>>;
 
+/// The learners that count as synchronized when a leader compares digests. They do not run.
+pub const LEARNERS: [ServerId; 3] = [ServerId(7), ServerId(8), ServerId(9)];
+
 /// The global state of the replicated log.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Log {
@@ -133,7 +136,10 @@ impl Replication for Oracle<'_> {
 
     /// No scenario changes the membership. The protocol models check reconfiguration.
     fn ensemble(&self) -> EnsembleStatus {
-        EnsembleStatus::default()
+        EnsembleStatus {
+            synchronized: LEARNERS.into_iter().chain([self.me]).collect(),
+            ..EnsembleStatus::default()
+        }
     }
 
     fn propose(&mut self, txns: Vec<Arc<Txn>>) {

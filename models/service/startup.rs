@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::alone::{Alone, Reload, connection, handshake, new_session};
+use super::alone::{Alone, Reload, connection, handshake, new_session, resumption, txn};
 use super::script::Op;
 use super::state::Server;
 use jute::ConnectRequest;
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{ServerId, Zxid};
 use zab::{History, Snapshot};
-use znode::{ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use znode::{ErrorCode, Lifetime, SessionId, Tree, TxnBody, acl};
 
 /// The id of a server that is not part of the run.
 const OTHER_SERVER: ServerId = ServerId(9);
@@ -74,11 +74,7 @@ pub fn check(server: &Server, config: &Config) -> Result<(), String> {
 /// check nor create a password, so it must let the client try another server.
 fn waits_for_secret(mut alone: Alone) -> Option<bool> {
     let own = alone.connect(0, &new_session())?;
-    let resumption = ConnectRequest {
-        session: own.session,
-        password: own.password,
-        ..new_session()
-    };
+    let resumption = resumption(&own);
     let cases = [
         (false, &resumption),
         (true, &resumption),
@@ -201,6 +197,7 @@ fn adopts_imported_sessions(mut alone: Alone) -> Option<bool> {
         (IMPORTED, TxnBody::CreateSession { timeout_ms: 1000 }),
         (IMPORTED, ephemeral("/owned")),
         (SessionId(IMPORTED.0 + 1), ephemeral("/orphan")),
+        (SessionId(IMPORTED.0 + 2), ephemeral("/another")),
     ] {
         state.apply(zxid, &txn(session, 0, body)).outcome.ok()?;
     }
@@ -216,11 +213,11 @@ fn adopts_imported_sessions(mut alone: Alone) -> Option<bool> {
         },
     )?;
     let tree = alone.service.tree();
-    Some(resumed.session == IMPORTED && tree.contains("/owned") && !tree.contains("/orphan"))
+    Some(resumed.session == IMPORTED && tree.contains("/owned") && tree.ephemeral_count() == 1)
 }
 
 /// Returns the first 16 bytes of `java.util.Random`, which ZooKeeper seeds with the session id.
-fn zookeeper_password(session: SessionId) -> Vec<u8> {
+pub fn zookeeper_password(session: SessionId) -> Vec<u8> {
     const MULTIPLIER: u64 = 0x5_DEEC_E66D;
     let next = |seed: &u64| Some(seed.wrapping_mul(MULTIPLIER).wrapping_add(11));
     let seeds = std::iter::successors(Some(session.0 as u64 ^ 0xB341_5C00 ^ MULTIPLIER), next);
@@ -292,14 +289,4 @@ fn reports_many_sessions(alone: Alone) -> Option<bool> {
         }
     }
     Some(unreported.is_empty())
-}
-
-fn txn(session: SessionId, cxid: i32, body: TxnBody) -> Txn {
-    Txn {
-        session,
-        cxid,
-        time: 0,
-        body,
-        digest: None,
-    }
 }

@@ -164,7 +164,7 @@ impl Model {
         }
         server.gaps = super::monitor::gaps_after(&server, input, &sent, &proposed);
         LocalStep {
-            violations: super::monitor::check(&before, input, &server, &to_clients),
+            violations: super::monitor::check(&before, input, &server, &to_clients, &sent),
             after: self.servers.share(server),
             to_clients,
             sent,

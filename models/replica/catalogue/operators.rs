@@ -4,13 +4,16 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use super::{
-    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE,
+    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE, WILDCARD,
     WITH_OBSERVER, WRITE, address, change, clients, move_server_1, move_to, operator,
     shown_address,
 };
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
 use crate::scenario::{Scenario, Suspects};
+use crate::state::World;
+use crate::step::incarnation;
+use members::Move;
 use models::service::script::Op::{self, MoveLeader, Reconfigure, Watch};
 use models::service::script::{MembershipChange, WatchKind, without_reconnect};
 use service::Input;
@@ -299,6 +302,51 @@ pub const MOVE_BACK: Scenario = Scenario {
     faults: &[(Tick, 1)],
     ..BASE
 };
+
+/// The member list after server 3 has moved to another host.
+const MOVED_3: &str = "server.1=a:1:2;9,server.2=b:1:2;9,server.3=z:1:2;9";
+
+pub const REPORTED: Scenario = Scenario {
+    name: "reported",
+    about: "a follower restarts with a new address for a leader that does not know its own",
+    members: |id| Some(if id.0 == 3 { WILDCARD } else { THREE }),
+    configure: |service, _| {
+        if let (Some(from), Some(to)) = (address(THREE, 3), address(MOVED_3, 3))
+            && service.incarnation < incarnation(1)
+        {
+            let (server, from) = (ServerId(3), vec![from]);
+            service.moves.insert(Move { server, from, to });
+        }
+    },
+    workload: clients(&[operator(2, 1).sends(&[Reconfigure(&change(
+        "change a port",
+        "server.2=b:1:2;8",
+        "",
+    ))])]),
+    faulty: &[1],
+    ticking: &[1, 3],
+    goal: |world| {
+        find_other_address(world, MOVED_3).filter(|_| world.server(ServerId(1)).starts > 1)
+    },
+    faults: &[(Crash, 1), (Partition, 1), (Tick, 1)],
+    ..BASE
+};
+
+pub const MISREPORTED: Scenario = Scenario {
+    name: "misreported",
+    about: "a follower restarts with a new address for a leader that knows its own",
+    members: |_| Some(THREE),
+    goal: |world| find_other_address(world, THREE),
+    ..REPORTED
+};
+
+/// Describes a server that does not show the address that server 3 has in `list`.
+fn find_other_address(world: &World, list: &str) -> Option<String> {
+    let (id, _) = world
+        .running()
+        .find(|(_, state)| shown_address(state, 3) != address(list, 3))?;
+    Some(format!("server {id} shows a wrong address for server 3"))
+}
 
 pub const NEEDED_LEADER: Scenario = Scenario {
     name: "needed_leader",

@@ -96,6 +96,15 @@ impl Admin {
             "server {id} still delays a reconfiguration after {waited} ticks"
         );
         let epoch = epoch.unwrap_or(zab.storage().current_epoch);
+        let is_outdated = |message: &PeerMsg| match message {
+            PeerMsg::DeclineLeadership { epoch: other } => *other != epoch,
+            _ => false,
+        };
+        ensure!(
+            TRANSFER,
+            !t.sent().any(|(_, message)| is_outdated(message)),
+            "server {id} repeats a transfer that is over"
+        );
         let asked = t
             .sent()
             .filter(|(_, it)| **it == PeerMsg::DeclineLeadership { epoch });

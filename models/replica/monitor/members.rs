@@ -251,6 +251,48 @@ pub fn check_addresses(t: &Transition<'_>) -> Verdict {
     Ok(())
 }
 
+/// Checks that a server drops an address change only while it serves, and then as soon as it no
+/// longer applies. A leader must propose the others at the next tick, and no list without a change.
+pub fn check_moves(t: &Transition<'_>) -> Verdict {
+    let (id, [before, after]) = (t.id, [t.before, t.after].map(|state| state.service()));
+    for entry in t.proposals().filter(|it| it.txn.cxid < 0) {
+        if let TxnBody::Reconfigure { data } = &entry.txn.body {
+            let [old, new] = [latest(t, Zxid(entry.zxid.0 - 1)), parse(data)]
+                .map(|list| list.map(|it| it.lines()));
+            ensure!(
+                RECONFIG,
+                old != new,
+                "server {id} reconfigures without a reason"
+            );
+        }
+    }
+    if !after.is_serving() {
+        ensure!(
+            RECONFIG,
+            before.is_serving() || before.moves() == after.moves(),
+            "server {id} drops an address change, although its tree may be out of date"
+        );
+    } else if !after.moves().as_slice().is_empty()
+        && let Some(agreed) = service::reconfig::agreed(after.tree())
+    {
+        let mut pending = after.moves().clone();
+        pending.retain_pending(&agreed);
+        let is_reported = matches!(t.input, Input::Peer(_, PeerMsg::LeaderAddress { .. }));
+        ensure!(
+            RECONFIG,
+            is_reported || pending == *after.moves(),
+            "server {id} keeps an address change that no longer applies"
+        );
+        let is_changing = t.after.zab().storage().history.last_change() > after.applied();
+        ensure!(
+            RECONFIG,
+            is_changing || !(t.is_tick() && t.leads(t.after)),
+            "server {id} does not propose its address change"
+        );
+    }
+    Ok(())
+}
+
 /// Checks that a leader without a vote steps down exactly when that membership is committed.
 pub fn check_leader(t: &Transition<'_>) -> Verdict {
     let (id, zab) = (t.id, &*t.plain);

@@ -20,6 +20,7 @@ mod admin;
 mod connections;
 mod forwarding;
 mod members;
+mod rounds;
 mod serving;
 mod sessions;
 mod transition;
@@ -27,7 +28,7 @@ mod wiring;
 
 use crate::actor::Actor;
 use crate::violation::Violation;
-use service::replica::State;
+use service::replica::{Restriction, State};
 pub use transition::Transition;
 
 /// The ghost state of one server. A crash resets it.
@@ -40,12 +41,16 @@ pub struct Monitor {
     streams: forwarding::Streams,
     sessions: sessions::Sessions,
     admin: admin::Admin,
+    /// The latest limit that the runtime has put on the server's leadership.
+    pub restriction: Restriction,
 }
 
 impl Monitor {
-    /// Checks how a server in `state` would respond to handshakes.
+    /// Checks how a server in `state` would respond to handshakes and to rounds of syncs.
     pub fn probe(&self, actor: &Actor, state: Option<&State>) -> Vec<Violation> {
-        connections::probe(actor, state, &self.connections)
+        let mut found = connections::probe(actor, state, &self.connections);
+        found.extend(state.and_then(|state| rounds::probe(actor, state).err()));
+        found
     }
 
     /// Updates the ghost state for a transition, and returns the rules that it breaks.
@@ -56,6 +61,9 @@ impl Monitor {
             wiring::check_reports(t),
             members::check_addresses(t),
             members::check_leader(t),
+            members::check_moves(t),
+            wiring::check_status(t),
+            serving::check_leadership(t, &mut self.restriction),
             self.snapshots.check(t),
             self.lag.check(t),
             self.origin.check(t),

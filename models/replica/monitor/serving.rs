@@ -3,6 +3,7 @@
 use super::transition::{Transition, Verdict};
 use crate::actor::SYNC_LIMIT_TICKS;
 use crate::violation::{SYNCHRONIZED, UNINTERRUPTED};
+use service::replica::Restriction;
 use service::{Input, PeerMsg};
 use types::Zxid;
 use zab::Message;
@@ -141,4 +142,23 @@ impl Lag {
         }
         Ok(())
     }
+}
+
+/// Checks that a server obeys the restriction of a migration.
+pub fn check_leadership(t: &Transition<'_>, restriction: &mut Restriction) -> Verdict {
+    if let Input::Restrict(new) = t.input {
+        *restriction = *new;
+    }
+    let id = t.id;
+    let obeys = match restriction {
+        Restriction::None => true,
+        Restriction::Pauses => t.proposals().all(|it| it.txn.cxid <= 0),
+        Restriction::Declines => !t.leads(t.after),
+    };
+    ensure!(
+        SYNCHRONIZED,
+        obeys,
+        "server {id} ignores the restriction {restriction:?}"
+    );
+    Ok(())
 }

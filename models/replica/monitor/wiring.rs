@@ -157,6 +157,30 @@ pub fn check_reports(t: &Transition<'_>) -> Verdict {
     Ok(())
 }
 
+/// Checks the status that `quor` reports, on which operators decide to stop a server.
+pub fn check_status(t: &Transition<'_>) -> Verdict {
+    let (status, zab) = (t.actor.replica.quorum(t.after), t.after.zab());
+    let (storage, members) = (zab.storage(), t.actor.replica.zab().voter_config(zab));
+    let zxids = [
+        storage.history.last_zxid(),
+        zab.durable().last_zxid,
+        zab.committed(),
+    ];
+    ensure!(
+        SYNCHRONIZED,
+        status.has_quorum() == t.after.serving()
+            && [status.last, status.durable, status.committed] == zxids
+            && status.accepted_epoch == storage.accepted_epoch
+            && status.current_epoch == storage.current_epoch
+            && status.membership == *members.now
+            && status.next_membership.as_ref() == members.next.map(|(_, next)| next)
+            && status.migration.is_some() == t.config().is_migrating,
+        "server {} reports the wrong status {status:?}",
+        t.id
+    );
+    Ok(())
+}
+
 /// The ghost state for the schedule of snapshots.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Snapshots {

@@ -16,7 +16,7 @@ use super::{
 use jute::Request;
 
 /// The smallest number of children whose listing is a long read.
-const LONG_LISTING: usize = 2049;
+pub const LONG_LISTING: usize = 2049;
 
 /// Tests that the timeouts of two sessions are independent. The second session opens at any tick.
 pub fn crowds() -> Vec<Scenario> {

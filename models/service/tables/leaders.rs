@@ -1,0 +1,228 @@
+//! Checks a leader with several sessions, senders or znodes that differ in only one respect.
+
+use super::Verdict;
+use crate::service::alone::{Alone, Reload, connection, new_session};
+use crate::service::script::{Op, TICK_MS};
+use jute::{ConnectRequest, CreateMode};
+use service::requests::classify::{Submission, Write};
+use service::requests::forward::{Forward, StreamId};
+use service::{ClientInput, PeerMsg, Service};
+use std::sync::Arc;
+use types::ServerId;
+use znode::{AuthId, SessionId, TxnBody};
+
+const SESSION: SessionId = SessionId(0x900_0000_0001);
+
+fn submission(number: usize, write: Write) -> Submission {
+    Submission {
+        connection: connection(number),
+        session: SESSION,
+        is_local: false,
+        cxid: 1,
+        auth: Default::default(),
+        write,
+    }
+}
+
+fn forward(alone: &Alone, incarnation: u64, period: u64, writes: &[Submission]) -> PeerMsg {
+    let (stream, began) = (
+        StreamId {
+            incarnation,
+            period,
+        },
+        alone.copy.epoch,
+    );
+    let writes = writes.iter().cloned().map(Arc::new).collect();
+    PeerMsg::Forward(Forward {
+        stream,
+        began,
+        first: 1,
+        writes,
+    })
+}
+
+/// Checks that only the owner of a session can write. Another connection becomes the owner if it
+/// reattaches and has seen the session's last transaction, even if that is not committed yet.
+pub fn check_owners(mut alone: Alone) -> Verdict {
+    let send = |alone: &mut Alone, (server, incarnation, number), period, write| {
+        let message = forward(alone, incarnation, period, &[submission(number, write)]);
+        alone.step(&|service, env| service.on_peer(env, ServerId(server), message.clone()));
+        alone.copy.history.last_zxid()
+    };
+    let (owner, timeout_ms, start) = ((8, 1, 0), 1000, alone.service.applied());
+    let created = send(&mut alone, owner, 1, Write::CreateSession { timeout_ms });
+    let resumed = send(&mut alone, owner, 2, Write::Resume { timeout_ms });
+    let [mut in_flight, mut committed] = [alone.clone(), alone.clone()];
+    in_flight.step(&Service::suspend);
+    committed.lead();
+    let mut restarted = committed.clone();
+    restarted.reload(Reload::Snapshot);
+    for (leader, is_new) in [
+        (alone, false),
+        (in_flight, true),
+        (committed, true),
+        (restarted, true),
+    ] {
+        for sender in [owner, (9, 1, 0), (8, 2, 0), (8, 1, 1)] {
+            for seen in [None, Some(start), Some(created), Some(resumed)] {
+                let mut alone = leader.clone();
+                if let Some(seen) = seen {
+                    send(&mut alone, sender, 3, Write::Reattach { seen });
+                }
+                let last = alone.copy.history.last_zxid();
+                let is_accepted = send(&mut alone, sender, 4, Write::CloseSession) > last;
+                ensure!(
+                    is_accepted == (sender == owner && !is_new || seen == Some(resumed)),
+                    "misjudges whether {sender:?}, which has seen {seen:?}, owns a session"
+                );
+                let seen = send(&mut alone, sender, 5, Write::CloseSession);
+                send(&mut alone, sender, 6, Write::Reattach { seen });
+                let is_granted = alone
+                    .copy
+                    .history
+                    .after(seen)
+                    .all(|it| it.txn.body == TxnBody::Error(None));
+                ensure!(
+                    is_granted != is_accepted,
+                    "misjudges whether a session can reattach"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each write keeps its own sender in an encoded Forward.
+pub fn check_encoding(alone: Alone) -> Verdict {
+    let changes: [fn(&mut Submission); 5] = [
+        |it| it.cxid += 1,
+        |it| it.connection = connection(1),
+        |it| it.session.0 += 1,
+        |it| it.is_local = true,
+        |it| it.auth.add(AuthId::superuser()),
+    ];
+    for change in changes {
+        let mut writes = [0; 3].map(|number| submission(number, Write::CloseSession));
+        change(&mut writes[1]);
+        let message = forward(&alone, 2, 3, &writes);
+        let bytes = postcard::to_stdvec(&message).unwrap_or_default();
+        ensure!(
+            postcard::from_bytes(&bytes).as_ref() == Ok(&message),
+            "cannot decode {message:?}"
+        );
+    }
+    Ok(())
+}
+
+/// Checks the tick at which each of three sessions expires. They open at consecutive ticks with any
+/// timeouts, and one Touch reports all of them at any tick.
+pub fn check_expiry(mut alone: Alone) -> Verdict {
+    const GRACE_TICKS: i32 = 2;
+    alone.config.min_session_timeout_ms = 1;
+    for case in 0..27 * 2 * 6 {
+        let timeouts = [1, 3, 9].map(|digit| 1 + case / digit % 3);
+        let (ticks_ago, touched) = (case / 27 % 2, case / 54);
+        let (mut alone, mut sessions) = (alone.clone(), Vec::new());
+        for tick in 0..12 {
+            if let Some(timeout) = timeouts.get(tick as usize) {
+                let request = ConnectRequest {
+                    timeout_ms: timeout * TICK_MS,
+                    ..new_session()
+                };
+                let session = alone.open(tick as usize, &request)?.session;
+                sessions.push((session, tick, timeout + GRACE_TICKS));
+            }
+            sessions.retain(|(_, active, ticks)| tick < active + ticks);
+            let open = Vec::from_iter(sessions.iter().map(|(session, ..)| *session));
+            ensure!(
+                alone.service.tree().sessions().keys().eq(&open),
+                "has the wrong sessions at tick {tick}, with the timeouts {timeouts:?} and a \
+                 Touch at tick {touched}"
+            );
+            if tick == touched {
+                let touch = PeerMsg::Touch {
+                    sessions: open,
+                    ticks_ago: ticks_ago as u32,
+                };
+                alone.run(&|service, env| service.on_peer(env, ServerId(9), touch.clone()));
+                for (_, active, _) in &mut sessions {
+                    *active = (tick - ticks_ago).max(*active);
+                }
+            }
+            alone.run(&Service::on_session_timeout);
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a sweep deletes as many znodes as the rate allows, but none that a queued write
+/// uses. The first tick of a new leader does the same for overdue znodes.
+pub fn check_sweeps(mut alone: Alone) -> Verdict {
+    let paths = ["/t", "/u", "/v", "/w"];
+    (
+        alone.config.container_check_ms,
+        alone.config.container_never_used_ms,
+    ) = (60_000, 1);
+    // These znodes are in use, and must not count toward the rate.
+    alone.commit(&[
+        Op::Create("/b", CreateMode::Ttl(1 << 30)),
+        Op::Create("/c", CreateMode::Ttl(1)),
+        Op::Create("/c/x", CreateMode::Persistent),
+    ])?;
+    for mode in [CreateMode::Ttl(1), CreateMode::Container] {
+        for (rate, count) in [(0, 1), (2, 2), (9, 3)] {
+            for is_new in [false, true] {
+                let mut alone = alone.clone();
+                alone.config.containers_per_minute = rate;
+                alone.commit(&paths.map(|path| Op::Create(path, mode)))?;
+                alone.wait(2 * alone.config.container_check_ms);
+                if is_new {
+                    alone.lead();
+                }
+                alone.open(0, &new_session())?;
+                alone.wait(1);
+                alone.run(&|service, env| {
+                    let (xid, request) = (1, Op::Set("/w", -1).request(0));
+                    service.on_client(env, connection(0), ClientInput::Request { xid, request });
+                    service.on_session_timeout(env);
+                });
+                alone.tick(1); // The next sweep is not due yet.
+                let left = Vec::from_iter(
+                    paths
+                        .into_iter()
+                        .filter(|it| alone.service.tree().contains(it)),
+                );
+                ensure!(
+                    left == paths[count..],
+                    "keeps {left:?} of {paths:?} at the rate {rate}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the interval between checkpoints doubles up to the check interval, and that an idle
+/// leader writes nothing once the last TTL znode is gone.
+pub fn check_checkpoints(mut alone: Alone) -> Verdict {
+    alone.config.container_check_ms = 4;
+    alone.commit(&[Op::Create("/t", CreateMode::Ttl(1000))])?;
+    alone.skip(&[Op::Create("/c", CreateMode::Container)])?;
+    alone.lead();
+    for (op, expected) in [
+        (Op::Set("/t", -1), &[0, 1, 2, 4, 8, 12][..]),
+        (Op::Delete("/t", -1), &[]),
+    ] {
+        alone.commit(&[op])?;
+        let found = Vec::from_iter((0..16).filter(|_| {
+            let before = alone.service.applied();
+            alone.tick(1);
+            alone.service.applied() > before
+        }));
+        ensure!(
+            found == expected,
+            "writes checkpoints at the ticks {found:?} after {op:?}"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Checks the responses that scripted clients cannot provoke.
+
+use super::Verdict;
+use crate::service::alone::{Alone, connection, new_session, outputs_to};
+use crate::service::oracle::BelievedRole;
+use crate::service::script::{LONG_LISTING, Op};
+use jute::{CreateMode, Request, Response};
+use service::{ClientInput, ClientOutput};
+
+/// Checks that long listings hide only the hidden znode, also in the runtime's direct encoding.
+pub fn check_listings(mut alone: Alone) -> Verdict {
+    alone.open(0, &new_session())?;
+    alone.send(
+        0,
+        &Op::Create("/a/keepright", CreateMode::Persistent).request(0),
+    );
+    for (parent, prefix) in [("/a", "/a/n"), ("/zookeeper", "/zookeeper/n")] {
+        let create = Op::Create(prefix, CreateMode::PersistentSequential).request(0);
+        alone.send(0, &Request::Multi(vec![create; LONG_LISTING]));
+        for with_stat in [false, true] {
+            alone.outputs.clear();
+            alone.send(
+                0,
+                &Request::GetChildren {
+                    path: parent.into(),
+                    watch: false,
+                    with_stat,
+                },
+            );
+            let [ClientOutput::LongRead(read)] = &alone.outputs[..] else {
+                return Err(format!("does not defer the long listing of {parent}"));
+            };
+            let reply = read.respond();
+            let is_shown = match &reply.result {
+                Ok(Response::Children(names) | Response::ChildrenAndStat(names, _)) => {
+                    names.iter().any(|name| name == "keepright")
+                }
+                _ => false,
+            };
+            let is_encoded = read.encode_children() == Some(jute::encode_reply(&reply));
+            ensure!(
+                is_encoded && is_shown == (parent == "/a"),
+                "lists {parent} incorrectly"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a write which a snapshot skips does not get the result of a later write with the
+/// same xid.
+pub fn check_gap(mut alone: Alone) -> Verdict {
+    alone.open(0, &new_session())?;
+    let [mut first, second] = [(); 2].map(|()| {
+        let (xid, request) = (1, Op::Set("/a", 0).request(0));
+        let input = ClientInput::Request { xid, request };
+        alone.step(&|service, env| service.on_client(env, connection(0), input.clone()));
+        alone.clone()
+    });
+    first.compact();
+    (alone.copy, alone.copy.role) = (first.copy, BelievedRole::Looking);
+    for entry in second.copy.history.after(alone.copy.committed) {
+        alone.copy.history.append(entry.zxid, entry.txn.clone());
+    }
+    let effects = alone.run(&|_, _| {});
+    let is_silent = outputs_to(connection(0), &effects).all(|it| *it == ClientOutput::Close);
+    ensure!(
+        is_silent,
+        "responds to a write whose result a snapshot has hidden"
+    );
+    Ok(())
+}
+
+/// Checks that a read behind a write keeps its response in memory only if that is small.
+pub fn check_queued_reads(mut alone: Alone) -> Verdict {
+    alone.open(0, &new_session())?;
+    for size in [0, alone.config.max_queued_response_bytes + 1] {
+        let (path, data) = ("/a".to_owned(), vec![0; size].into());
+        let requests = [
+            Request::SetData {
+                path,
+                data,
+                version: -1,
+            },
+            Op::Get("/a", false).request(0),
+        ];
+        alone.run(&|service, env| {
+            for (xid, request) in (1..).zip(requests.clone()) {
+                service.on_client(env, connection(0), ClientInput::Request { xid, request });
+            }
+        });
+        let is_deferred = matches!(alone.outputs.last(), Some(ClientOutput::LongRead(_)));
+        ensure!(
+            is_deferred == (size > 0),
+            "mishandles a queued read of {size} bytes"
+        );
+    }
+    Ok(())
+}

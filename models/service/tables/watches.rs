@@ -1,0 +1,123 @@
+//! Checks many watches at once, by comparison with a server that has not been interrupted.
+
+use super::Verdict;
+use crate::service::alone::{Alone, connection, new_session, outputs_to};
+use crate::service::script::Op::{self, Children, Create, Delete, Exists, Set, Watch};
+use crate::service::script::WatchKind::{Persistent, Recursive};
+use jute::{CreateMode, KeeperList, KeeperRead, Kinds, Request, SetWatches};
+use service::ClientOutput;
+
+const PRESENT: [&str; 5] = ["/a", "/a/b", "/a/c", "/a/c/d", "/z"];
+const ABSENT: [&str; 3] = ["/a/n", "/a/c/n", "/a/c/d/n"];
+
+/// Creates the znodes. Sessions are local, so that a watcher causes no transaction.
+fn prepare(alone: &mut Alone) -> Verdict {
+    alone.config.local_sessions = true;
+    alone.commit(&PRESENT.map(|path| Create(path, CreateMode::Persistent)))
+}
+
+/// Checks that setWatches restores several watches of each kind.
+pub fn check_restoration(mut alone: Alone) -> Verdict {
+    prepare(&mut alone)?;
+    alone.open(0, &new_session())?;
+    let (mut restored, all) = (alone.clone(), || PRESENT.map(str::to_owned).to_vec());
+    for op in PRESENT
+        .into_iter()
+        .flat_map(kinds)
+        .chain(ABSENT.map(|path| Exists(path, true)))
+    {
+        alone.send(0, &op.request(0));
+    }
+    let watches = SetWatches {
+        relative_zxid: alone.service.applied(),
+        data: all(),
+        exists: ABSENT.map(str::to_owned).to_vec(),
+        children: all(),
+        persistent: all(),
+        recursive: all(),
+    };
+    restored.send(0, &Request::SetWatches(watches));
+    ensure!(
+        restored.service.watches() == alone.service.watches(),
+        "does not restore all watches"
+    );
+    Ok(())
+}
+
+/// Checks each pair of a last change before a snapshot and a change that the snapshot skips. A
+/// connection gets the events that it would have got anyway, or closes if they are uncertain.
+pub fn check_snapshots(mut alone: Alone) -> Verdict {
+    prepare(&mut alone)?;
+    let mut changes = PRESENT.map(|path| Set(path, -1)).to_vec();
+    changes.extend(ABSENT.map(|path| Create(path, CreateMode::PersistentSequential)));
+    changes.extend([Create("/a/n", CreateMode::Persistent), Delete("/a/b", -1)]);
+    let watches = Vec::from_iter(PRESENT.into_iter().chain(ABSENT).flat_map(watches_on));
+    for &seen in &changes {
+        let mut before = alone.clone();
+        before.commit(&[seen])?;
+        for (number, (_, watch)) in watches.iter().enumerate() {
+            before.open(number, &new_session())?;
+            before.send(number, watch);
+        }
+        for &skipped in &changes {
+            let mut live = before.clone();
+            live.open(watches.len(), &new_session())?;
+            let expected = live.send(watches.len(), &skipped.request(0));
+            let found = before.clone().skip(&[skipped])?;
+            for (number, (path, watch)) in watches.iter().enumerate() {
+                let [expected, found] = [&expected, &found].map(|all| {
+                    Vec::from_iter(
+                        outputs_to(connection(number), all).map(|output| match output {
+                            ClientOutput::Event(event) => Ok((event.kind, &event.path)),
+                            other => Err(other),
+                        }),
+                    )
+                });
+                let is_uncertain = match watch {
+                    _ if expected.is_empty() => may_have_existed(&before, &live, path),
+                    Request::KeeperRead(_) => matches!(skipped, Set(..)),
+                    _ => matches!(watch, Request::AddWatch { .. }),
+                };
+                ensure!(
+                    found == expected || is_uncertain && found == [Err(&ClientOutput::Close)],
+                    "sends {found:?} for {watch:?} if a snapshot skips {skipped:?} after {seen:?}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the znode is absent, and the children of its parent have changed.
+fn may_have_existed(before: &Alone, after: &Alone, path: &str) -> bool {
+    let children = |alone: &Alone| alone.service.tree().children(znode::path::parent(path)?);
+    !after.service.tree().contains(path) && children(before) != children(after)
+}
+
+fn watches_on(path: &'static str) -> Vec<(&'static str, Request)> {
+    let list = KeeperList::WithStatsAndData {
+        kinds: Kinds::All,
+        stats: false,
+        data: true,
+    };
+    let contents = Request::KeeperRead(KeeperRead {
+        path: path.into(),
+        watch: true,
+        list,
+    });
+    let all = kinds(path)
+        .map(|op| op.request(0))
+        .into_iter()
+        .chain([contents]);
+    all.map(|request| (path, request)).collect()
+}
+
+/// Returns the kinds of watches that ZooKeeper has.
+fn kinds(path: &'static str) -> [Op; 4] {
+    [
+        Exists(path, true),
+        Children(path, true),
+        Watch(path, Persistent),
+        Watch(path, Recursive),
+    ]
+}
