@@ -644,6 +644,15 @@ pub const ALL: &[Scenario] = &[
         ..BASE
     },
     Scenario {
+        name: "bad_successor",
+        about: "a follower that has detected its corrupt tree wins the next election",
+        workload: clients(&[client(1, 1).sends(&[WRITE])]),
+        start: Start::Corrupt(2),
+        faulty: &[3],
+        faults: &[(Crash, 1), (Timeout, 2), (Reconnect, 1)],
+        ..BASE
+    },
+    Scenario {
         name: "restricted",
         about: "a migration makes a leader pause its writes or step down",
         workload: clients(&[operator(2, 1).sends(&[move_to(1), WRITE])]),

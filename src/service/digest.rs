@@ -4,7 +4,7 @@
 //! it with its own digest after applying the transaction.
 //!
 //! * A learner whose digest differs stops serving and reports the mismatch to the leader at each
-//!   session tick.
+//!   session tick. The leader then proposes a no-op, so that all learners compare their trees.
 //! * If most synchronized servers report a mismatch, the leader's tree is the wrong one. The leader
 //!   stops serving and declines leadership while its tree differs.
 //! * A server resumes serving when its digest matches again, when it installs a snapshot, or when

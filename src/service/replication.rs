@@ -66,7 +66,12 @@ pub fn settle(
 ) {
     loop {
         catch_up(service, env, replication, since_snapshot);
+        let had_mismatch = service.mismatch().is_some();
         update_period(service, env, replication);
+        // A new leader whose tree differed from its predecessor's must let the learners outvote it.
+        if had_mismatch && let ServingRole::Leader(leading) = &mut service.role {
+            leading.request_comparison();
+        }
         service.complete_round(env);
         if !propose(service, env, replication) {
             return;

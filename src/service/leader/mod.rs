@@ -149,11 +149,15 @@ impl LeaderState {
     pub fn on_digest_mismatch(&mut self, from: ServerId, zxid: Zxid) {
         if zxid.epoch() >= self.began {
             self.differing.insert(from);
-        } else {
-            // The mismatch was with an earlier leader. A new transaction lets the learner compare
-            // its tree with this leader's.
-            self.waiting.push(Queued::Comparison);
         }
+        // The mismatch may have been with an earlier leader. Also, learners that have restarted
+        // since the last transaction have not compared their trees with this leader's.
+        self.request_comparison();
+    }
+
+    /// Queues a no-op, so that all learners compare their trees with this leader's.
+    pub(crate) fn request_comparison(&mut self) {
+        self.waiting.push(Queued::Comparison);
     }
 
     /// Returns the number of sessions whose owner or timeout is tracked.
