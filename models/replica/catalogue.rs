@@ -666,6 +666,8 @@ pub const ALL: &[Scenario] = &[
     },
     operators::REPORTED,
     operators::MISREPORTED,
+    operators::LISTENING,
+    operators::MOVE_AGAIN,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -209,6 +209,16 @@ impl Alone {
         response.ok_or_else(|| "rejects a valid handshake".to_owned())
     }
 
+    /// Opens a session on the connection `number` for a client to whom ACLs apply.
+    pub fn open_unprivileged(&mut self, number: usize) {
+        let input = || ClientInput::Connect {
+            request: new_session(),
+            from: ADDRESS,
+            auth_ids: Vec::new(),
+        };
+        self.run(&|service, env| service.on_client(env, connection(number), input()));
+    }
+
     /// Sends a handshake on the connection `number`, and returns the response.
     pub fn connect(&mut self, number: usize, request: &ConnectRequest) -> Option<ConnectResponse> {
         let id = connection(number);

@@ -311,11 +311,8 @@ pub const REPORTED: Scenario = Scenario {
     about: "a follower restarts with a new address for a leader that does not know its own",
     members: |id| Some(if id.0 == 3 { WILDCARD } else { THREE }),
     configure: |service, _| {
-        if let (Some(from), Some(to)) = (address(THREE, 3), address(MOVED_3, 3))
-            && service.incarnation < incarnation(1)
-        {
-            let (server, from) = (ServerId(3), vec![from]);
-            service.moves.insert(Move { server, from, to });
+        if service.incarnation < incarnation(1) {
+            move_server_3(service, MOVED_3);
         }
     },
     workload: clients(&[operator(2, 1).sends(&[Reconfigure(&change(
@@ -339,6 +336,43 @@ pub const MISREPORTED: Scenario = Scenario {
     goal: |world| find_other_address(world, THREE),
     ..REPORTED
 };
+
+pub const LISTENING: Scenario = Scenario {
+    name: "listening",
+    about: "a server changes its own address to a wildcard, and then leads and follows",
+    configure: |service, _| {
+        if service.sid == ServerId(3) {
+            move_server_3(service, WILDCARD);
+        }
+    },
+    workload: clients(&[operator(2, 1).sends(&[
+        Reconfigure(&change("change a port", "server.2=b:1:2;8", "")),
+        move_to(2),
+    ])]),
+    ticking: &[2, 3],
+    goal: |world| find_other_address(world, THREE),
+    faults: &[(Tick, 1)],
+    ..BASE
+};
+
+pub const MOVE_AGAIN: Scenario = Scenario {
+    name: "move_again",
+    about: "an operator sets a third address, while the configuration files have the second",
+    configure: |service, _| move_server_3(service, "server.3=y:1:2;9"),
+    workload: clients(
+        &[operator(2, 1).sends(&[Reconfigure(&list("move 3", MOVED_3)), move_to(2)])],
+    ),
+    goal: |world| find_other_address(world, MOVED_3),
+    ..LISTENING
+};
+
+/// Configures the new address that server 3 has in `list`.
+fn move_server_3(config: &mut service::Config, list: &str) {
+    if let (Some(from), Some(to)) = (address(THREE, 3), address(list, 3)) {
+        let (server, from) = (ServerId(3), vec![from]);
+        config.moves.insert(Move { server, from, to });
+    }
+}
 
 /// Describes a server that does not show the address that server 3 has in `list`.
 fn find_other_address(world: &World, list: &str) -> Option<String> {

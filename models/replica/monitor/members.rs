@@ -3,7 +3,7 @@
 use super::transition::{Transition, Verdict};
 use crate::violation::RECONFIG;
 use jute::Reconfiguration;
-use members::Members;
+use members::{Members, Moves};
 use service::{Input, PeerMsg};
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
@@ -27,8 +27,13 @@ impl List {
 
     /// Returns the list that a leader's transaction `zxid` replaces.
     pub fn before(t: &Transition<'_>, zxid: Zxid) -> Self {
-        let moves = t.before.service().moves();
-        let lines = latest(t, Zxid(zxid.0 - 1)).map(|members| moves.apply_public(&members).lines());
+        let mut moves = Moves::default();
+        for one in t.before.service().moves().as_slice() {
+            if !one.to.is_wildcard() {
+                moves.insert(one.clone());
+            }
+        }
+        let lines = latest(t, Zxid(zxid.0 - 1)).map(|members| moves.apply(&members).lines());
         Self::of(&lines.unwrap_or_default()).expect("each line of a valid list has a value")
     }
 
@@ -284,9 +289,11 @@ pub fn check_moves(t: &Transition<'_>) -> Verdict {
             "server {id} keeps an address change that no longer applies"
         );
         let is_changing = t.after.zab().storage().history.last_change() > after.applied();
+        // A wildcard is only an address to listen on, so it is never stored.
+        let is_private = pending.as_slice().iter().all(|it| it.to.is_wildcard());
         ensure!(
             RECONFIG,
-            is_changing || !(t.is_tick() && t.leads(t.after)),
+            is_changing || is_private || !(t.is_tick() && t.leads(t.after)),
             "server {id} does not propose its address change"
         );
     }

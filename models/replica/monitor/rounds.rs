@@ -74,5 +74,34 @@ pub fn probe(actor: &Actor, state: &State) -> Verdict {
             );
         }
     }
+    check_lost_disks(actor, state)
+}
+
+/// Checks that a read index needs a quorum of voters whose disks are known to be intact. No
+/// scenario loses a disk, so this marks each voter as recovering in a copy of the leader.
+fn check_lost_disks(actor: &Actor, state: &State) -> Verdict {
+    let Some(broadcast) = state.zab().broadcast() else {
+        return Ok(());
+    };
+    let (id, zab) = (actor.config.sid, actor.replica.zab());
+    let config = zab.voter_config(state.zab());
+    let voters = config.voters();
+    for lost in voters.iter() {
+        let mut copy = state.zab().clone();
+        let recovering = &mut copy.broadcast_mut().expect("it leads").recovering;
+        recovering.insert(lost, state.zab().committed());
+        let joined = broadcast.acked.keys().copied().chain([id]);
+        let intact = ServerSet::from_iter(joined.filter(|it| !recovering.contains_key(it)));
+        for confirmed in voters.iter().map(ServerSet::of).chain([voters]) {
+            let counted = confirmed.union(&ServerSet::of(id)).intersection(&intact);
+            let expected = broadcast.established && config.is_quorum(&counted);
+            ensure!(
+                SYNCS,
+                zab.read_index(id, &copy, confirmed).is_some() == expected,
+                "server {id} would misjudge the confirmations of {confirmed:?} if server {lost} \
+                 had lost its disk"
+            );
+        }
+    }
     Ok(())
 }

@@ -42,6 +42,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("handshakes_checked", options::check_secret),
     ("connection_stays_open", options::check_leader_serves),
     ("results_match_reference", responses::check_listings),
+    ("results_match_reference", responses::check_identities),
     ("requests_in_order", responses::check_gap),
     ("connection_stays_open", options::check_rejections),
     ("same_tree", options::check_digests),

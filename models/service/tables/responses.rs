@@ -3,7 +3,7 @@
 use super::Verdict;
 use crate::service::alone::{Alone, connection, new_session, outputs_to};
 use crate::service::oracle::BelievedRole;
-use crate::service::script::{LONG_LISTING, Op};
+use crate::service::script::{Access, LONG_LISTING, Op, privileged_id};
 use jute::{CreateMode, Request, Response};
 use service::{ClientInput, ClientOutput};
 
@@ -93,6 +93,46 @@ pub fn check_queued_reads(mut alone: Alone) -> Verdict {
         ensure!(
             is_deferred == (size > 0),
             "mishandles a queued read of {size} bytes"
+        );
+    }
+    Ok(())
+}
+
+/// Checks that each request keeps the identities that its client had when it sent the request,
+/// wherever an authentication and an election occur among the requests.
+pub fn check_identities(mut alone: Alone) -> Verdict {
+    let (write, read) = (Op::Set("/a", -1), Op::Get("/a", false));
+    let ops = [write, read, write, read];
+    alone.commit(&[Op::Permit("/a", Access::Restricted)])?;
+    alone.open_unprivileged(0);
+    for (login, election) in (0..4).flat_map(|login| (0..5).map(move |at| (login, at))) {
+        let mut inputs = Vec::from_iter((1..).zip(ops).map(|(xid, op)| {
+            let request = op.request(0);
+            ClientInput::Request { xid, request }
+        }));
+        let auth = ClientInput::Auth {
+            xid: -4,
+            auth_ids: vec![privileged_id()],
+            result: Ok(Response::Empty),
+        };
+        inputs.insert(login, auth);
+        let mut alone = alone.clone();
+        for (index, input) in inputs.iter().enumerate() {
+            alone.step(&|service, env| service.on_client(env, connection(0), input.clone()));
+            if index == election {
+                alone.copy.history.truncate(alone.copy.committed);
+                alone.copy.role = BelievedRole::Looking;
+                alone.step(&|_, _| {});
+            }
+        }
+        alone.lead();
+        let found = Vec::from_iter(alone.outputs.iter().filter_map(|output| match output {
+            ClientOutput::Reply { reply, .. } => Some(reply.result.is_ok()),
+            _ => None,
+        }));
+        ensure!(
+            found == Vec::from_iter((0..ops.len()).map(|index| index >= login)),
+            "permits {found:?} of {ops:?} if the client authenticates after {login} requests"
         );
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, connection, new_session, outputs_to};
+use crate::service::script::Access;
 use crate::service::script::Op::{self, Children, Create, Delete, Exists, Set, Watch};
 use crate::service::script::WatchKind::{Persistent, Recursive};
 use jute::{CreateMode, KeeperList, KeeperRead, Kinds, Request, SetWatches};
@@ -16,10 +17,11 @@ fn prepare(alone: &mut Alone) -> Verdict {
     alone.commit(&PRESENT.map(|path| Create(path, CreateMode::Persistent)))
 }
 
-/// Checks that setWatches restores several watches of each kind.
+/// Checks that setWatches restores several watches of each kind, also on a znode that the client
+/// may no longer read.
 pub fn check_restoration(mut alone: Alone) -> Verdict {
     prepare(&mut alone)?;
-    alone.open(0, &new_session())?;
+    alone.open_unprivileged(0);
     let (mut restored, all) = (alone.clone(), || PRESENT.map(str::to_owned).to_vec());
     for op in PRESENT
         .into_iter()
@@ -36,6 +38,7 @@ pub fn check_restoration(mut alone: Alone) -> Verdict {
         persistent: all(),
         recursive: all(),
     };
+    restored.commit(&[Op::Permit("/a/c", Access::Restricted)])?;
     restored.send(0, &Request::SetWatches(watches));
     ensure!(
         restored.service.watches() == alone.service.watches(),
