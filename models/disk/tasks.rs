@@ -85,9 +85,15 @@ impl Model {
                 let queue = std::mem::take(&mut server.queue);
                 server.storage = queue.last().expect("a save is queued").clone();
                 server.queued_changes = 0;
+                let queued = queue.len();
                 let saves = queue.into_iter().map(|save| server.saves.next(save));
-                let report = |_| *reported_after = Some(Memory::operation_count());
+                let report = |count| {
+                    // Zab treats this number of its pending saves as durable.
+                    assert_eq!(count, queued, "the log reports a wrong number of saves");
+                    *reported_after = Some(Memory::operation_count());
+                };
                 server.log.save_and_report(saves, report)?;
+                assert!(reported_after.is_some(), "the log reports no saves");
             }
             Task::Snapshot => server.log.write_snapshot(),
             Task::Idle => server.log.idle(),

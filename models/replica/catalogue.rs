@@ -668,6 +668,7 @@ pub const ALL: &[Scenario] = &[
     operators::MISREPORTED,
     operators::LISTENING,
     operators::MOVE_AGAIN,
+    operators::CLIENT_PORTS,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -13,7 +13,8 @@ use crate::scenario::kinds::ACKS;
 use crate::scenario::{Scenario, Suspects};
 use crate::state::World;
 use crate::step::incarnation;
-use members::Move;
+use crate::suffix::shown_members;
+use members::{Address, Members, Move};
 use models::service::script::Op::{self, MoveLeader, Reconfigure, Watch};
 use models::service::script::{MembershipChange, WatchKind, without_reconnect};
 use service::Input;
@@ -363,6 +364,31 @@ pub const MOVE_AGAIN: Scenario = Scenario {
         &[operator(2, 1).sends(&[Reconfigure(&list("move 3", MOVED_3)), move_to(2)])],
     ),
     goal: |world| find_other_address(world, MOVED_3),
+    ..LISTENING
+};
+
+pub const CLIENT_PORTS: Scenario = Scenario {
+    name: "client_ports",
+    about: "one server changes its client port, and another changes both of its addresses",
+    configure: |service, _| {
+        let [old, new] = [THREE, "server.1=a:1:2;7,server.3=y:1:2;6"]
+            .map(|list| Members::parse(list).expect("the list is valid"));
+        for (&server, line) in new.servers() {
+            let pairs = Address::all_of(&old.servers()[&server]).zip(Address::all_of(line));
+            for (from, to) in pairs.filter(|(from, to)| from != to) {
+                let from = vec![from];
+                service.moves.insert(Move { server, from, to });
+            }
+        }
+    },
+    goal: |world| {
+        let list = Members::parse("server.1=a:1:2;7,server.2=b:1:2;8,server.3=y:1:2;6");
+        let expected = Some(list.expect("the list is valid").lines());
+        let mut all = world.running();
+        let (id, _) =
+            all.find(|(_, state)| shown_members(state).map(|it| it.lines()) != expected)?;
+        Some(format!("server {id} shows outdated addresses"))
+    },
     ..LISTENING
 };
 

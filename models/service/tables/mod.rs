@@ -49,6 +49,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("same_tree", options::check_outvoting),
     ("same_tree", options::check_recovered_tree),
     ("watch_fires_once", watches::check_restoration),
+    ("watch_fires_once", watches::check_relative_zxids),
     ("watch_fires_once", watches::check_snapshots),
     ("unused_deleted", ages::check),
     ("connection_stays_open", connections::check),

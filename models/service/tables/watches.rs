@@ -5,8 +5,9 @@ use crate::service::alone::{Alone, connection, new_session, outputs_to};
 use crate::service::script::Access;
 use crate::service::script::Op::{self, Children, Create, Delete, Exists, Set, Watch};
 use crate::service::script::WatchKind::{Persistent, Recursive};
-use jute::{CreateMode, KeeperList, KeeperRead, Kinds, Request, SetWatches};
+use jute::{CreateMode, EventType, KeeperList, KeeperRead, Kinds, Request, SetWatches};
 use service::ClientOutput;
+use types::Zxid;
 
 const PRESENT: [&str; 5] = ["/a", "/a/b", "/a/c", "/a/c/d", "/z"];
 const ABSENT: [&str; 3] = ["/a/n", "/a/c/n", "/a/c/d/n"];
@@ -44,6 +45,42 @@ pub fn check_restoration(mut alone: Alone) -> Verdict {
         restored.service.watches() == alone.service.watches(),
         "does not restore all watches"
     );
+    Ok(())
+}
+
+/// Checks the events of setWatches for each zxid of the history, and for extreme values. The
+/// protocol's zxids are signed, and a client that has seen nothing may send -1.
+pub fn check_relative_zxids(mut alone: Alone) -> Verdict {
+    prepare(&mut alone)?;
+    alone.open_unprivileged(0);
+    let history = alone.copy.history.entries().iter();
+    let zxids = history.map(|entry| entry.zxid.0 as i64);
+    for seen in zxids.chain([i64::MIN, -1, 0, i64::MAX]) {
+        for path in PRESENT {
+            let request = Request::SetWatches(SetWatches {
+                relative_zxid: Zxid(seen as u64),
+                data: vec![path.to_owned()],
+                exists: Vec::new(),
+                children: vec![path.to_owned()],
+                persistent: Vec::new(),
+                recursive: Vec::new(),
+            });
+            let effects = alone.clone().send(0, &request);
+            let node = alone.service.tree().node(path).ok_or("loses a znode")?;
+            for (kind, changed) in [
+                (EventType::DataChanged, node.mzxid),
+                (EventType::ChildrenChanged, node.pzxid),
+            ] {
+                let events = outputs_to(connection(0), &effects)
+                    .filter(|it| matches!(it, ClientOutput::Event(event) if event.kind == kind))
+                    .count();
+                ensure!(
+                    events == usize::from(changed.0 as i64 > seen),
+                    "sends {events} {kind:?} events for {path} to a client that has seen {seen}"
+                );
+            }
+        }
+    }
     Ok(())
 }
 
