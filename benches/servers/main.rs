@@ -92,7 +92,7 @@ impl Others {
 }
 
 fn this_build() -> Program {
-    Program::keepright("this build", env!("CARGO_BIN_EXE_keepright").into())
+    Program::keepright("keepright", env!("CARGO_BIN_EXE_keepright").into())
 }
 
 fn main() -> ExitCode {

@@ -49,9 +49,12 @@
 //! ```
 //!
 //! 0. [`election`] chooses a prospective leader. Safety does not depend on the result.
-//! 1. [`discovery`] makes a quorum promise a new epoch, and finds that quorum's latest history.
-//! 2. [`synchronization`] makes this *initial history* durable on a quorum.
-//! 3. [`broadcast`] appends new transactions and commits them in order.
+//! 1. [`discovery`] makes a quorum promise a new epoch, and finds that quorum's latest history:
+//!    the one with the highest `current_epoch`, and among those the one with the highest zxid.
+//! 2. [`synchronization`] makes this *initial history* durable on a quorum. A learner appends the
+//!    transactions that it lacks (DIFF), truncates its log (TRUNC), or installs a snapshot (SNAP).
+//! 3. [`broadcast`] appends new transactions and commits them in order. Each server then *delivers*
+//!    them, which means that it passes them to the application.
 //!
 //! A server that loses contact with its leader, and a leader that loses its quorum, return to
 //! phase 0.
@@ -76,7 +79,7 @@
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
 //!
-//! The handlers contain one-line [`mutant!`] statements. They do nothing in a server; see
+//! The handlers contain short [`mutant!`] statements. They do nothing in a server; see
 //! [`hooks`].
 //!
 //! # Example
@@ -135,6 +138,7 @@
 //! run(&mut states, queue);
 //! assert!(states[2].is_leading() && states.iter().all(|state| state.serving()));
 //!
+//! // The application submits a transaction to the leader. Its zxid has epoch 1 and counter 1.
 //! run(&mut states, [(ids[2], ids[2], Msg::Propose(vec!["hello"]))].into());
 //! assert!(states.iter().all(|state| state.committed().to_string() == "1.1"));
 //! ```
@@ -150,7 +154,7 @@ pub mod discovery;
 pub mod election;
 pub mod synchronization;
 
-// Flow control.
+// Flow control and extensions.
 pub mod catch_up;
 pub mod extensions;
 pub mod progress;

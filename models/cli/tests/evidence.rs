@@ -103,8 +103,9 @@ This page lists the evidence for each guarantee. There are three levels.
   them, and they also run larger ensembles and longer histories.
 
 A *witness* is a reachable state in which the premise of a guarantee is true. A *mutant* is a
-deliberate bug that violates it. The last column names the functions that these mutants change. If a
-mutant changes only inputs or file operations, it names the files that maintain the guarantee.
+deliberate bug that violates it. The last column names the functions that the mutants change. If a
+mutant changes only inputs or file operations, the column names the files that maintain the
+guarantee.
 ";
 
 const HEADER: &str = "\
