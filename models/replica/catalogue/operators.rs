@@ -120,6 +120,21 @@ pub const LINES: Scenario = Scenario {
             "server.2=b:3:2;8, server.4=d:1:2:observer;9",
             "",
         )),
+        Reconfigure(&change(
+            "move 1 and 2 to one port",
+            "server.1=y:1:2;9,server.2=y:2:3;9",
+            "",
+        )),
+        Reconfigure(&change(
+            "add two with one port",
+            "server.5=e:1:2:observer;9,server.6=e:2:3:observer;9",
+            "",
+        )),
+        Reconfigure(&change(
+            "give the ports of 4 to 5",
+            "server.5=d:1:2:observer;9",
+            "4",
+        )),
         Reconfigure(&change("remove an observer and a non-member", "", "4,5")),
     ])]),
     faulty: &[2],

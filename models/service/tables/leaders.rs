@@ -3,10 +3,11 @@
 use super::Verdict;
 use crate::service::alone::{Alone, Reload, connection, new_session};
 use crate::service::script::{Op, TICK_MS};
-use jute::{ConnectRequest, CreateMode};
-use service::requests::classify::{Submission, Write};
-use service::requests::forward::{Forward, StreamId};
+use jute::{ConnectRequest, CreateMode, Request, Response};
+use service::requests::classify::{Operation, Submission, Write};
+use service::requests::forward::{Forward, Inbox, Limits, Outbox, StreamId};
 use service::{ClientInput, PeerMsg, Service};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use types::ServerId;
 use znode::{AuthId, SessionId, TxnBody};
@@ -110,6 +111,96 @@ pub fn check_encoding(alone: Alone) -> Verdict {
             postcard::from_bytes(&bytes).as_ref() == Ok(&message),
             "cannot decode {message:?}"
         );
+    }
+    Ok(())
+}
+
+/// Checks that the leader receives five writes once and in order, for each combination of three
+/// sizes around the limits of a stream, and each set of losses among the first five messages.
+pub fn check_mixed_sizes(alone: Alone) -> Verdict {
+    let stream = StreamId {
+        incarnation: 1,
+        period: 1,
+    };
+    let limits = Limits {
+        window_writes: 4,
+        window_bytes: 6000,
+        burst_writes: 3,
+        burst_bytes: 1900,
+    };
+    for case in 0..3_usize.pow(5) {
+        let sizes = [1, 3, 9, 27, 81].map(|digit| case / digit % 3 * 1000);
+        let writes = Vec::from_iter(sizes.iter().enumerate().map(|(number, &size)| {
+            let (path, data, version) = ("/a".to_owned(), vec![0; size].into(), -1);
+            let write = Write::Operation(Operation::SetData {
+                path,
+                data,
+                version,
+            });
+            Arc::new(submission(number, write))
+        }));
+        for losses in 0..1 << 5 {
+            let mut outbox = Outbox::new(stream, alone.copy.epoch).with_limits(limits);
+            let mut sent =
+                VecDeque::from_iter(writes.iter().filter_map(|it| outbox.push(it.clone())));
+            let (mut inbox, mut received) = (Inbox::default(), Vec::new());
+            for index in 0..20 {
+                let message = sent.pop_front().or_else(|| outbox.retransmission());
+                if let Some(message) = message.filter(|_| losses >> index & 1 == 0) {
+                    received.extend(inbox.on_forward(message).unwrap_or_default());
+                    sent.extend(outbox.on_accepted(inbox.taken()));
+                }
+            }
+            ensure!(
+                received == writes && outbox.is_empty(),
+                "mishandles forwarded writes of {sizes:?} bytes with the losses {losses:05b}"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each kind of input restarts the timeout of a global or local session, also while an
+/// earlier request is pending. The search lets time pass only while all connections are idle.
+pub fn check_activity(mut alone: Alone) -> Verdict {
+    const TIMEOUT_TICKS: i32 = 3;
+    alone.config.min_session_timeout_ms = TIMEOUT_TICKS * TICK_MS;
+    let ops = [
+        Op::Other(&Request::Ping),
+        Op::Get("/a", false),
+        Op::Sync("/a"),
+        Op::Set("/a", -1),
+    ];
+    let mut inputs = Vec::from_iter((1..).zip(ops).map(|(xid, op)| {
+        let request = op.request(0);
+        ClientInput::Request { xid, request }
+    }));
+    inputs.push(ClientInput::Auth {
+        xid: -4,
+        auth_ids: Vec::new(),
+        result: Ok(Response::Empty),
+    });
+    for is_local in [false, true] {
+        for pair in inputs
+            .iter()
+            .flat_map(|first| inputs.iter().map(move |it| [first, it]))
+        {
+            let mut alone = alone.clone();
+            alone.config.local_sessions = is_local;
+            let session = alone.open(0, &new_session())?.session;
+            for input in pair {
+                alone.step(&|service, env| service.on_client(env, connection(0), input.clone()));
+                for _ in 0..TIMEOUT_TICKS {
+                    alone.step(&Service::on_session_timeout);
+                }
+            }
+            alone.run(&|_, _| {});
+            let is_global = alone.service.tree().sessions().contains_key(&session);
+            ensure!(
+                is_global || alone.service.local_sessions().contains(session),
+                "expires a session that sends {pair:?} in time"
+            );
+        }
     }
     Ok(())
 }

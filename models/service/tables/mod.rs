@@ -34,7 +34,9 @@ type Check = fn(Alone) -> Verdict;
 const CHECKS: &[(&str, Check)] = &[
     ("requests_in_order", leaders::check_owners),
     ("requests_in_order", leaders::check_encoding),
+    ("requests_in_order", leaders::check_mixed_sizes),
     ("idle_session_expires", leaders::check_expiry),
+    ("active_session_survives", leaders::check_activity),
     ("unused_deleted", leaders::check_sweeps),
     ("unused_deleted", leaders::check_checkpoints),
     ("results_match_reference", responses::check_queued_reads),
@@ -43,6 +45,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("connection_stays_open", options::check_leader_serves),
     ("results_match_reference", responses::check_listings),
     ("results_match_reference", responses::check_identities),
+    ("results_match_reference", responses::check_authentications),
     ("requests_in_order", responses::check_gap),
     ("connection_stays_open", options::check_rejections),
     ("same_tree", options::check_digests),

@@ -6,6 +6,8 @@ use crate::service::oracle::BelievedRole;
 use crate::service::script::{Access, LONG_LISTING, Op, privileged_id};
 use jute::{CreateMode, Request, Response};
 use service::{ClientInput, ClientOutput};
+use std::collections::BTreeSet;
+use znode::AuthId;
 
 /// Checks that long listings hide only the hidden znode, also in the runtime's direct encoding.
 pub fn check_listings(mut alone: Alone) -> Verdict {
@@ -134,6 +136,45 @@ pub fn check_identities(mut alone: Alone) -> Verdict {
             found == Vec::from_iter((0..ops.len()).map(|index| index >= login)),
             "permits {found:?} of {ops:?} if the client authenticates after {login} requests"
         );
+    }
+    Ok(())
+}
+
+/// Checks that a connection keeps the identities of its handshake and of all its authentications,
+/// for each sequence of three authentications with any subsets of three identities.
+pub fn check_authentications(mut alone: Alone) -> Verdict {
+    let identities = |alone: &mut Alone| {
+        alone.send(0, &Request::WhoAmI);
+        if let Some(ClientOutput::Reply { reply, .. }) = alone.outputs.pop()
+            && let Ok(Response::WhoAmI(all)) = reply.result
+        {
+            return Ok(BTreeSet::from_iter(
+                all.into_iter().map(|it| (it.scheme, it.user)),
+            ));
+        }
+        Err("does not respond to whoAmI")
+    };
+    let users = [("digest", "a"), ("digest", "b"), ("sasl", "a")];
+    alone.open(0, &new_session())?;
+    for case in 0..1 << 9 {
+        let mut alone = alone.clone();
+        let mut expected = identities(&mut alone)?;
+        for subset in [case, case >> 3, case >> 6] {
+            let chosen = (0..).zip(users).filter(|(bit, _)| subset >> bit & 1 == 1);
+            let added = chosen.map(|(_, (scheme, id))| (scheme.to_owned(), id.to_owned()));
+            expected.extend(added.clone());
+            let auth = ClientInput::Auth {
+                xid: -4,
+                auth_ids: added.map(|(scheme, id)| AuthId { scheme, id }).collect(),
+                result: Ok(Response::Empty),
+            };
+            alone.run(&|service, env| service.on_client(env, connection(0), auth.clone()));
+            let found = identities(&mut alone)?;
+            ensure!(
+                found == expected,
+                "gives a client the identities {found:?} instead of {expected:?}"
+            );
+        }
     }
     Ok(())
 }
