@@ -669,6 +669,7 @@ pub const ALL: &[Scenario] = &[
     operators::LISTENING,
     operators::MOVE_AGAIN,
     operators::CLIENT_PORTS,
+    operators::VERSIONS,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

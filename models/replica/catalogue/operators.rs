@@ -4,9 +4,9 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use super::{
-    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE, WILDCARD,
-    WITH_OBSERVER, WRITE, address, change, clients, move_server_1, move_to, operator,
-    shown_address,
+    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3,
+    THREE, WILDCARD, WITH_OBSERVER, WRITE, address, change, clients, move_server_1, move_to,
+    operator, shown_address,
 };
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
@@ -26,6 +26,14 @@ const fn list(name: &'static str, members: &'static str) -> MembershipChange {
     MembershipChange {
         members,
         ..change(name, "", "")
+    }
+}
+
+/// Returns a request that removes server 1 if the list has this version.
+const fn conditional(name: &'static str, version: i64) -> MembershipChange {
+    MembershipChange {
+        version,
+        ..change(name, "", "1")
     }
 }
 
@@ -50,10 +58,7 @@ pub const INVALID: Scenario = Scenario {
             Reconfigure(&change("remove 1 and 2", "", "1, 2")),
             Reconfigure(&change("add nonsense", "nonsense", "")),
             Reconfigure(&change("add a wildcard", "server.4=0.0.0.0:3:4;8", "")),
-            Reconfigure(&MembershipChange {
-                version: 7,
-                ..change("at version 7", "", "1")
-            }),
+            Reconfigure(&conditional("at version 7", 7)),
             DEMOTE_1_AT_FIRST_VERSION,
             DEMOTE_1_AT_FIRST_VERSION,
         ]),
@@ -66,6 +71,21 @@ pub const INVALID: Scenario = Scenario {
             )),
         ]),
     ]),
+    ..BASE
+};
+
+pub const VERSIONS: Scenario = Scenario {
+    name: "versions",
+    about: "a conditional reconfiguration expects the current version or a similar one",
+    workload: clients(&[operator(3, 1).sends(&[
+        Reconfigure(&conditional("at version 0.2", FIRST_VERSION - (1 << 32))),
+        Reconfigure(&conditional("at version 2.2", FIRST_VERSION + (1 << 32))),
+        Reconfigure(&conditional("at version 1.1", FIRST_VERSION - 1)),
+        Reconfigure(&conditional("at version 1.3", FIRST_VERSION + 1)),
+        Reconfigure(&conditional("at version 0", 0)),
+        Reconfigure(&conditional("at version -2", -2)),
+        Reconfigure(&conditional("at version 1.2", FIRST_VERSION)),
+    ])]),
     ..BASE
 };
 
@@ -384,15 +404,21 @@ pub const MOVE_AGAIN: Scenario = Scenario {
 
 pub const CLIENT_PORTS: Scenario = Scenario {
     name: "client_ports",
-    about: "one server changes its client port, and another changes both of its addresses",
+    about: "client and peer addresses change once, twice or back before the list stores them",
     configure: |service, _| {
-        let [old, new] = [THREE, "server.1=a:1:2;7,server.3=y:1:2;6"]
-            .map(|list| Members::parse(list).expect("the list is valid"));
-        for (&server, line) in new.servers() {
-            let pairs = Address::all_of(&old.servers()[&server]).zip(Address::all_of(line));
-            for (from, to) in pairs.filter(|(from, to)| from != to) {
-                let from = vec![from];
-                service.moves.insert(Move { server, from, to });
+        let [first, second, third] = [
+            THREE,
+            "server.1=w:1:2;5,server.3=x:1:2;6",
+            "server.1=a:1:2;7,server.3=y:1:2;6",
+        ]
+        .map(|list| Members::parse(list).expect("the list is valid"));
+        for (old, new) in [(&first, &second), (&second, &third)] {
+            for (&server, line) in new.servers() {
+                let pairs = Address::all_of(&old.servers()[&server]).zip(Address::all_of(line));
+                for (from, to) in pairs.filter(|(from, to)| from != to) {
+                    let from = vec![from];
+                    service.moves.insert(Move { server, from, to });
+                }
             }
         }
     },

@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, Reload, connection, new_session};
-use crate::service::script::{Op, TICK_MS};
+use crate::service::script::{Access, Op, TICK_MS};
 use jute::{ConnectRequest, CreateMode, Request, Response};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, Inbox, Limits, Outbox, StreamId};
@@ -88,6 +88,47 @@ pub fn check_owners(mut alone: Alone) -> Verdict {
                     "misjudges whether a session can reattach"
                 );
             }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a leader's committed tree equals a replay after each commit, while it shares memory
+/// with its tree of proposals. Any three writes are in flight, and some do not change the digest.
+pub fn check_sharing(mut alone: Alone) -> Verdict {
+    let ops = [
+        Op::Set("/s", -1),
+        Op::Set("/s", 7),
+        Op::Permit("/s", Access::Restricted),
+        Op::Close,
+    ];
+    alone.commit(&[Op::Create("/s", CreateMode::Persistent)])?;
+    for number in 0..3 {
+        alone.open(number, &new_session())?;
+    }
+    for case in 0..64 * 3 {
+        let (mut alone, writes) = (alone.clone(), [1, 4, 16].map(|digit| ops[case / digit % 4]));
+        alone.config.share_interval = 1 + case as u32 / 64;
+        for (number, op) in writes.iter().enumerate() {
+            alone.step(&|service, env| {
+                let (xid, request) = (1, op.request(0));
+                service.on_client(
+                    env,
+                    connection(number),
+                    ClientInput::Request { xid, request },
+                );
+            });
+        }
+        let (mut replayed, history) = (alone.service.tree().clone(), alone.copy.history.clone());
+        for entry in history.after(alone.copy.committed) {
+            let _ = replayed.apply(entry.zxid, &entry.txn);
+            alone.copy.committed = entry.zxid;
+            alone.step(&|_, _| {});
+            ensure!(
+                *alone.service.tree() == replayed,
+                "has a wrong tree at {} while it commits {writes:?}",
+                entry.zxid
+            );
         }
     }
     Ok(())

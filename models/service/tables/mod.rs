@@ -51,6 +51,8 @@ const CHECKS: &[(&str, Check)] = &[
     ("same_tree", options::check_digests),
     ("same_tree", options::check_outvoting),
     ("same_tree", options::check_recovered_tree),
+    ("same_tree", leaders::check_sharing),
+    ("watch_fires_once", watches::check_permissions),
     ("watch_fires_once", watches::check_restoration),
     ("watch_fires_once", watches::check_relative_zxids),
     ("watch_fires_once", watches::check_snapshots),

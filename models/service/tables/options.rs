@@ -3,7 +3,7 @@
 use super::Verdict;
 use crate::service::alone::{Alone, Reload, connection, new_session, resumption, txn};
 use crate::service::oracle::{BelievedRole, LEARNERS, Oracle};
-use crate::service::script::Op;
+use crate::service::script::{MembershipChange, Op};
 use crate::service::startup::zookeeper_password;
 use jute::{ConnectRequest, CreateMode};
 use service::replication::skip_to_recovered;
@@ -37,15 +37,23 @@ pub fn check_migration(mut alone: Alone) -> Verdict {
     );
     alone.open(2, &resumption(&own))?;
     let (kept, tree) = (alone.service.applied(), alone.service.tree().clone());
-    alone.send(2, &Op::MoveLeader(None).request(0));
-    let is_rejected = match &alone.outputs[..] {
-        [ClientOutput::Reply { reply, .. }] => reply.result == Err(ErrorCode::ReconfigDisabled),
-        _ => false,
-    };
-    ensure!(
-        is_rejected,
-        "does not reject a leadership transfer during a migration"
-    );
+    let removal = Op::Reconfigure(&MembershipChange {
+        name: "remove 1",
+        joining: "",
+        leaving: "1",
+        members: "",
+        version: -1,
+    });
+    alone.config.reconfig = true; // Otherwise, the leader would report the same error.
+    for op in [Op::MoveLeader(None), removal] {
+        alone.outputs.clear();
+        alone.send(2, &op.request(0));
+        let is_rejected = match &alone.outputs[..] {
+            [ClientOutput::Reply { reply, .. }] => reply.result == Err(ErrorCode::ReconfigDisabled),
+            _ => false,
+        };
+        ensure!(is_rejected, "does not reject {op:?} during a migration");
+    }
 
     // A ZooKeeper leader can still accept a write of a session that has moved.
     alone.copy.role = FOLLOWING;

@@ -8,6 +8,7 @@ use crate::service::script::WatchKind::{Persistent, Recursive};
 use jute::{CreateMode, EventType, KeeperList, KeeperRead, Kinds, Request, SetWatches};
 use service::ClientOutput;
 use types::Zxid;
+use znode::{Acl, AuthId, Perms};
 
 const PRESENT: [&str; 5] = ["/a", "/a/b", "/a/c", "/a/c/d", "/z"];
 const ABSENT: [&str; 3] = ["/a/n", "/a/c/n", "/a/c/d/n"];
@@ -77,6 +78,38 @@ pub fn check_relative_zxids(mut alone: Alone) -> Verdict {
                 ensure!(
                     events == usize::from(changed.0 as i64 > seen),
                     "sends {events} {kind:?} events for {path} to a client that has seen {seen}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks each kind of watch and change with each set of permissions. Only the permission to read
+/// decides whether a client gets its events.
+pub fn check_permissions(mut alone: Alone) -> Verdict {
+    prepare(&mut alone)?;
+    alone.open_unprivileged(0);
+    alone.open(1, &new_session())?;
+    for (_, watch) in ["/a", "/a/b"].into_iter().flat_map(watches_on) {
+        for change in [Set("/a/b", -1), Delete("/a/b", -1)] {
+            let outputs = |perms| {
+                let mut alone = alone.clone();
+                alone.send(0, &watch);
+                for path in ["/a", "/a/b"].map(str::to_owned) {
+                    let who = AuthId::new("world", "anyone");
+                    let (acl, version) = (vec![Acl { perms, who }], -1);
+                    alone.send(1, &Request::SetAcl { path, acl, version });
+                }
+                let effects = alone.send(1, &change.request(0));
+                Vec::from_iter(outputs_to(connection(0), &effects).cloned())
+            };
+            let all = outputs(Perms::ALL);
+            for perms in (0..Perms::ALL.0).map(Perms) {
+                let (found, may_read) = (outputs(perms), perms.0 & Perms::READ.0 != 0);
+                ensure!(
+                    found == if may_read { &all[..] } else { &[] },
+                    "sends {found:?} for {watch:?} after {change:?} to a client with {perms:?}"
                 );
             }
         }
