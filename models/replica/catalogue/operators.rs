@@ -191,6 +191,10 @@ pub const GROUPS: Scenario = Scenario {
         REMOVE_1,
     ])]),
     choices: &[
+        three_with!("server.3=z:1:2;9"),
+        three_with!("server.3=c:1:2:observer;9"),
+        three_with!("server.4=d:1:2:observer;9,group.1=1:2:3"),
+        three_with!("server.4=d:1:2:observer;9,group.1=1:2,group.2=3,weight.1=2"),
         three_with!("nonsense"),
         three_with!("color=red"),
         three_with!("version=100000002"),

@@ -65,6 +65,16 @@ impl List {
             }
         } else {
             self = Self::of(&request.members).ok_or(ErrorCode::BadArguments)?;
+            // Two lines for one server are ambiguous.
+            let lines = items(&request.members).filter(|line| line.starts_with("server."));
+            require(
+                lines.count()
+                    == self
+                        .0
+                        .keys()
+                        .filter(|key| key.starts_with("server."))
+                        .count(),
+            )?;
         }
         let grouped = Vec::from_iter(self.groups().into_iter().flatten().map(|(id, _)| id));
         let has_groups = self.0.keys().any(|key| !key.starts_with("server."));
@@ -142,8 +152,8 @@ impl List {
             > 0
     }
 
-    /// If `body` proposes a list, checks that it has these lines and quorums, and `zxid` as its
-    /// version.
+    /// If `body` proposes a list, checks that it has these lines, observers and quorums, and
+    /// `zxid` as its version.
     pub fn check_proposal(&self, id: ServerId, zxid: Zxid, body: &TxnBody) -> Verdict {
         let TxnBody::Reconfigure { data } = body else {
             return Ok(());
@@ -155,14 +165,15 @@ impl List {
             ServerSet::from_iter((0..6).filter(|id| bits >> id & 1 == 1).map(ServerId))
         });
         let agrees = |found: &Members| {
-            subsets
-                .clone()
-                .all(|it| found.membership().is_quorum(&it) == self.is_quorum(it))
+            found.membership().observers == self.servers(true)
+                && subsets
+                    .clone()
+                    .all(|it| found.membership().is_quorum(&it) == self.is_quorum(it))
         };
         ensure!(
             RECONFIG,
             found == expected && found.as_ref().is_some_and(agrees),
-            "server {id} proposes {:?} in {zxid}, but must propose {lines:?} with its quorums",
+            "server {id} proposes {:?} in {zxid}, but must propose {lines:?} with its membership",
             String::from_utf8_lossy(data)
         );
         Ok(())

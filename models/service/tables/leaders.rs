@@ -201,6 +201,78 @@ pub fn check_mixed_sizes(alone: Alone) -> Verdict {
     Ok(())
 }
 
+/// Checks that the leader keeps the order of each session, for any four small or large writes that
+/// two sessions queue at once.
+pub fn check_queue(mut alone: Alone) -> Verdict {
+    let sessions = [
+        alone.open(0, &new_session())?.session,
+        alone.open(1, &new_session())?.session,
+    ];
+    let start = alone.service.applied();
+    let requests = [0, 65 << 10].map(|size| Request::SetData {
+        path: "/absent".into(),
+        data: vec![0; size].into(),
+        version: -1,
+    });
+    for case in 0..1 << 8 {
+        let writes = [0, 2, 4, 6].map(|bit| (case >> bit & 1, case >> (bit + 1) & 1));
+        let mut alone = alone.clone();
+        alone.run(&|service, env| {
+            for (xid, (number, size)) in (1..).zip(writes) {
+                let request = requests[size].clone();
+                service.on_client(
+                    env,
+                    connection(number),
+                    ClientInput::Request { xid, request },
+                );
+            }
+        });
+        for (number, session) in sessions.into_iter().enumerate() {
+            let sent = (1..).zip(writes).filter(|(_, it)| it.0 == number);
+            let logged = alone
+                .copy
+                .history
+                .after(start)
+                .filter(|it| it.txn.session == session);
+            ensure!(
+                logged.map(|it| it.txn.cxid).eq(sent.map(|it| it.0)),
+                "reorders writes with the sessions and size classes {writes:?}"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the end of a session lists exactly its ephemerals, whichever write is in flight. Our
+/// tree corrects a wrong list, so no response shows it, but other programs also read the log.
+pub fn check_listed_ephemerals(mut alone: Alone) -> Verdict {
+    alone.config.min_session_timeout_ms = 1;
+    alone.open(0, &new_session())?;
+    alone.send(0, &Op::Create("/e", CreateMode::Ephemeral).request(0));
+    for (op, paths) in [
+        (Op::Create("/f", CreateMode::Ephemeral), &["/e", "/f"][..]),
+        (Op::Delete("/e", -1), &[]),
+    ] {
+        for ops in [&[op][..], &[op, Op::Close]] {
+            let mut alone = alone.clone();
+            for (xid, op) in (1..).zip(ops) {
+                let request = op.request(0);
+                let input = ClientInput::Request { xid, request };
+                alone.step(&|service, env| service.on_client(env, connection(0), input.clone()));
+            }
+            for _ in 0..4 {
+                alone.step(&Service::on_session_timeout);
+            }
+            let last = alone.copy.history.entries().last().map(|it| &it.txn.body);
+            ensure!(
+                matches!(last, Some(TxnBody::CloseSession { ephemerals }) if ephemerals == paths),
+                "ends a session with {last:?} after {ops:?}"
+            );
+        }
+    }
+    Ok(())
+}
+
 /// Checks that each kind of input restarts the timeout of a global or local session, also while an
 /// earlier request is pending. The search lets time pass only while all connections are idle.
 pub fn check_activity(mut alone: Alone) -> Verdict {

@@ -5,7 +5,7 @@ use crate::service::alone::{Alone, Reload, connection, new_session, resumption, 
 use crate::service::oracle::{BelievedRole, LEARNERS, Oracle};
 use crate::service::script::{MembershipChange, Op};
 use crate::service::startup::zookeeper_password;
-use jute::{ConnectRequest, CreateMode};
+use jute::{ConnectRequest, CreateMode, KeeperList, KeeperRead, Kinds, Request};
 use service::replication::skip_to_recovered;
 use service::sessions::secret::{self, Secret};
 use service::{ClientInput, ClientOutput, Effect, Env, PeerMsg, Service};
@@ -110,6 +110,74 @@ pub fn check_secret(mut alone: Alone) -> Verdict {
         alone.connect(1, &ahead).is_none(),
         "accepts a new client that is ahead of it"
     );
+    Ok(())
+}
+
+/// Checks that a wrong password changes nothing about a global, local or upgraded session.
+pub fn check_wrong_passwords(alone: Alone) -> Verdict {
+    for is_local in [false, true] {
+        let mut alone = alone.clone();
+        (
+            alone.config.local_sessions,
+            alone.config.local_sessions_upgrading,
+        ) = (is_local, true);
+        let session = alone.open(0, &new_session())?.session;
+        for mode in [CreateMode::PersistentSequential, CreateMode::Ephemeral] {
+            alone.send(0, &Op::Create("/e", mode).request(0));
+            alone.run(&Service::on_session_timeout);
+            let before = alone.service.clone();
+            let response = alone.connect(
+                1,
+                &ConnectRequest {
+                    session,
+                    ..new_session()
+                },
+            );
+            ensure!(
+                response.is_some_and(|it| it.timeout_ms == 0) && alone.service == before,
+                "lets a wrong password affect a session (local: {is_local})"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each kind of read of the tree waits for a read index with `readsThroughQuorum`.
+pub fn check_quorum_reads(mut alone: Alone) -> Verdict {
+    (
+        alone.config.reads_through_quorum,
+        alone.config.keeper_operations,
+    ) = (true, true);
+    alone.open(0, &new_session())?;
+    let path = || "/a".to_owned();
+    for watch in [false, true] {
+        let list = KeeperList::WithStatsAndData {
+            kinds: Kinds::All,
+            stats: true,
+            data: true,
+        };
+        for read in [
+            Op::Exists("/a", watch).request(0),
+            Op::Get("/a", watch).request(0),
+            Op::Children("/a", watch).request(0),
+            Request::MultiRead(vec![Op::Get("/a", watch).request(0)]),
+            Request::GetAcl { path: path() },
+            Request::GetEphemerals { prefix: path() },
+            Request::GetAllChildrenNumber { path: path() },
+            Request::KeeperRead(KeeperRead {
+                path: path(),
+                watch,
+                list,
+            }),
+        ] {
+            let mut alone = alone.clone();
+            alone.send(0, &read);
+            ensure!(
+                alone.outputs.is_empty() && alone.service.awaited_round().is_some(),
+                "does not wait for a read index for {read:?}"
+            );
+        }
+    }
     Ok(())
 }
 

@@ -117,6 +117,35 @@ pub fn check_permissions(mut alone: Alone) -> Verdict {
     Ok(())
 }
 
+/// Checks each pair of watches of two clients. The first client gets the same events as if it were
+/// alone, also after the other watch has fired or its session has ended.
+pub fn check_independence(mut alone: Alone) -> Verdict {
+    prepare(&mut alone)?;
+    (0..3).for_each(|number| alone.open_unprivileged(number));
+    let events = |mut alone: Alone| {
+        let effects = [Set("/a/c/d", -1), Set("/a/c", -1), Delete("/a/c/d", -1)]
+            .map(|op| alone.send(2, &op.request(0)));
+        effects.map(|all| Vec::from_iter(outputs_to(connection(0), &all).cloned()))
+    };
+    for (_, own) in watches_on("/a/c") {
+        for (_, other) in ["/a", "/a/c"].into_iter().flat_map(watches_on) {
+            for op in [Op::Close, Set("/a", -1), Delete("/a/b", -1)] {
+                let mut single = alone.clone();
+                single.send(0, &own);
+                let mut both = single.clone();
+                both.send(1, &other);
+                single.send(1, &op.request(0));
+                both.send(1, &op.request(0));
+                ensure!(
+                    events(both) == events(single),
+                    "changes the events of {own:?} after another client's {other:?} and {op:?}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Checks each pair of a last change before a snapshot and a change that the snapshot skips. A
 /// connection gets the events that it would have got anyway, or closes if they are uncertain.
 pub fn check_snapshots(mut alone: Alone) -> Verdict {
