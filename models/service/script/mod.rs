@@ -200,7 +200,12 @@ pub struct Script {
 
 impl Script {
     /// Sets the operations that the client sends.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there are more than eight, because a client records their completion in one byte.
     pub const fn sends(self, ops: &'static [Op]) -> Self {
+        assert!(ops.len() <= 8, "a script can have at most 8 operations");
         Self { ops, ..self }
     }
 
