@@ -399,6 +399,10 @@ impl Service {
         }
         if self.sessions.get(&connection.session) == Some(&id) {
             self.sessions.remove(&connection.session);
+            if connection.attachment != Attachment::Attached {
+                // Only this connection would have submitted an unfinished upgrade again.
+                self.local.forget_upgraded(connection.session);
+            }
         }
         mutant!(config.hooks, return before_removing_watches());
         self.watches.remove_connection(id);

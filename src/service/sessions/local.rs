@@ -77,7 +77,7 @@ impl LocalSessions {
         self.sessions.remove(&session)
     }
 
-    /// Completes an upgrade after its transaction is applied. Returns whether this server was
+    /// Forgets an upgrade that is complete or cannot continue. Returns whether this server was
     /// upgrading the session.
     pub fn forget_upgraded(&mut self, session: SessionId) -> bool {
         self.upgraded.remove(&session).is_some()

@@ -156,6 +156,5 @@ impl Service {
                 self.close(env, id);
             }
         }
-        self.local.retain_upgrades(&self.sessions);
     }
 }
