@@ -100,7 +100,9 @@ fn missed(old: &Tree, new: &Tree, seen: Zxid, path: &str, kind: WatchKind) -> Mi
 fn has_changed_below(tree: &Tree, path: &str, depth: usize, seen: Zxid) -> bool {
     let mut pending = vec![(path.to_owned(), depth)];
     while let Some((above, depth)) = pending.pop() {
-        let names = (depth > 0).then(|| tree.children(&above)).flatten();
+        let names = (depth > 0)
+            .then(|| visible::children(tree, &above))
+            .flatten();
         for name in names.unwrap_or_default() {
             let path = path::join(&above, &name);
             let node = tree.node(&path);
