@@ -10,7 +10,7 @@ use super::record::data;
 use super::reference::{CONFIG, Caller, Change, PRIVATE, ReferenceTree};
 use super::script::{Op, Scenario};
 use super::state::Position;
-use jute::Response;
+use jute::{Request, Response};
 use service::leader::NO_CXID;
 use std::sync::Arc;
 use types::Zxid;
@@ -34,6 +34,46 @@ pub struct CommittedTxn {
     pub difference: Option<String>,
     /// `Some` if the leader deleted a znode as unused. An error explains why the znode was in use.
     pub deletion: Option<Result<(), String>>,
+}
+
+impl CommittedTxn {
+    /// Executes `entry`, which follows `last`. `cause` is its request, if a client has sent one.
+    pub fn after(
+        last: Option<&Self>,
+        entry: &Transaction,
+        cause: Option<(Caller, Request)>,
+    ) -> Self {
+        let (zxid, txn) = (entry.zxid, &*entry.txn);
+        let last = last.map(|last| (last.tree.clone(), last.reference.clone()));
+        let (mut tree, mut reference) = last.unwrap_or_default();
+        let deletion = deletes_unused(entry).map(|path| {
+            was_unused(&tree, path, txn.time).map_err(|why| {
+                let epoch = zxid.epoch();
+                format!(
+                    "the leader of epoch {epoch} has deleted {path} in transaction {zxid}, \
+                         though {why}"
+                )
+            })
+        });
+        let _ = tree.apply(zxid, txn); // The specification determines the result and the events.
+        reference.begin(zxid, txn.time);
+        let result = cause.map(|(caller, request)| reference.write(caller, &request));
+        if result.is_none() {
+            apply_internal(&mut reference, txn.session, &txn.body);
+        }
+        Self {
+            zxid,
+            session: txn.session,
+            cxid: txn.cxid,
+            closes: matches!(txn.body, TxnBody::CloseSession { .. }),
+            rejects: txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
+            result,
+            difference: difference(&tree, &reference),
+            reference,
+            tree,
+            deletion,
+        }
+    }
 }
 
 /// The write of a script that has caused a transaction.
@@ -68,41 +108,10 @@ pub struct CommittedHistory(Vec<Arc<CommittedTxn>>);
 impl CommittedHistory {
     /// Returns this history followed by `entry`.
     pub fn then(&self, entry: &Transaction, cause: Option<Cause>) -> Self {
-        let (zxid, txn) = (entry.zxid, &*entry.txn);
-        let last = self
-            .0
-            .last()
-            .map(|last| (last.tree.clone(), last.reference.clone()));
-        let (mut tree, mut reference) = last.unwrap_or_default();
-        let deletion = deletes_unused(entry).map(|path| {
-            was_unused(&tree, path, txn.time).map_err(|why| {
-                let epoch = zxid.epoch();
-                format!(
-                    "the leader of epoch {epoch} has deleted {path} in transaction {zxid}, \
-                         though {why}"
-                )
-            })
-        });
-        let _ = tree.apply(zxid, txn); // The specification determines the result and the events.
-        reference.begin(zxid, txn.time);
-        let result =
-            cause.map(|cause| reference.write(cause.caller, &cause.op.request(cause.data)));
-        if cause.is_none() {
-            apply_internal(&mut reference, txn.session, &txn.body);
-        }
+        let cause = cause.map(|cause| (cause.caller, cause.op.request(cause.data)));
+        let last = self.0.last().map(|txn| &**txn);
         let mut all = self.0.clone();
-        all.push(Arc::new(CommittedTxn {
-            zxid,
-            session: txn.session,
-            cxid: txn.cxid,
-            closes: matches!(txn.body, TxnBody::CloseSession { .. }),
-            rejects: txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
-            result,
-            difference: difference(&tree, &reference),
-            reference,
-            tree,
-            deletion,
-        }));
+        all.push(Arc::new(CommittedTxn::after(last, entry, cause)));
         Self(all)
     }
 

@@ -81,9 +81,12 @@ impl Caller {
             settings: scenario.settings(),
         }
     }
-}
 
-impl Caller {
+    /// Returns whether the caller may learn of a change.
+    pub fn may_see(self, change: &Change) -> bool {
+        self.is_superuser || change.is_visible(self.is_privileged)
+    }
+
     /// Returns whether the caller has at least one of `perms` on a znode.
     fn may(self, perms: Perms, znode: &Znode) -> bool {
         self.is_superuser || znode.allows(self.is_privileged, perms)

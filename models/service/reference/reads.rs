@@ -111,6 +111,11 @@ impl ReferenceTree {
                 let result = |part| match self.read(caller, part, watches) {
                     Ok(Response::Data(data, stat)) => MultiResult::Data(data, stat),
                     Ok(Response::Children(names)) => MultiResult::Children(names),
+                    Ok(Response::Stat(stat)) => MultiResult::Stat(stat),
+                    Ok(Response::ChildrenAndStat(names, stat)) => {
+                        MultiResult::ChildrenAndStat(names, stat)
+                    }
+                    Ok(Response::Listed(listed)) => MultiResult::Listed(listed),
                     other => MultiResult::Error(other.err()),
                 };
                 Response::Multi(parts.iter().map(result).collect())

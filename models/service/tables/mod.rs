@@ -1,6 +1,7 @@
 //! Checks one server with more connections, clocks and options than the search can afford.
 //!
-//! Each check enumerates its cases on copies of the server, so it adds no states.
+//! Each check enumerates its cases on copies of the server, so it adds no states. Only [`walks`]
+//! runs several servers, and samples its cases.
 //!
 //! Spec: `spec/5-service.md`.
 
@@ -18,6 +19,7 @@ mod connections;
 mod leaders;
 mod options;
 mod responses;
+mod walks;
 mod watches;
 
 use super::alone::Alone;
@@ -63,6 +65,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("watch_fires_once", watches::check_snapshots),
     ("unused_deleted", ages::check),
     ("connection_stays_open", connections::check),
+    ("results_match_reference", walks::check),
 ];
 
 /// Runs the checks from the state of `server`, which has no sessions, until one fails.
