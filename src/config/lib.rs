@@ -41,7 +41,7 @@ pub use security::{ClientAuth, Security, Tls, TlsProtocols};
 pub use stores::{Store, Trust};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
-pub use storage::{Compression, Purge};
+pub use types::storage::{Compression, Purge};
 
 use members::Members;
 use std::collections::BTreeSet;
@@ -152,7 +152,7 @@ impl Config {
     }
 }
 
-impl From<&Config> for storage::Layout {
+impl From<&Config> for types::storage::Settings {
     fn from(config: &Config) -> Self {
         Self {
             data_dir: config.data_dir.clone(),

@@ -13,8 +13,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use storage::{Compression, Purge};
 use types::ServerId;
+use types::storage::{Compression, Purge};
 
 /// The maximum size of a configuration file. The path might refer to an endless device.
 const MAX_FILE_BYTES: u64 = 1 << 20;

@@ -10,8 +10,8 @@ use crate::keys::Kind;
 use crate::parser::{Parser, items};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use storage::Compression;
 use tracing_subscriber::EnvFilter;
+use types::storage::Compression;
 
 /// The metrics provider that enables the Prometheus endpoint.
 pub(crate) const PROMETHEUS: &str =

@@ -9,10 +9,10 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::settings::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
+use types::storage::Compression;
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const SNAPPY_HEADER: &[u8; 16] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";

@@ -2,11 +2,11 @@
 
 use crate::error::StorageError;
 use crate::files::{self, in_memory};
-use crate::settings::{Compression, Purge};
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use types::Zxid;
+use types::storage::{Compression, Purge, Settings};
 
 /// The file that a server locks in `dataDir` and in `dataLogDir`.
 const LOCK_FILE: &str = "keepright.lock";
@@ -25,6 +25,19 @@ pub struct Layout {
     pub purge: Purge,
     /// The compression of new snapshots. Existing snapshots are read in any format.
     pub compression: Compression,
+}
+
+impl<T: Into<Settings>> From<T> for Layout {
+    fn from(config: T) -> Self {
+        let settings = config.into();
+        Self {
+            data_dir: settings.data_dir,
+            log_dir: settings.log_dir,
+            retain: settings.retain,
+            purge: settings.purge,
+            compression: settings.compression,
+        }
+    }
 }
 
 impl Layout {

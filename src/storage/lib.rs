@@ -58,7 +58,6 @@ mod purge_lock;
 mod recovery;
 mod save;
 mod segment;
-mod settings;
 mod snapshots;
 mod store;
 #[cfg(any(test, feature = "simulation"))]
@@ -76,6 +75,6 @@ pub use format::{Codec, Mismatch};
 pub use layout::Layout;
 pub use recovery::LoadStats;
 pub use save::{Save, Saves};
-pub use settings::{Compression, Purge};
+pub use types::storage::{Compression, Purge};
 pub use writer::{LogEvent, LogWriter};
 pub use zookeeper::ZooKeeperCodec;

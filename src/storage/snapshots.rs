@@ -14,7 +14,6 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::pacing::LogProgress;
 use crate::purge::purge;
-use crate::settings::Purge;
 use crate::worker::Worker;
 use metrics::Distribution;
 use std::io::{self, Write};
@@ -23,6 +22,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use types::Zxid;
+use types::storage::Purge;
 use zab::{Payload, Snapshot};
 
 /// The snapshot thread pauses up to this many times as long as it works.

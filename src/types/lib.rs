@@ -12,6 +12,7 @@ pub mod quorum;
 pub mod rtt;
 pub mod shard;
 pub mod spelling;
+pub mod storage;
 
 mod ids;
 

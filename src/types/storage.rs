@@ -1,6 +1,22 @@
-//! Settings for snapshot files: compression and purging.
+//! Settings for the files of a server, which the configuration passes to the storage layer.
 
+use std::path::PathBuf;
 use std::time::Duration;
+
+/// The part of a server's configuration that concerns its files.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The directory for snapshots and epochs (`dataDir`).
+    pub data_dir: PathBuf,
+    /// The directory for transaction logs (`dataLogDir`).
+    pub log_dir: PathBuf,
+    /// The number of snapshots to keep (`autopurge.snapRetainCount`).
+    pub retain: usize,
+    /// The schedule for purging old snapshots and logs.
+    pub purge: Purge,
+    /// The compression of new snapshots.
+    pub compression: Compression,
+}
 
 /// The compression of snapshot files (`snapshot.compression.method`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
