@@ -117,30 +117,44 @@ impl Service {
     /// Sends the watch events for the changes of the last applied transaction.
     pub fn fire_watches(&mut self, env: &mut Env, events: &[TreeEvent]) {
         // The ACL of a hidden znode does not stop the superuser's recursive watches.
-        for change in events
-            .iter()
-            .filter(|change| !visible::is_hidden(&change.path))
-        {
+        for (index, change) in events.iter().enumerate() {
+            if visible::is_hidden(&change.path) {
+                continue;
+            }
             self.send_events(env, change, self.applied, None);
-            if let Some(event) = self.child_set(env.config, change) {
+            if let Some(event) = self.child_set(env.config, change, &events[index..]) {
                 self.send_events(env, &event, self.applied, Some(&change.acl));
             }
         }
     }
 
     /// Converts a data change to an event on the parent, for Keeper listings that watch the data of
-    /// children. Returns `None` if there are no such watches.
-    fn child_set(&self, config: &Config, change: &TreeEvent) -> Option<TreeEvent> {
+    /// children. Returns `None` if there are no such watches. `later` has the remaining changes of
+    /// the transaction, which may delete or replace the parent.
+    fn child_set(
+        &self,
+        config: &Config,
+        change: &TreeEvent,
+        later: &[TreeEvent],
+    ) -> Option<TreeEvent> {
         let is_watched = self.watches.wait_for_contents();
         mutant!(config.hooks, is_watched = condition(ContentsAreWatched));
         if change.kind != TreeEventKind::DataChanged || !is_watched {
             return None;
         }
         let above = path::parent(&change.path)?;
+        let is_deletion = |it: &&TreeEvent| it.kind == TreeEventKind::Deleted && it.path == above;
+        let acl = match self.tree.node(above) {
+            Some(parent) if parent.czxid < self.applied => parent.acl,
+            parent => match later.iter().find(is_deletion) {
+                Some(deletion) => &deletion.acl,
+                None => parent?.acl,
+            },
+        };
         Some(TreeEvent {
             kind: TreeEventKind::ChildSet,
             path: above.to_owned(),
-            acl: self.tree.node(above)?.acl.clone(),
+            acl: acl.clone(),
         })
     }
 
