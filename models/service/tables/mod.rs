@@ -59,6 +59,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("same_tree", options::check_recovered_tree),
     ("same_tree", leaders::check_sharing),
     ("watch_fires_once", watches::check_independence),
+    ("watch_fires_once", watches::check_large_listings),
     ("watch_fires_once", watches::check_permissions),
     ("watch_fires_once", watches::check_restoration),
     ("watch_fires_once", watches::check_relative_zxids),

@@ -287,7 +287,7 @@ pub fn check_outvoting(mut alone: Alone) -> Verdict {
         for from in [ServerId(6), LEARNERS[0]].into_iter().chain(LEARNERS) {
             ensure!(
                 alone.service.is_serving(),
-                "gives up its tree after too few reports"
+                "distrusts its tree after too few reports"
             );
             alone.run(&|service, env| service.on_peer(env, from, PeerMsg::DigestMismatch { zxid }));
         }

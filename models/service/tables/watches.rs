@@ -2,11 +2,11 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, connection, new_session, outputs_to};
-use crate::service::script::Access;
 use crate::service::script::Op::{self, Children, Create, Delete, Exists, Set, Watch};
 use crate::service::script::WatchKind::{Persistent, Recursive};
+use crate::service::script::{Access, LONG_LISTING};
 use jute::{CreateMode, EventType, KeeperList, KeeperRead, Kinds, Request, SetWatches};
-use service::ClientOutput;
+use service::{ClientInput, ClientOutput};
 use types::Zxid;
 use znode::{Acl, AuthId, Perms};
 
@@ -112,6 +112,52 @@ pub fn check_permissions(mut alone: Alone) -> Verdict {
                     "sends {found:?} for {watch:?} after {change:?} to a client with {perms:?}"
                 );
             }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a read sets the same watch whether its response is small or large, and whether or not
+/// it has waited for a write.
+pub fn check_large_listings(mut small: Alone) -> Verdict {
+    prepare(&mut small)?;
+    small.open_unprivileged(0);
+    let mut large = small.clone();
+    let create = Create("/a/n", CreateMode::PersistentSequential).request(0);
+    large.send(0, &Request::Multi(vec![create; LONG_LISTING]));
+    let lists = [
+        KeeperList::Filtered(Kinds::All),
+        KeeperList::Recursive { limit: u32::MAX },
+    ];
+    let lists = lists.map(|list| {
+        Request::KeeperRead(KeeperRead {
+            path: "/a".into(),
+            watch: true,
+            list,
+        })
+    });
+    let reads = watches_on("/a")
+        .into_iter()
+        .map(|(_, read)| read)
+        .chain(lists);
+    for read in reads.flat_map(|read| [Request::MultiRead(vec![read.clone()]), read]) {
+        for first in [Request::Ping, Set("/z", -1).request(0)] {
+            let [expected, found] = [small.clone(), large.clone()].map(|mut alone| {
+                alone.run(&|service, env| {
+                    for (xid, request) in (1..).zip([first.clone(), read.clone()]) {
+                        service.on_client(
+                            env,
+                            connection(0),
+                            ClientInput::Request { xid, request },
+                        );
+                    }
+                });
+                alone.service.watches().clone()
+            });
+            ensure!(
+                found == expected,
+                "sets another watch for {read:?} if its response is large"
+            );
         }
     }
     Ok(())

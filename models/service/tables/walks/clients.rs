@@ -2,7 +2,7 @@
 
 use super::connection::{Call, Closing, Connection, Kind, Stage};
 use super::ensemble::{Ensemble, HANDSHAKE_TICKS};
-use super::requests::Generator;
+use super::requests::{Generator, may_end_local_session};
 use crate::service::alone::{connection, new_session, resumption};
 use crate::service::client::ADDRESS;
 use crate::service::reference::Caller;
@@ -19,16 +19,20 @@ pub const EARLY_XIDS: i32 = 1 << 20;
 
 impl Ensemble {
     /// Connects a client that opens a session, or resumes one that may have ended or be in use.
-    pub fn connect(&mut self, server: usize) -> Verdict {
+    /// An intruder always has a wrong password.
+    pub fn connect(&mut self, server: usize, is_intruder: bool) -> Verdict {
         let seen = self.recent_zxid();
         let rng = &mut self.rng;
         let known = self
             .sessions
             .iter()
             .nth_back(usize::from(rng.few(6)) - 1)
-            .filter(|_| rng.one_in(2));
+            .filter(|_| rng.one_in(2) || is_intruder);
         let mut request = known.map_or_else(new_session, resumption);
-        let has_wrong_password = known.is_some() && rng.one_in(6);
+        let has_wrong_password = known.is_some() && (rng.one_in(6) || is_intruder);
+        if is_intruder && !has_wrong_password {
+            return Ok(());
+        }
         if has_wrong_password {
             let mut password = request.password.to_vec();
             match rng.below(18) as usize {
@@ -143,14 +147,22 @@ impl Ensemble {
     }
 
     /// Sends a request, which a view may serve instead of the service.
-    pub fn call(&mut self, index: usize, kind: Kind, request: Request) -> Verdict {
+    fn call(&mut self, index: usize, kind: Kind, request: Request) -> Verdict {
+        let it = &self.connections[index];
+        let process = &self.servers[it.server].process;
+        // A response would extend the client's lease beyond what the leader knows.
+        let is_unknown = [&process.unreported, &process.reported]
+            .iter()
+            .any(|all| all.contains(&it.caller.session));
         let xid = self.record(index, kind, &request);
         let (at, count) = (
             self.connections[index].server,
             self.connections[index].pending.len(),
         );
         let server = &self.servers[at];
-        let must_wait = !server.is_serving() && !server.is_read_only() && request != Request::Ping;
+        let must_wait = !server.is_serving()
+            && !server.is_read_only()
+            && (request != Request::Ping || is_unknown);
         let (id, view) = (
             connection(index),
             server.node.service.view(&server.node.config),
@@ -202,7 +214,11 @@ impl Ensemble {
         if it.stage == Stage::Held {
             it.pending.clear();
         }
-        it.stage = if it.stage == Stage::Open && !it.has_gap {
+        let is_rejected = it
+            .pending
+            .iter()
+            .any(|call| matches!(call.kind, Kind::Auth(Some(_))));
+        it.stage = if it.stage == Stage::Open && !it.has_gap && !is_rejected {
             Stage::Abandoned
         } else {
             Stage::Closed
@@ -226,6 +242,9 @@ impl Ensemble {
         } else {
             *last
         };
+        if may_end_local_session(request) {
+            self.servers[server].process.local.remove(&caller.session);
+        }
         if !it.has_sent_close() {
             it.pending.push_back(Call {
                 xid,

@@ -1,6 +1,7 @@
 //! The state of a walk, and the rules for the outputs of each step.
 
 use super::connection::{Closing, Connection, Stage};
+use super::requests::may_end_local_session;
 use crate::service::alone::{Alone, connection};
 use crate::service::committed::CommittedTxn;
 use crate::service::oracle::{BelievedRole, Transaction};
@@ -21,6 +22,9 @@ const READ_ONLY_TICKS: i32 = 4;
 
 /// The ticks of a hold after which handshakes are no longer held.
 pub const HANDSHAKE_TICKS: i32 = 2;
+
+/// An upper limit on the size of a forwarded write without its paths and data.
+const WRITE_OVERHEAD_BYTES: usize = 1000;
 
 pub struct Server {
     pub node: Alone,
@@ -43,6 +47,10 @@ pub struct Process {
     pub active_at: BTreeMap<SessionId, i32>,
     /// The sessions whose activity the next tick must report.
     pub unreported: BTreeSet<SessionId>,
+    /// The sessions in the last report, which may have been lost.
+    pub reported: BTreeSet<SessionId>,
+    /// The local sessions that have no reason to end or to become global.
+    pub local: BTreeSet<SessionId>,
 }
 
 impl Server {
@@ -126,9 +134,7 @@ impl Ensemble {
                         .map_err(|what| format!("{what} on connection {index}"))?;
                 }
                 Effect::ToPeer(to, message) => {
-                    let copy =
-                        postcard::to_stdvec(&message).and_then(|it| postcard::from_bytes(&it));
-                    ensure!(copy.as_ref() == Ok(&message), "cannot encode {message}");
+                    check_encoding(&message)?;
                     let to = self.servers.iter().position(|it| it.node.config.sid == to);
                     self.network
                         .push((server, to.ok_or("sends to an unknown server")?, message));
@@ -151,6 +157,15 @@ impl Ensemble {
         ensure!(
             modes == (server.is_serving(), server.is_read_only()),
             "is in the wrong mode"
+        );
+        let lost = server
+            .process
+            .local
+            .iter()
+            .find(|it| !service.local_sessions().contains(**it));
+        ensure!(
+            lost.is_none(),
+            "ends or upgrades the local session {lost:?}"
         );
         for (number, it) in self.connections.iter_mut().enumerate() {
             if it.stage == Stage::Abandoned && it.closing != Closing::Forbidden {
@@ -213,6 +228,7 @@ impl Ensemble {
         before: Zxid,
     ) -> Verdict {
         let it = &mut self.connections[index];
+        let was_closing = it.has_sent_close();
         // The response to an authentication may have no zxid.
         let zxid = if reply.xid < 0 {
             reply.zxid.max(before)
@@ -225,7 +241,13 @@ impl Ensemble {
             return Err(format!("sends {reply:?} with a wrong zxid or session"));
         };
         it.watcher.advance(it.caller, txn);
-        it.on_reply(reply, txn)
+        it.on_reply(reply, txn)?;
+        let has_closed = was_closing && !it.has_sent_close() && reply.result.is_ok();
+        ensure!(
+            !has_closed || self.servers[it.server].timeout_ms(session).is_none(),
+            "keeps a closed session"
+        );
+        Ok(())
     }
 
     fn on_connected(&mut self, index: usize, response: ConnectResponse) -> Verdict {
@@ -278,9 +300,41 @@ impl Ensemble {
             return Ok(());
         }
         (it.stage, it.caller.session) = (Stage::Open, response.session);
-        let server = it.server;
+        let (server, is_local) = (
+            it.server,
+            server.node.config.local_sessions && !it.is_read_only,
+        );
+        if is_new
+            && is_local
+            && !it
+                .pending
+                .iter()
+                .any(|call| may_end_local_session(&call.request))
+        {
+            self.servers[server].process.local.insert(response.session);
+        }
         self.touch(server, response.session);
         self.sessions.extend(is_new.then_some(response));
         Ok(())
     }
+}
+
+/// Checks that a message survives its encoding, and that the size of large writes is not ignored.
+fn check_encoding(message: &PeerMsg) -> Verdict {
+    let bytes = postcard::to_stdvec(message).map_err(|error| error.to_string())?;
+    ensure!(
+        postcard::from_bytes(&bytes).as_ref() == Ok(message),
+        "cannot encode {message}"
+    );
+    if let PeerMsg::Forward(forward) = message {
+        let sizes = forward
+            .writes
+            .iter()
+            .map(|it| it.write.weight() + WRITE_OVERHEAD_BYTES);
+        ensure!(
+            sizes.sum::<usize>() >= bytes.len(),
+            "underestimates the size of {message}"
+        );
+    }
+    Ok(())
 }

@@ -16,7 +16,7 @@ use super::Verdict;
 use crate::service::alone::Alone;
 use crate::service::script::{Feature, Sessions, Settings};
 use crate::simulate::rng::Rng;
-use connection::{Kind, Stage};
+use connection::Stage;
 use ensemble::{Ensemble, Server, TICK_MS};
 use jute::Request;
 use service::Config;
@@ -26,9 +26,11 @@ use types::ServerId;
 
 const WALKS: u64 = 3000;
 
-/// Seeds beyond [`WALKS`] that have found a bug. In both, a snapshot skips only changes to hidden
-/// znodes, which must not disconnect a client with a recursive watch on the root.
-const REGRESSIONS: [u64; 2] = [18_183, 49_162];
+/// Seeds beyond [`WALKS`] that have found a bug. A change to the generators invalidates them.
+const REGRESSIONS: [u64; 2] = [
+    18_183, // A snapshot skips only changes to hidden znodes below a recursive watch.
+    78_235, // A multi sets the data of a child, and then deletes the watched parent.
+];
 
 const STEPS: usize = 300;
 const MAX_CONNECTIONS: usize = 6;
@@ -219,7 +221,7 @@ impl Ensemble {
     fn perform(&mut self, action: Action, target: usize) -> Verdict {
         let count = usize::from(self.rng.few(3));
         match action {
-            Action::Connect => self.connect(target),
+            Action::Connect => self.connect(target, false),
             Action::Read => self.request(target, false),
             Action::Write => self.request(target, true),
             Action::Authenticate => self.authenticate(target),
@@ -340,7 +342,15 @@ impl Ensemble {
         let survivor = active.map(|index| self.connections[index].caller.session);
         for ticks in 1..=self.settings.timeouts_ms.1 / TICK_MS + EXPIRY_DELAY_TICKS {
             if let Some(index) = active.filter(|it| self.connections[*it].is_connected()) {
-                self.call(index, Kind::Read, Request::Ping)?;
+                self.request(index, ticks % 2 == 0)?;
+            }
+            // Neither watch events, nor wrong passwords, nor a disconnection count as activity.
+            self.connect(ticks as usize % self.servers.len(), true)?;
+            if let Some(index) = self
+                .target(Action::Disconnect)
+                .filter(|_| self.rng.one_in(8))
+            {
+                self.disconnect(index)?;
             }
             self.tick()?;
             self.settle()?;

@@ -215,3 +215,16 @@ impl Generator<'_> {
         })
     }
 }
+
+/// Returns whether a request closes a local session or may upgrade it.
+pub fn may_end_local_session(request: &Request) -> bool {
+    match request {
+        Request::Multi(parts) => parts.iter().any(may_end_local_session),
+        Request::Create { mode, .. }
+        | Request::KeeperWrite(KeeperWrite::CreateIfNotExists { mode, .. }) => matches!(
+            mode,
+            CreateMode::Ephemeral | CreateMode::EphemeralSequential
+        ),
+        _ => *request == Request::CloseSession,
+    }
+}

@@ -154,8 +154,9 @@ impl Ensemble {
 
     /// Specifies a step in which a server closes all connections.
     fn end_hold(&mut self, at: usize) {
-        self.servers[at].process.held_ticks = None;
-        self.servers[at].process.unreported.clear();
+        let process = &mut self.servers[at].process;
+        process.held_ticks = None;
+        (process.unreported, process.reported, process.local) = Default::default();
         self.connections_of(at)
             .for_each(|it| it.expect(Closing::Required));
     }
@@ -324,7 +325,9 @@ impl Ensemble {
                     .map(|session| (*session, self.now)),
             );
         }
-        process.unreported.retain(|_| !is_serving);
+        if is_serving {
+            process.reported = std::mem::take(&mut process.unreported);
+        }
         let held = process.held_ticks.unwrap_or(0);
         let (expired, kept): (Vec<_>, Vec<_>) =
             server.node.service.local_sessions().ids().partition(|it| {
@@ -341,11 +344,12 @@ impl Ensemble {
                 it.expect(Closing::Required);
             }
         }
+        server.process.local.retain(|it| !expired.contains(it));
         if server.is_read_only() && !was_read_only {
             self.end_hold(at);
         }
         let sent = self.network.len();
-        self.step(at, &Service::on_session_timeout)?;
+        self.run(at, &Service::on_session_timeout)?;
         let service = &self.servers[at].node.service;
         let found = Vec::from_iter(service.local_sessions().ids());
         let ends = held >= HANDSHAKE_TICKS && service.connections().next().is_none();
@@ -356,6 +360,7 @@ impl Ensemble {
         if ends {
             self.end_hold(at);
         }
+        self.check_complete(at)?;
         self.network
             .split_off(sent)
             .into_iter()
