@@ -1,9 +1,9 @@
 //! Describes the states and actions of the service model in English.
 
-use super::Action;
 use super::oracle::{BelievedRole, Log, Transaction};
 use super::script::{Access, Op, Scenario, Sessions};
 use super::state::{Client, Envelope, Server, Waiting, World};
+use super::steps::Action;
 use explore::checked::StateLine;
 use jute::{CreateMode, EventType, MultiResult, Request, Response};
 use search::intern::Interned;

@@ -30,6 +30,7 @@ pub mod script;
 pub mod scripted;
 mod startup;
 pub(crate) mod state;
+mod steps;
 mod successors;
 mod sweeps;
 mod tables;
@@ -47,7 +48,7 @@ use invariants::Invariant;
 use oracle::{Log, Transaction};
 use record::RequestLog;
 use script::{ExpiringKind, Op, Scenario};
-use search::intern::{Interned, fingerprint, mix};
+use search::intern::{fingerprint, mix};
 use search::memo::Memo;
 use service::ClientOutput;
 use service::sessions::secret;
@@ -58,75 +59,11 @@ use state::{
     SharedClient, SharedRecord, World,
 };
 use std::sync::{Arc, OnceLock};
-use transition::Input;
+pub use steps::Action;
+use steps::Input;
 use types::{Epoch, ServerId, Zxid};
 use zab::Entry;
 use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
-
-/// A step of the service model. Clients are identified by their index in the scenario.
-#[derive(Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum Action {
-    /// In a family of scenarios, the run starts with `scenario`, which has the number `variant`.
-    Start {
-        variant: u16,
-        scenario: &'static Scenario,
-    },
-    /// `client` connects to `server` and restores its watches.
-    Connect { client: usize, server: ServerId },
-    /// `client` sends `op`, the next request of its script, and `server` receives it. A delayed
-    /// request is equivalent to sending it later, except after [`Self::Disconnect`].
-    Send {
-        client: usize,
-        server: ServerId,
-        op: &'static Op,
-    },
-    /// `client` receives `output`, the next message from its server.
-    Receive {
-        client: usize,
-        output: Interned<ClientOutput>,
-    },
-    /// `client` sends `late` more requests and drops its connection. The server may receive those
-    /// requests later.
-    Disconnect { client: usize, late: u8 },
-    /// A client detects that its server has crashed. Messages that it has not received are lost.
-    DetectCrash(usize),
-    /// A server receives the next late request on the dropped connection `index` of `client`. If no
-    /// request is left, the server learns that the connection is closed.
-    DeliverLate { client: usize, index: usize },
-    /// A datagram is delivered. It stays in the network and can be delivered again, unless it is
-    /// a Touch.
-    Deliver(Interned<Envelope>),
-    /// A Touch is lost.
-    Lose(Interned<Envelope>),
-    /// The leader commits its oldest proposal.
-    Commit(Zxid),
-    /// `server` learns that the next transaction, `zxid`, is committed.
-    LearnCommit { server: ServerId, zxid: Zxid },
-    /// `server` becomes the leader of a new epoch. The oldest `kept` uncommitted proposals of the
-    /// previous leader survive.
-    Elect { server: ServerId, kept: usize },
-    /// A server synchronizes with the leader and follows it.
-    Follow(ServerId),
-    /// A follower loses contact with its leader.
-    LoseLeader(ServerId),
-    /// A follower installs a snapshot instead of the transactions that it lacks.
-    InstallSnapshot(ServerId),
-    /// A server crashes.
-    Crash(ServerId),
-    /// A crashed server restarts.
-    Restart(ServerId),
-    /// The session of a client times out.
-    Expire(usize),
-    /// One session tick passes on a server.
-    Tick(ServerId),
-    /// Time passes, and the leader sweeps for unused container and TTL znodes.
-    Sweep,
-    /// A server obtains the read index for its syncs, which is the last committed transaction.
-    Confirm(ServerId),
-    /// A server retransmits its forwarded writes.
-    Retransmit(ServerId),
-}
 
 /// The name of the model on the command line.
 pub const NAME: &str = "service";
@@ -368,7 +305,10 @@ impl Model {
         let (znodes, expiring) = (scenario.znodes.iter(), scenario.expiring.iter());
         let znodes = znodes.map(|path| (*path, Lifetime::Persistent));
         let expiring = expiring.map(|(path, kind)| (*path, lifetime(*kind)));
-        let secret = secret::creation(&Tree::default(), &self.config(&world.server(FIRST_LEADER)));
+        let secret = secret::creation(
+            &Tree::default(),
+            &self.config(&world.server(FIRST_LEADER)).entropy,
+        );
         let bodies = secret.into_iter().chain(znodes.chain(expiring).map(create));
         let entries = (1..).zip(bodies).map(|(counter, body)| Entry {
             zxid: Zxid::new(Epoch(1), counter),

@@ -10,7 +10,7 @@ use super::explain::name;
 use super::oracle::Transaction;
 use super::script::Op;
 use super::state::{Envelope, LocalStep, Server, Violations, World};
-use super::transition::Input;
+use super::steps::Input;
 use super::{Model, SWEEP_MS, startup, sweeps, tables};
 use search::intern::Interned;
 use service::leader::NO_CXID;

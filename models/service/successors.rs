@@ -13,7 +13,8 @@ use super::state::{
     Client, ClientStep, Connection, Envelope, Ghost, Late, Message, SharedClient, SharedRecord,
     World,
 };
-use super::transition::{FIRST_INCARNATION, Input};
+use super::steps::Input;
+use super::transition::FIRST_INCARNATION;
 use super::{Action, Model, SWEEP_MS};
 use search::intern::Interned;
 use service::leader::NO_CXID;

@@ -14,7 +14,7 @@ use super::explain::name;
 use super::oracle::BelievedRole;
 use super::script::{Ticks, ticks};
 use super::state::{Client, Clock, Timer, World};
-use super::transition::Input;
+use super::steps::Input;
 use service::PeerMsg;
 use types::ServerId;
 use znode::SessionId;

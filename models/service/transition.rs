@@ -3,12 +3,11 @@
 //! A step depends only on the server's own state and on its input, so it can be cached.
 
 use super::Model;
-use super::cache::key;
 use super::hooks::Mutant;
-use super::oracle::{BelievedRole, Oracle, Transaction};
+use super::oracle::{BelievedRole, Oracle};
 use super::script::{Feature, Sessions, Settings, TICK_MS, ticks};
-use super::state::{Envelope, LocalStep, Message, Server, SharedLog, SharedServer};
-use search::intern::Interned;
+use super::state::{Envelope, LocalStep, Server, SharedServer};
+use super::steps::Input;
 use service::clock::Time;
 use service::replication::{Replication, settle};
 use service::requests::view::is_plain_read;
@@ -17,67 +16,7 @@ use stateright::actor::Id;
 use std::time::Duration;
 use types::{ServerId, Zxid};
 use zab::{History, Payload, Snapshot};
-use znode::{SessionId, Tree};
-
-/// An input to one server.
-#[derive(Clone, Copy)]
-pub enum Input {
-    Client(Interned<Message>),
-    Peer(Interned<Envelope>),
-    /// The next transaction is committed. A leader already has it in its history.
-    Committed(Interned<Transaction>),
-    /// The server becomes the leader. The log holds the epoch's initial history, which is
-    /// committed.
-    Leads(SharedLog),
-    /// The server synchronizes with the leader of the log.
-    Follows(SharedLog),
-    /// The server loses contact with its leader and enters LOOKING.
-    Looks,
-    /// The server installs a snapshot of the committed transactions.
-    InstallsSnapshot(SharedLog),
-    Crashes,
-    /// The server starts at this time, in milliseconds.
-    Starts(u32),
-    /// On the leader, this session times out while the other sessions stay active.
-    SessionTimeout(SessionId),
-    /// This local session times out.
-    LocalSessionTimeout(SessionId),
-    /// One session tick passes.
-    SessionTick,
-    /// The leader sweeps for unused znodes at this time, in milliseconds.
-    Sweeps(u32),
-    /// The clock advances to this time, in milliseconds.
-    Clock(u32),
-    /// The retransmission timer fires.
-    Retransmits,
-    /// The server obtains this read index for the round that its syncs wait for.
-    ReadIndex(Zxid),
-}
-
-impl Input {
-    /// Returns the cache key. A session id has 60 bits, because server ids are below 16.
-    #[inline]
-    fn key(self) -> u64 {
-        match self {
-            Self::Client(message) => key(0, message.number()),
-            Self::Peer(envelope) => key(1, envelope.number()),
-            Self::Committed(entry) => key(2, entry.number()),
-            Self::Leads(log) => key(3, log.number()),
-            Self::Follows(log) => key(4, log.number()),
-            Self::Looks => 5,
-            Self::InstallsSnapshot(log) => key(6, log.number()),
-            Self::Crashes => 7,
-            Self::Starts(now_ms) => key(8, now_ms),
-            Self::SessionTimeout(session) => key(9, session.0.cast_unsigned()),
-            Self::LocalSessionTimeout(session) => key(10, session.0.cast_unsigned()),
-            Self::SessionTick => 11,
-            Self::Sweeps(now_ms) => key(12, now_ms),
-            Self::Clock(now_ms) => key(13, now_ms),
-            Self::Retransmits => 14,
-            Self::ReadIndex(index) => key(15, index.0),
-        }
-    }
-}
+use znode::Tree;
 
 /// The first incarnation id of each server. Real ids are random and unordered, so the model makes
 /// each id smaller than the previous one. With this value, handshake cxids start at offset 0, as

@@ -9,7 +9,7 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D126 in `spec/deviations.toml`.
 
-use crate::leader::Queued;
+use crate::leader::state::Queued;
 use crate::{Config, Env, PeerMsg, Service, ServingRole, reconfig};
 use members::{Address, Members, Move, Moves};
 use types::ServerId;

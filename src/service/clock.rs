@@ -18,7 +18,6 @@
 
 pub mod checkpoint;
 
-use crate::Config;
 use crate::sessions::secret;
 use checkpoint::{Checkpoint, Written};
 use serde::{Deserialize, Serialize};
@@ -36,8 +35,8 @@ pub struct Time {
     /// Wall-clock time in milliseconds since the Unix epoch. It never decreases while a server
     /// runs.
     pub stamp_ms: i64,
-    /// Monotonic time in milliseconds. Its origin is the boot of the machine if [`Config::boot_id`]
-    /// is set, and is otherwise arbitrary.
+    /// Monotonic time in milliseconds. Its origin is the boot of the machine if the configuration has
+    /// a `boot_id`, and is otherwise arbitrary.
     pub elapsed_ms: i64,
 }
 
@@ -143,34 +142,31 @@ impl Clock {
     }
 
     /// Returns a lower bound on the milliseconds since the znode at `path` last changed.
-    pub fn unchanged_ms(&self, config: &Config, path: &str, node: &Node<'_>) -> i64 {
+    pub fn unchanged_ms(&self, boot_id: u64, path: &str, node: &Node<'_>) -> i64 {
         match self.unchanged.get(path) {
-            Some(since) if since.mzxid == node.mzxid => self.elapsed_since(config, since),
+            Some(since) if since.mzxid == node.mzxid => self.elapsed_since(boot_id, since),
             // The znode has a change that is proposed but not yet committed.
             Some(_) | None => 0,
         }
     }
 
     /// Returns whether the deletion of any znode depends on its idle time.
-    pub(crate) fn has_timed_znodes(&self, config: &Config) -> bool {
-        self.ttl_znodes > 0 || config.container_never_used_ms > 0 && !self.unchanged.is_empty()
+    pub(crate) fn has_timed_znodes(&self, never_used_ms: i64) -> bool {
+        self.ttl_znodes > 0 || never_used_ms > 0 && !self.unchanged.is_empty()
     }
 
     /// Returns the transaction that stores the current idle times in `tree`, or `None` if the tree
     /// has no place for them.
-    pub(crate) fn write_checkpoint(&self, config: &Config, tree: &Tree) -> Option<TxnBody> {
+    pub(crate) fn write_checkpoint(&self, boot_id: u64, tree: &Tree) -> Option<TxnBody> {
         let sum = |since: &Since| {
-            let idle_ms = self.elapsed_since(config, since);
+            let idle_ms = self.elapsed_since(boot_id, since);
             (since.mzxid, since.mtime.saturating_add(idle_ms))
         };
         let time = Time {
             stamp_ms: self.stamp_ms,
             elapsed_ms: self.elapsed_ms?,
         };
-        let written = Written {
-            boot_id: config.boot_id,
-            time,
-        };
+        let written = Written { boot_id, time };
         let checkpoint = Checkpoint::new(written, self.unchanged.values().map(sum).collect());
         secret::write_private(tree, checkpoint::PATH, checkpoint.encode())
     }
@@ -181,10 +177,10 @@ impl Clock {
 
     /// Returns the better of two lower bounds on the time since a change: this server's own
     /// measurement, and the checkpoint plus the time since it was written.
-    fn elapsed_since(&self, config: &Config, since: &Since) -> i64 {
+    fn elapsed_since(&self, boot_id: u64, since: &Since) -> i64 {
         let stored = self.checkpoint.as_ref().and_then(|(checkpoint, read_ms)| {
             let then_ms = checkpoint.unchanged_ms(since.mzxid, since.mtime)?;
-            let on_this_machine = self.elapsed_on_this_machine(config, checkpoint.written);
+            let on_this_machine = self.elapsed_on_this_machine(boot_id, checkpoint.written);
             Some(then_ms.saturating_add(on_this_machine.max(self.now_ms - read_ms)))
         });
         stored.unwrap_or(0).max(self.now_ms - since.now_ms)
@@ -192,8 +188,8 @@ impl Clock {
 
     /// Returns the time since a checkpoint was written if that happened on this machine since its
     /// last boot, and 0 otherwise. This time includes any period in which no server ran.
-    fn elapsed_on_this_machine(&self, config: &Config, written: Written) -> i64 {
-        let is_same_boot = config.boot_id != 0 && config.boot_id == written.boot_id;
+    fn elapsed_on_this_machine(&self, boot_id: u64, written: Written) -> i64 {
+        let is_same_boot = boot_id != 0 && boot_id == written.boot_id;
         let Some(elapsed_ms) = self.elapsed_ms.filter(|_| is_same_boot) else {
             return 0;
         };

@@ -14,11 +14,13 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D81 in `spec/deviations.toml`.
 
+use crate::leader::state::Differing;
 use crate::reconfig::EnsembleStatus;
 use crate::replication::Replication;
+use crate::state::Digests;
+pub use crate::state::Mismatch;
 use crate::{Env, PeerMsg, Service};
 use types::persistent::Vector;
-use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use znode::Txn;
 
@@ -27,34 +29,6 @@ use znode::Txn;
 const LOG_INTERVAL_TXNS: u64 = 128;
 /// Maximum number of logged digests, as in ZooKeeper.
 const MAX_LOGGED_DIGESTS: usize = 1024;
-
-/// The state of digest checking on one server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Digests {
-    /// The last transaction that was on disk at startup. Recovery checked the digests up to here.
-    pub(crate) recovered: Zxid,
-    /// Number of failed comparisons.
-    mismatches: u64,
-    /// The first mismatch, while this server's tree differs.
-    differs: Option<Mismatch>,
-    /// Whether most servers disagreed with this server while it led. If so, it must not lead.
-    outvoted: bool,
-    /// The leader to which the mismatch is reported.
-    leader: Option<ServerId>,
-    /// Recent digests, with which operators can compare servers.
-    logged: Vector<(Zxid, u64)>,
-}
-
-/// A difference between this server's tree and that of other servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Mismatch {
-    /// The transaction after which the difference was detected.
-    pub zxid: Zxid,
-    /// The digest of this server's tree.
-    pub own: u64,
-    /// The leader's digest, or `None` if this server is the leader and most others differ from it.
-    pub leader_digest: Option<u64>,
-}
 
 impl Digests {
     /// Logs the digest after `zxid` if the zxid is a multiple of the logging interval.
@@ -163,10 +137,6 @@ impl Service {
         None
     }
 }
-
-/// The learners that have reported a mismatch to the leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Differing(ServerSet);
 
 impl Differing {
     pub(crate) fn insert(&mut self, server: ServerId) {

@@ -35,301 +35,38 @@ pub mod sessions;
 pub mod stats;
 
 mod addresses;
+mod config;
+mod env;
 mod payload;
+mod state;
 
 pub use crate::replica::input::Input;
 pub use crate::requests::long_read::LongRead;
+pub use config::Config;
+pub use env::{Effect, Env};
 pub use message::{ClientInput, ClientOutput, Msg, PeerMsg, Warning};
 pub use payload::ZooKeeper;
 pub use replica::Replica;
+pub use state::Service;
 pub use stats::Stats;
 pub use watches;
 
-use crate::clock::{Clock, Time};
-use crate::digest::Digests;
-use crate::hooks::Hooks;
+use crate::clock::Time;
 use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
-use crate::leader::transfer::Transfer;
-
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
-use crate::requests::connection::Connection;
-use crate::requests::forward::{self, Forward, Outbox, StreamId};
-use crate::requests::sync::Rounds;
-use crate::sessions::hold::Hold;
-use crate::sessions::local::LocalSessions;
-use crate::sessions::reattach::LastTransactions;
-use crate::sessions::secret;
-use ::requests::keeper::features::Features;
-use jute::Reply;
-use members::{Members, Moves};
-use serde::{Deserialize, Serialize};
+use crate::requests::forward::{Outbox, StreamId};
+use crate::state::{LastTransactions, LocalSessions, ServingRole};
 use stateright::actor::Id;
-use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
-use types::persistent::{OrdMap, OrdSet};
 use types::{Epoch, ServerId, Zxid};
 use watches::Watches;
 use zab::{History, Snapshot, mutant};
-use znode::acl::Schemes;
 use znode::{SessionId, Tree, Txn};
 
 /// Maximum number of sessions in one Touch message, chosen to fit in a datagram.
 const MAX_TOUCHED_SESSIONS: usize = 128;
-
-/// The configuration of the service on one server.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Config {
-    /// The id of this server.
-    pub sid: ServerId,
-    /// A random number that is generated at each start. It identifies this process and is part of
-    /// the session ids that it generates.
-    pub incarnation: u64,
-    /// Identifies the machine and its last boot, or is 0 if these are unknown. Processes with the
-    /// same id have the same monotonic clock.
-    pub boot_id: u64,
-    /// The interval at which session timeouts are checked.
-    pub session_tick: Duration,
-    /// The shortest session timeout that a client can get (`minSessionTimeout`).
-    pub min_session_timeout_ms: i32,
-    /// The longest session timeout that a client can get (`maxSessionTimeout`).
-    pub max_session_timeout_ms: i32,
-    /// Random bytes that are generated at each start. If this server leads an ensemble that has no
-    /// secret yet, they become the secret.
-    pub entropy: [u8; secret::SECRET_BYTES],
-    /// The optional authentication schemes that ACLs may use, in addition to the built-in ones.
-    pub schemes: Schemes,
-    /// Whether a server without a leader serves clients that accept read-only mode.
-    pub read_only_mode: bool,
-    /// The number of transactions between snapshots (`snapCount`).
-    pub snap_count: u64,
-    /// Whether znodes may have a TTL (`extendedTypesEnabled`).
-    pub extended_types: bool,
-    /// The interval at which the leader looks for unused container and TTL znodes
-    /// (`znode.container.checkIntervalMs`).
-    pub container_check_ms: i64,
-    /// The maximum number of such znodes deleted per minute (`znode.container.maxPerMinute`).
-    pub containers_per_minute: u32,
-    /// The age at which a container that never had a child is deleted, or 0 to keep it
-    /// (`znode.container.maxNeverUsedIntervalMs`).
-    pub container_never_used_ms: i64,
-    /// Whether exceeding a hard quota fails, and exceeding a soft quota logs a warning
-    /// (`enforceQuota`).
-    pub enforce_quota: bool,
-    /// Whether each read waits like a sync, so that it sees every acknowledged write
-    /// (`readsThroughQuorum`).
-    pub reads_through_quorum: bool,
-    /// Whether new sessions are local to this server (`localSessionsEnabled`).
-    pub local_sessions: bool,
-    /// Whether a local session becomes global when it creates an ephemeral
-    /// (`localSessionsUpgradingEnabled`).
-    pub local_sessions_upgrading: bool,
-    /// Whether clients are served while this server leads (`leaderServes`).
-    pub leader_serves: bool,
-    /// Whether connections stay open during an election (`holdConnectionsDuringElection`).
-    pub hold_connections: bool,
-    /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
-    /// does nothing that they could not continue.
-    pub is_migrating: bool,
-    /// The configured members of the ensemble, or `None` for a standalone server.
-    pub members: Option<Members>,
-    /// The stored addresses that an operator has replaced in the configuration file.
-    pub moves: Moves,
-    /// Whether clients may change the membership (`reconfigEnabled`).
-    pub reconfig: bool,
-    /// Whether a single voter means standalone mode. If so, a reconfiguration must keep at least
-    /// two voters (`standaloneEnabled`).
-    pub standalone: bool,
-    /// Whether the leader writes digests of the tree, and the others compare them
-    /// (`digest.enabled`).
-    pub digests: bool,
-    /// An upper limit on the bytes of transactions between snapshots, or 0 for none. A snapshot is
-    /// due earlier if the transactions exceed both 32 MiB and the size of the tree.
-    pub snap_size: u64,
-    /// Whether ClickHouse Keeper's extra operations are enabled (`keeper.operations`).
-    pub keeper_operations: bool,
-    /// A response above this size in bytes is not kept in memory if its read had to wait for an
-    /// earlier request. The runtime builds it again when the client is ready to receive it.
-    pub max_queued_response_bytes: usize,
-    /// The number of transactions after which a leader's two trees share their memory again.
-    pub share_interval: u32,
-    /// The limits on forwarded writes. Only models change them, so they are not serialized.
-    #[serde(skip)]
-    pub forwarding: forward::Limits,
-    /// The mutant that the model checker has injected. It is `None` in a server, and is not
-    /// serialized.
-    #[serde(skip)]
-    pub hooks: Option<&'static dyn Hooks>,
-}
-
-impl Config {
-    /// Returns the advertised features of Keeper, or `None` if its operations are disabled.
-    fn features(&self) -> Option<Features> {
-        self.keeper_operations
-            .then(|| Features::new(self.extended_types))
-    }
-
-    /// Returns ZooKeeper's defaults for a tickTime: session timeouts of 2 to 20 ticks, and a
-    /// snapshot every 100,000 transactions or 4 GiB.
-    pub fn new(sid: ServerId, incarnation: u64, tick_time: Duration) -> Self {
-        let ticks = |count: u32| {
-            let duration = tick_time.saturating_mul(count).as_millis();
-            i32::try_from(duration).unwrap_or(i32::MAX)
-        };
-        Self {
-            sid,
-            incarnation,
-            boot_id: 0,
-            session_tick: tick_time / 2,
-            min_session_timeout_ms: ticks(2),
-            max_session_timeout_ms: ticks(20),
-            entropy: [0; secret::SECRET_BYTES],
-            schemes: Schemes::default(),
-            read_only_mode: false,
-            snap_count: 100_000,
-            extended_types: false,
-            container_check_ms: 60_000,
-            containers_per_minute: 10_000,
-            container_never_used_ms: 0,
-            enforce_quota: false,
-            reads_through_quorum: false,
-            local_sessions: false,
-            local_sessions_upgrading: false,
-            leader_serves: true,
-            hold_connections: true,
-            is_migrating: false,
-            members: None,
-            moves: Moves::default(),
-            reconfig: false,
-            standalone: true,
-            digests: true,
-            snap_size: 4 << 30,
-            keeper_operations: false,
-            max_queued_response_bytes: requests::view::MAX_RESPONSE_BYTES,
-            share_interval: 1024,
-            forwarding: forward::Limits::default(),
-            hooks: None,
-        }
-    }
-}
-
-/// An action that the service requests from its runtime.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// Send to a client connection.
-    ToClient(Id, ClientOutput),
-    /// Send to another server.
-    ToPeer(ServerId, PeerMsg),
-    /// Log a warning.
-    Warn(Warning),
-    /// Call [`Service::on_retransmit_timeout`] if the leader does not acknowledge the forwarded
-    /// writes in time.
-    SetRetransmitTimer,
-}
-
-/// The context of one step of the service: its configuration and the effects so far.
-pub struct Env<'a> {
-    /// The configuration of the service.
-    pub config: &'a Config,
-    /// The effects of the step, in order.
-    pub out: Vec<Effect>,
-}
-
-impl<'a> Env<'a> {
-    /// Creates the context for a new step.
-    pub fn new(config: &'a Config) -> Self {
-        let out = Vec::new();
-        Self { config, out }
-    }
-
-    fn send_to_client(&mut self, connection: Id, output: ClientOutput) {
-        self.out.push(Effect::ToClient(connection, output));
-    }
-
-    fn reply(&mut self, connection: Id, session: SessionId, reply: Reply) {
-        self.send_to_client(connection, ClientOutput::Reply { session, reply });
-    }
-
-    fn send_to_peer(&mut self, peer: ServerId, message: PeerMsg) {
-        self.out.push(Effect::ToPeer(peer, message));
-    }
-
-    /// Sends writes to the leader. If they continue the previous message, they join it.
-    fn forward(&mut self, leader: ServerId, next: Forward) {
-        match self.out.last_mut() {
-            Some(Effect::ToPeer(_, PeerMsg::Forward(last))) if next.continues(last) => {
-                last.writes.extend(next.writes);
-            }
-            _ => self.send_to_peer(leader, PeerMsg::Forward(next)),
-        }
-    }
-
-    fn warn(&mut self, message: &'static str, detail: impl Display) {
-        let detail = detail.to_string();
-        self.out.push(Effect::Warn(Warning { message, detail }));
-    }
-}
-
-/// The state of the service on one server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Service {
-    tree: Tree,
-    /// The last transaction that the tree includes.
-    applied: Zxid,
-    role: ServingRole,
-    /// The current epoch of this server.
-    epoch: Epoch,
-    /// The stream of the latest serving period. Its period is 0 until the server first serves.
-    stream: StreamId,
-    connections: OrdMap<Id, Connection>,
-    /// The connection of each session that is open here.
-    sessions: OrdMap<SessionId, Id>,
-    /// The sessions that are local to this server.
-    local: LocalSessions,
-    /// The connections that are opening or reattaching, by the cxid of that transaction.
-    pending_connects: OrdMap<i32, Id>,
-    /// The interruption through which the connections are held, if any.
-    hold: Option<Hold>,
-    /// The last applied transaction of each session, which the next leader needs.
-    last_transactions: LastTransactions,
-    watches: Watches,
-    /// The rounds for which syncs wait.
-    rounds: Rounds,
-    /// The number of session ids generated since startup.
-    session_counter: u64,
-    /// A wrapping counter of handshakes, from which their cxids are derived.
-    handshakes: i32,
-    clock: Clock,
-    digests: Digests,
-    /// The address changes that the member list does not contain yet.
-    moves: Moves,
-    /// The sessions with client activity since the last session tick, and during the tick before
-    /// it. Each is reported twice, because a Touch message can be lost.
-    touched: OrdSet<SessionId>,
-    touched_before: OrdSet<SessionId>,
-    /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
-    /// stays 0 if that mode is disabled.
-    leaderless: u8,
-    /// The epoch of a leadership transfer in which this server yields to another one.
-    yielding: Option<Epoch>,
-    /// The transfer that this server has proposed as the leader, until its next serving period.
-    announced: Option<Transfer>,
-}
-
-/// The role in which a server serves clients. A *serving period* is an uninterrupted time in which
-/// it serves them under one leader.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-enum ServingRole {
-    #[default]
-    NotServing,
-    Learner {
-        leader: ServerId,
-        outbox: Outbox,
-    },
-    Leader(Box<LeaderState>),
-}
 
 impl Service {
     /// Creates a service with a tree that includes the transactions up to `applied`.

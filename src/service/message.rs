@@ -6,8 +6,6 @@
 
 use crate::clock::Time;
 use crate::payload::ZooKeeper;
-use crate::replica::Restriction;
-use crate::replica::read_index::{RoundId, RoundStep};
 use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response, WatchEvent};
@@ -16,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 use types::quorum::ServerSet;
-use types::{Epoch, Zxid};
+use types::{Epoch, ServerId, Zxid};
 use zab::StepOutcome;
 use znode::{AuthId, ErrorCode, SessionId};
 
@@ -197,6 +195,50 @@ pub enum ClientOutput {
     Event(WatchEvent),
     /// Close the connection after all earlier outputs are sent.
     Close,
+}
+
+/// Identifies a round of syncs across the whole ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoundId {
+    /// The server whose clients wait for the round.
+    pub origin: ServerId,
+    /// The random id of that server's process.
+    pub incarnation: u64,
+    /// The number of the round in that process.
+    pub number: u64,
+}
+
+/// A step of a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoundStep {
+    /// To the leader: the sender's accepted epoch. From the origin, it also requests the index.
+    Confirm(Epoch),
+    /// From the leader: the recipient must report its accepted epoch.
+    Query,
+    /// To the origin: the read index.
+    Index(Zxid),
+}
+
+impl Display for RoundStep {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
+            Self::Query => f.write_str("query"),
+            Self::Index(zxid) => write!(f, "index {zxid}"),
+        }
+    }
+}
+
+/// The limit that a migration puts on a server's leadership, so that a ZooKeeper server can lead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Restriction {
+    /// The server may lead.
+    #[default]
+    None,
+    /// The server may lead, but it keeps writes waiting.
+    Pauses,
+    /// The server must not lead.
+    Declines,
 }
 
 #[cfg(test)]

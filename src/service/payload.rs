@@ -1,11 +1,10 @@
 //! The transactions and snapshots that Zab replicates for the service.
 
-use crate::reconfig;
-use crate::requests::prepare::new_txn;
+use members::Members;
 use std::sync::Arc;
 use types::quorum::Membership;
 use zab::{Change, Payload};
-use znode::{SessionId, Tree, Txn, TxnBody};
+use znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
 
 /// The cxid of transactions that no connection waits for.
 pub const NO_CXID: i32 = i32::MIN;
@@ -40,7 +39,7 @@ impl Payload for ZooKeeper {
     }
 
     fn change(txn: &Arc<Txn>) -> Option<Change> {
-        reconfig::change(&txn.body)
+        change(&txn.body)
     }
 
     fn activation() -> Option<Arc<Txn>> {
@@ -52,6 +51,46 @@ impl Payload for ZooKeeper {
     }
 
     fn membership(tree: &Tree) -> Option<Membership> {
-        Some(reconfig::agreed(tree)?.membership().clone())
+        Some(agreed(tree)?.membership().clone())
     }
+}
+
+/// Returns a transaction without a digest.
+pub(crate) fn new_txn(session: SessionId, cxid: i32, time: i64, body: TxnBody) -> Txn {
+    Txn {
+        session,
+        cxid,
+        time,
+        body,
+        digest: None,
+    }
+}
+
+/// Returns the membership that a reconfiguration has stored in the tree, or `None` if the
+/// configured membership still applies.
+pub fn agreed(tree: &Tree) -> Option<Members> {
+    read(&tree.node(CONFIG)?.data)
+}
+
+/// Returns the membership change that a transaction makes, if any.
+pub fn change(body: &TxnBody) -> Option<Change> {
+    match body {
+        TxnBody::Activate => Some(Change::Activate),
+        _ => Some(Change::Propose(listed(body)?.membership().clone())),
+    }
+}
+
+/// Returns the membership that a transaction proposes.
+pub(crate) fn listed(body: &TxnBody) -> Option<Members> {
+    match body {
+        TxnBody::Reconfigure { data } => read(data),
+        _ => None,
+    }
+}
+
+/// Parses a membership that a keepright reconfiguration wrote. Returns `None` for any other data,
+/// such as a list that ZooKeeper wrote or a copy of the configured membership.
+fn read(data: &[u8]) -> Option<Members> {
+    let members = Members::parse(std::str::from_utf8(data).ok()?).ok()?;
+    members.version().is_some().then_some(members)
 }

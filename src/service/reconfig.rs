@@ -6,7 +6,8 @@
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
-use crate::payload::ZooKeeper;
+use crate::payload::{ZooKeeper, listed};
+pub use crate::payload::{agreed, change};
 use crate::requests::prepare::{self, Requester};
 use crate::{Config, Env};
 use jute::Reconfiguration;
@@ -140,20 +141,6 @@ pub(crate) fn proposal(next: Members, zxid: Zxid) -> TxnBody {
     TxnBody::Reconfigure { data }
 }
 
-/// Returns the membership that a reconfiguration has stored in the tree, or `None` if the
-/// configured membership still applies.
-pub fn agreed(tree: &Tree) -> Option<Members> {
-    read(&tree.node(CONFIG)?.data)
-}
-
-/// Returns the membership change that a transaction makes, if any.
-pub fn change(body: &TxnBody) -> Option<Change> {
-    match body {
-        TxnBody::Activate => Some(Change::Activate),
-        _ => Some(Change::Propose(listed(body)?.membership().clone())),
-    }
-}
-
 /// Returns the addresses of the active members and of any proposed members, according to `history`
 /// and `moves`.
 pub fn servers(
@@ -175,21 +162,6 @@ pub fn servers(
     let both = [now, next].into_iter().flatten();
     both.flat_map(|members| moves.apply(&members).servers().clone())
         .collect()
-}
-
-/// Returns the membership that a transaction proposes.
-fn listed(body: &TxnBody) -> Option<Members> {
-    match body {
-        TxnBody::Reconfigure { data } => read(data),
-        _ => None,
-    }
-}
-
-/// Parses a membership that a keepright reconfiguration wrote. Returns `None` for any other data,
-/// such as a list that ZooKeeper wrote or a copy of the configured membership.
-fn read(data: &[u8]) -> Option<Members> {
-    let members = Members::parse(std::str::from_utf8(data).ok()?).ok()?;
-    members.version().is_some().then_some(members)
 }
 
 fn list(text: &str) -> Vec<&str> {

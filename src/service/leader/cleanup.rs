@@ -4,6 +4,7 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D32 in `spec/deviations.toml`.
 
+use super::state::CheckpointTimes;
 use crate::Config;
 use crate::clock::Clock;
 use crate::hooks::condition::Condition::ContainerWasUsed;
@@ -15,7 +16,7 @@ pub fn is_unused(config: &Config, clock: &Clock, tree: &Tree, path: &str) -> boo
     let Some(node) = tree.node(path).filter(|node| node.num_children == 0) else {
         return false;
     };
-    let unchanged_ms = clock.unchanged_ms(config, path, &node);
+    let unchanged_ms = clock.unchanged_ms(config.boot_id, path, &node);
     let never_used_ms = config.container_never_used_ms;
     match node.lifetime() {
         Lifetime::Persistent | Lifetime::Ephemeral => false,
@@ -45,7 +46,7 @@ pub fn overdue(config: &Config, clock: &Clock, tree: &Tree) -> Vec<String> {
             _ => Some(config.container_never_used_ms).filter(|ms| *ms > 0 && node.cversion == 0)?,
         };
         let due_ms = limit_ms.saturating_add(config.container_check_ms);
-        Some(node.num_children == 0 && clock.unchanged_ms(config, path, &node) > due_ms)
+        Some(node.num_children == 0 && clock.unchanged_ms(config.boot_id, path, &node) > due_ms)
     };
     select(config, tree, |path| is_overdue(path) == Some(true))
 }
@@ -58,13 +59,6 @@ fn select(config: &Config, tree: &Tree, is_wanted: impl Fn(&str) -> bool) -> Vec
         .containers_and_ttl_znodes()
         .filter(|path| is_wanted(path));
     wanted.take(most).map(str::to_owned).collect()
-}
-
-/// The times at which a leader has written age checkpoints, according to [`Clock::now_ms`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct CheckpointTimes {
-    pub first_ms: i64,
-    pub last_ms: i64,
 }
 
 impl CheckpointTimes {

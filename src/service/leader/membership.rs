@@ -7,36 +7,20 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D125 in `spec/deviations.toml`.
 
-use super::{LeaderState, Queued};
+use super::state::{Delayed, LeaderState, Queued};
 use crate::Config;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::Write;
 use crate::requests::prepare::Requester;
 use members::Moves;
-use types::persistent::Vector;
-use types::quorum::{Membership, ServerSet};
+use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use zab::Readiness;
-use znode::{CONFIG, Data, SessionId, TxnBody};
+use znode::{CONFIG, Data, TxnBody};
 
 /// The number of session ticks for which a reconfiguration may wait. Two are at most one tickTime,
 /// so the client gets a response before the shortest default session times out.
 const MAX_DELAY_TICKS: u8 = 2;
-
-/// A reconfiguration request that waits for servers that are catching up.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Delayed {
-    /// The requested membership.
-    next: Membership,
-    /// The voters that it adds.
-    added: ServerSet,
-    /// The zxid of the probe.
-    probe: Zxid,
-    session: SessionId,
-    /// The request and the later writes of its session, which must not overtake it.
-    writes: Vector<Queued>,
-    ticks_left: u8,
-}
 
 impl Delayed {
     /// Returns whether `leader` must now accept or reject the request.

@@ -11,101 +11,34 @@
 mod cleanup;
 mod membership;
 mod queue;
-pub(crate) mod transfer;
+pub(crate) mod state;
+mod transfer;
 
 pub use crate::payload::NO_CXID;
+pub use state::LeaderState;
 
 use crate::clock::Clock;
-use crate::digest::Differing;
 use crate::hooks::condition::Condition::{
     ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged, StreamIsStale,
 };
-use crate::leader::cleanup::CheckpointTimes;
-use crate::leader::membership::Delayed;
 use crate::leader::queue::Queue;
-use crate::leader::transfer::Transfer;
-use crate::payload::internal_txn;
+use crate::payload::{internal_txn, new_txn};
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::{Forward, Inbox};
-use crate::requests::prepare::{self, Requester, new_txn};
-use crate::sessions::reattach::LastTransactions;
+use crate::requests::forward::Forward;
+use crate::requests::prepare::{self, Requester};
 use crate::sessions::secret::{self, Secret};
 use crate::sessions::tracker::{self, Expiry};
+use crate::state::LastTransactions;
 use crate::{Config, Env, PeerMsg};
 use members::Moves;
-use stateright::actor::Id;
+use state::{CheckpointTimes, Delayed, Differing, Owner, Queued, Transfer};
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::mutant;
 use znode::quota::Growth;
 use znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
-
-/// The state that the service has only while it leads.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct LeaderState {
-    /// The epoch in which this leadership began.
-    began: Epoch,
-    /// The tree with all proposed transactions applied.
-    pub(crate) tree: Tree,
-    /// An earlier copy of that tree, which replaces the committed tree when both are equal.
-    pub(crate) shared: Option<Box<Tree>>,
-    /// Whether the tree contains the ensemble's secret.
-    has_secret: bool,
-    /// The last transaction that has been proposed.
-    pub(crate) proposed: Zxid,
-    inboxes: OrdMap<ServerId, Inbox>,
-    /// The writes and other items that wait for a zxid.
-    pub(crate) waiting: Queue<Queued>,
-    /// The reconfiguration request that waits for new voters, if any.
-    delayed: Option<Delayed>,
-    /// The connection that owns each session that was created, resumed or reattached under this
-    /// leader.
-    owners: OrdMap<SessionId, Owner>,
-    /// The last proposed transaction of each session.
-    last_transactions: LastTransactions,
-    /// The time that each session has left.
-    pub expiry: Expiry,
-    /// The time of the last sweep for unused znodes, according to [`Clock::now_ms`].
-    swept_ms: i64,
-    /// When this leader has written age checkpoints, or `None` before the first one.
-    checkpoints: Option<CheckpointTimes>,
-    /// The servers whose trees differ from this leader's.
-    pub(crate) differing: Differing,
-    /// The leadership transfer that has been proposed, if any.
-    pub(crate) pending_transfer: Option<Transfer>,
-}
-
-/// Identifies a client connection across the whole ensemble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Owner {
-    origin: ServerId,
-    incarnation: u64,
-    connection: Id,
-}
-
-/// An item that may become a transaction.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Queued {
-    /// A client's write.
-    Submitted {
-        owner: Owner,
-        write: Arc<Submission>,
-    },
-    /// The session has timed out.
-    Expired { session: SessionId },
-    /// The leadership has begun or a server has moved, so `/zookeeper/config` may need an update.
-    Members,
-    /// A reconfiguration needs proof that the new voters can write to their disks.
-    Probe,
-    /// A learner needs a transaction from this leader in order to compare digests.
-    Comparison,
-    /// A sweep found this container or TTL znode unused.
-    Unused { path: String },
-    /// An age checkpoint is due.
-    Checkpoint,
-}
 
 impl LeaderState {
     /// Starts a leadership in epoch `began`. `tree` includes the whole history, up to `proposed`.
@@ -215,7 +148,7 @@ impl LeaderState {
         if clock.now_ms() - self.swept_ms >= config.container_check_ms {
             self.sweep(config, clock, committed);
         }
-        if clock.has_timed_znodes(config) {
+        if clock.has_timed_znodes(config.container_never_used_ms) {
             self.record_ages(config, clock);
         }
     }
@@ -301,7 +234,9 @@ impl LeaderState {
                     cleanup::is_unused(config, clock, self.in_use(config, committed), &path)
                         .then(|| internal(TxnBody::Delete { path }))
                 }
-                Queued::Checkpoint => clock.write_checkpoint(config, &self.tree).map(internal),
+                Queued::Checkpoint => clock
+                    .write_checkpoint(config.boot_id, &self.tree)
+                    .map(internal),
                 Queued::Members => self
                     .update_members(config, zxid, ensemble, moves)
                     .map(internal),
@@ -333,7 +268,10 @@ impl LeaderState {
         if std::mem::replace(&mut self.has_secret, true) || config.is_migrating {
             return None;
         }
-        Some(internal_txn(0, secret::creation(&self.tree, config)?))
+        Some(internal_txn(
+            0,
+            secret::creation(&self.tree, &config.entropy)?,
+        ))
     }
 
     /// Stops tracking a session that has been closed.

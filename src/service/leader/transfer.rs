@@ -7,21 +7,13 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D88 in `spec/deviations.toml`.
 
+use super::state::Transfer;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::prepare::{self, Requester};
 use crate::{Env, PeerMsg, Service};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use znode::{CONFIG, ErrorCode, Perms, Tree};
-
-/// A leadership transfer that has been proposed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Transfer {
-    /// The leader steps down when this transaction is committed.
-    pub at: Zxid,
-    /// The voters, other than the leader, that must yield.
-    pub others: ServerSet,
-}
 
 /// Validates a transfer to the server `to`, or to any synchronized voter. Returns the other voters
 /// that must yield. The request needs the same permission as a reconfiguration.

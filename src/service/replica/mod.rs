@@ -10,6 +10,7 @@ mod lag;
 pub mod read_index;
 mod resend;
 
+pub use crate::message::Restriction;
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
@@ -52,18 +53,6 @@ pub struct State {
     forwarding: Forwarding,
     reads: ReadIndexes,
     restriction: Restriction,
-}
-
-/// The limit that a migration puts on a server's leadership, so that a ZooKeeper server can lead.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Restriction {
-    /// The server may lead.
-    #[default]
-    None,
-    /// The server may lead, but it keeps writes waiting.
-    Pauses,
-    /// The server must not lead.
-    Declines,
 }
 
 /// The timing of forwarded writes and of their acknowledgements.

@@ -15,44 +15,11 @@
 //! Spec: `spec/5-service.md`.
 
 use super::ActorStep;
+pub use crate::message::{RoundId, RoundStep};
 use crate::{Msg, PeerMsg};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt::{self, Display, Formatter};
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId, Zxid};
-
-/// Identifies a round of syncs across the whole ensemble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct RoundId {
-    /// The server whose clients wait for the round.
-    pub origin: ServerId,
-    /// The random id of that server's process.
-    pub incarnation: u64,
-    /// The number of the round in that process.
-    pub number: u64,
-}
-
-/// A step of a round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum RoundStep {
-    /// To the leader: the sender's accepted epoch. From the origin, it also requests the index.
-    Confirm(Epoch),
-    /// From the leader: the recipient must report its accepted epoch.
-    Query,
-    /// To the origin: the read index.
-    Index(Zxid),
-}
-
-impl Display for RoundStep {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
-            Self::Query => f.write_str("query"),
-            Self::Index(zxid) => write!(f, "index {zxid}"),
-        }
-    }
-}
+use types::{Epoch, ServerId};
 
 /// The rounds that one server takes part in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -8,6 +8,7 @@
 
 use crate::Config;
 use crate::hooks::condition::Condition::MayOwnEphemerals;
+use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::keeper;
 use crate::requests::visible;
@@ -17,8 +18,8 @@ use types::Zxid;
 use zab::mutant;
 use znode::quota::Growth;
 use znode::{
-    Acl, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl, Txn,
-    TxnBody, acl, path,
+    Acl, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl, TxnBody,
+    acl, path,
 };
 
 /// The znodes that cannot be deleted.
@@ -35,17 +36,6 @@ pub struct Requester<'a> {
     /// Whether the session is local to one server, and therefore cannot own ephemerals.
     pub is_local: bool,
     pub config: &'a Config,
-}
-
-/// Returns a transaction without a digest.
-pub(crate) fn new_txn(session: SessionId, cxid: i32, time: i64, body: TxnBody) -> Txn {
-    Txn {
-        session,
-        cxid,
-        time,
-        body,
-        digest: None,
-    }
 }
 
 /// Validates an operation against `tree` and returns its transaction, or the error for the client.
@@ -271,6 +261,7 @@ mod tests {
     use std::time::Duration;
     use types::{Epoch, ServerId};
     use znode::AuthId;
+    use znode::Txn;
 
     fn create_of(path: &str, mode: CreateMode) -> Operation {
         Operation::Create {

@@ -10,24 +10,11 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
 
 use crate::requests::connection::{Pending, SessionStage, Waiting};
+use crate::state::Rounds;
 use crate::{Env, Service};
 use stateright::actor::Id;
 use types::Zxid;
-use types::persistent::OrdSet;
 use znode::Txn;
-
-/// The rounds of one server. They are numbered from 1 in each process.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Rounds {
-    /// The last round that is complete.
-    pub(crate) completed: u64,
-    /// The connections that wait for the round in flight. The set is empty if there is none.
-    current: OrdSet<Id>,
-    /// The read index of that round, once it is known.
-    index: Option<Zxid>,
-    /// The connections that wait for the round after it.
-    next: OrdSet<Id>,
-}
 
 impl Rounds {
     /// Registers a sync of the connection `id`, and returns the round that it must wait for.

@@ -9,6 +9,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+pub use crate::config::MAX_RESPONSE_BYTES;
 use crate::requests::classify::{Disposition, Read};
 use crate::requests::connection::Connection;
 use crate::requests::response::Reader;
@@ -23,8 +24,6 @@ use types::persistent::{OrdMap, OrdSet};
 use watches::Watches;
 use znode::{SessionId, Tree};
 
-/// Maximum size of a response from a view. The service handles larger ones.
-pub const MAX_RESPONSE_BYTES: usize = 16 << 10;
 /// Maximum number of operations in a multiRead that a view serves.
 const MAX_MULTI_PARTS: usize = 128;
 

@@ -101,7 +101,7 @@ impl Service {
         } else {
             request.session
         };
-        let timeout_ms = tracker::negotiate_timeout(config, request.timeout_ms);
+        let timeout_ms = config.negotiate_timeout(request.timeout_ms);
         let send_read_only_flag = request.read_only.is_some();
         if !is_new {
             let is_valid = secret::verify(&self.tree, session, &request.password);

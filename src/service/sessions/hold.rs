@@ -19,7 +19,6 @@ use crate::hooks::condition::Condition::{ActivityIsReported, HoldHasEnded};
 use crate::requests::connection::{Attachment, SessionStage};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};
 use stateright::actor::Id;
-use types::persistent::{OrdMap, Vector};
 use zab::mutant;
 use znode::SessionId;
 
@@ -28,18 +27,6 @@ const TIMEOUT_DIVISOR: u128 = 3;
 /// The session tick of a hold at which the server stops holding handshakes. That is longer than a
 /// normal election, and leaves the client time to try other servers.
 const HANDSHAKE_TICKS: u32 = 2;
-
-/// An interruption of the service through which connections stay open.
-///
-/// It lasts until a session tick occurs in a serving period, because only that tick reports to the
-/// leader. Short serving periods therefore cannot extend a hold indefinitely.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Hold {
-    /// The number of session ticks since the interruption began.
-    ticks: u32,
-    /// All inputs of the connections that began during the interruption.
-    handshakes: OrdMap<Id, Vector<ClientInput>>,
-}
 
 impl Service {
     /// Returns whether the server is waiting for a leader with its connections open.

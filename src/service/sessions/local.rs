@@ -13,7 +13,9 @@ use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage};
 use crate::sessions::secret::Secret;
-use crate::sessions::tracker::{self, Expiry};
+use crate::sessions::tracker::{self};
+use crate::state::Local;
+pub use crate::state::LocalSessions;
 use crate::{ClientOutput, Env, Service};
 use jute::ConnectResponse;
 use stateright::actor::Id;
@@ -21,24 +23,6 @@ use std::time::Duration;
 use types::persistent::OrdMap;
 use zab::mutant;
 use znode::SessionId;
-
-/// The local sessions of a server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct LocalSessions {
-    sessions: OrdMap<SessionId, Local>,
-    /// The time that each local session has left.
-    pub(crate) expiry: Expiry,
-    /// The timeouts in milliseconds of sessions that are being upgraded to global sessions. An
-    /// entry stays until the transaction that creates the session is applied.
-    upgraded: OrdMap<SessionId, i32>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Local {
-    timeout_ms: i32,
-    /// The connection that most recently created or resumed the session.
-    connection: Id,
-}
 
 impl LocalSessions {
     /// Returns whether the session is local to this server.
@@ -100,7 +84,7 @@ impl Service {
             // Passwords need the secret, and this server has not applied the first transaction yet.
             return env.send_to_client(id, ClientOutput::Close);
         };
-        let timeout_ms = tracker::negotiate_timeout(env.config, handshake.request.timeout_ms);
+        let timeout_ms = env.config.negotiate_timeout(handshake.request.timeout_ms);
         self.local.open(session, tick, timeout_ms, id);
         let response = ConnectResponse {
             timeout_ms,

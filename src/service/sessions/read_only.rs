@@ -8,7 +8,7 @@
 use crate::requests::classify::Write;
 use crate::requests::connection::Handshake;
 use crate::sessions::secret::Secret;
-use crate::{ClientOutput, Env, Service, sessions::tracker};
+use crate::{ClientOutput, Env, Service};
 use jute::{ConnectResponse, Reply, Response};
 use stateright::actor::Id;
 use znode::{ErrorCode, SessionId};
@@ -50,7 +50,7 @@ impl Service {
             return crate::sessions::clients::reject_session(env, id, true);
         }
         let response = ConnectResponse {
-            timeout_ms: tracker::negotiate_timeout(env.config, request.timeout_ms),
+            timeout_ms: env.config.negotiate_timeout(request.timeout_ms),
             session,
             password,
             read_only: Some(true),

@@ -19,6 +19,7 @@
 
 use crate::requests::classify::{Submission, Write};
 use crate::requests::connection::Attachment;
+use crate::state::LastTransactions;
 use crate::{Env, Service};
 use stateright::actor::Id;
 use std::sync::Arc;
@@ -26,14 +27,6 @@ use types::Zxid;
 use types::persistent::OrdMap;
 use zab::mutant;
 use znode::{SessionId, Tree, Txn, TxnBody};
-
-/// The last transaction of each global session. Snapshots do not contain this information.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct LastTransactions {
-    /// Only the transactions after this one are known.
-    since: Zxid,
-    by_session: OrdMap<SessionId, Zxid>,
-}
 
 impl LastTransactions {
     /// Starts the record at a snapshot.

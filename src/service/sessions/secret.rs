@@ -6,7 +6,6 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
 
-use crate::Config;
 use bytes::Bytes;
 use sha1::{Digest, Sha1};
 use znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
@@ -74,11 +73,11 @@ pub(crate) fn was_replaced(tree: &Tree) -> bool {
 }
 
 /// Returns the transaction that creates the secret, or `None` if the tree already has one.
-pub fn creation(tree: &Tree, config: &Config) -> Option<TxnBody> {
+pub fn creation(tree: &Tree, entropy: &[u8; SECRET_BYTES]) -> Option<TxnBody> {
     if Secret::of(tree).is_some() {
         return None;
     }
-    let mut data = config.entropy.to_vec();
+    let mut data = entropy.to_vec();
     let ids = tree.sessions().keys().take(MAX_IMPORTED_SESSIONS);
     data.extend(ids.flat_map(|session| session.0.to_be_bytes()));
     write_private(tree, PATH, data)
@@ -155,16 +154,8 @@ fn imported_password(session: SessionId) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
-    use types::{Epoch, ServerId, Zxid};
+    use types::{Epoch, Zxid};
     use znode::{Data, Txn, acl};
-
-    fn config(entropy: u8) -> Config {
-        Config {
-            entropy: [entropy; SECRET_BYTES],
-            ..Config::new(ServerId(1), 1, Duration::from_secs(2))
-        }
-    }
 
     fn apply(tree: &mut Tree, session: i64, body: TxnBody) {
         let zxid = Zxid(tree.last_zxid().0.max(Zxid::new(Epoch(1), 0).0) + 1);
@@ -188,9 +179,9 @@ mod tests {
                 TxnBody::CreateSession { timeout_ms: 1 },
             );
         }
-        let body = creation(&tree, &config(entropy)).unwrap();
+        let body = creation(&tree, &[entropy; SECRET_BYTES]).unwrap();
         apply(&mut tree, 0, body);
-        assert_eq!(creation(&tree, &config(entropy)), None);
+        assert_eq!(creation(&tree, &[entropy; SECRET_BYTES]), None);
         tree
     }
 
@@ -237,7 +228,7 @@ mod tests {
         };
         apply(&mut tree, 1, body);
         assert!(Secret::of(&tree).is_none());
-        let body = creation(&tree, &config(9)).unwrap();
+        let body = creation(&tree, &[9; SECRET_BYTES]).unwrap();
         apply(&mut tree, 0, body);
         assert_eq!(Secret::of(&tree).unwrap().key, &[9; SECRET_BYTES]);
     }

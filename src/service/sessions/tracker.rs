@@ -5,7 +5,6 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::Config;
 use std::time::Duration;
 use types::ServerId;
 use types::persistent::{OrdMap, OrdSet};
@@ -21,13 +20,6 @@ pub fn session_id(sid: ServerId, incarnation: u64, counter: u64) -> SessionId {
     const ONE: u64 = 1 << 55;
     let low = (incarnation << 16).wrapping_add(counter) & (ONE - 1);
     SessionId((u64::from(sid.0) << 56 | ONE | low) as i64)
-}
-
-/// Clamps a client's requested session timeout to the configured range.
-pub fn negotiate_timeout(config: &Config, requested_ms: i32) -> i32 {
-    requested_ms
-        .max(config.min_session_timeout_ms)
-        .min(config.max_session_timeout_ms)
 }
 
 /// Converts a session timeout to session ticks. One tick is added, because the first tick can occur

@@ -37,7 +37,7 @@ fn restart(harness: &mut Harness, down_ms: i64) {
 fn age(harness: &Harness) -> i64 {
     let (config, service) = &harness.servers[&1];
     let node = service.tree().node("/t").unwrap();
-    service.clock.unchanged_ms(config, "/t", &node)
+    service.clock.unchanged_ms(config.boot_id, "/t", &node)
 }
 
 /// Each leadership is shorter than the check interval of one minute, so no regular sweep runs.

@@ -141,7 +141,7 @@ fn unchanged(history: &History<ZooKeeper>) -> i64 {
         service.apply(&mut Env::new(&config), entry.zxid, &entry.txn);
     }
     let node = service.tree().node("/t").unwrap();
-    service.clock.unchanged_ms(&config, "/t", &node)
+    service.clock.unchanged_ms(config.boot_id, "/t", &node)
 }
 
 /// Clocks may differ or be corrected, but by at most one day.
@@ -173,7 +173,7 @@ fn installing_a_snapshot_does_not_age_znodes() {
         let node = service.tree().node(path).unwrap();
         service
             .clock
-            .unchanged_ms(&harness.servers[&1].0, path, &node)
+            .unchanged_ms(harness.servers[&1].0.boot_id, path, &node)
     };
     let body = TxnBody::Create {
         path: "/u".into(),

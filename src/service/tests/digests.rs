@@ -136,7 +136,7 @@ fn leader_stops_serving_if_most_servers_differ() {
 }
 
 /// Compares the digest `own` with a transaction whose digest is 1.
-fn compare(digests: &mut digest::Digests, epoch: u32, counter: u32, own: u64) {
+fn compare(digests: &mut state::Digests, epoch: u32, counter: u32, own: u64) {
     let txn = Txn {
         session: SessionId(0),
         cxid: 0,
@@ -291,7 +291,7 @@ fn outvoting_needs_a_majority_of_synchronized_servers() {
         (2, 4, false),
         (3, 4, true),
     ] {
-        let mut differing = digest::Differing::default();
+        let mut differing = leader::state::Differing::default();
         (1..=differ)
             .map(ServerId)
             .for_each(|server| differing.insert(server));

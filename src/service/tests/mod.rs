@@ -31,13 +31,16 @@ mod views;
 mod watches;
 
 use super::*;
+use crate::sessions::secret;
 use bytes::Bytes;
 use jute::{
     ConnectRequest, ConnectResponse, CreateMode, EventType, MultiResult, Reply, Request, Response,
     SetWatches, WatchEvent,
 };
+use members::Members;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 use znode::{Acl, AuthId, Data, ErrorCode, Perms, acl};
 
 const LEADER: u8 = 1;
@@ -279,7 +282,7 @@ fn tree_with_secret() -> Tree {
         session: SessionId::default(),
         cxid: 0,
         time: 0,
-        body: secret::creation(&tree, &config).unwrap(),
+        body: secret::creation(&tree, &config.entropy).unwrap(),
         digest: None,
     };
     assert!(tree.apply(Zxid(1), &txn).outcome.is_ok());

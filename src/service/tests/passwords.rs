@@ -32,7 +32,7 @@ fn first_transaction_creates_the_secret() {
     let own = secret::password(&[LEADER; secret::SECRET_BYTES], client.session);
     assert_eq!(client.password, own, "the secret is the leader's entropy");
     // A later leader keeps the secret.
-    assert_eq!(secret::creation(tree, &harness.servers[&2].0), None);
+    assert_eq!(secret::creation(tree, &harness.servers[&2].0.entropy), None);
     let moved = harness.handshake(1, 3, client.resumption());
     harness.settle();
     assert!(

@@ -38,7 +38,7 @@ fn fill(layout: &Layout) -> Storage<ZooKeeper> {
         .as_slice()
         .into();
     let bodies = [
-        secret::creation(&tree, &config).unwrap(),
+        secret::creation(&tree, &config.entropy).unwrap(),
         TxnBody::Reconfigure { data },
         TxnBody::Activate,
         TxnBody::CreateSession { timeout_ms: 4000 },

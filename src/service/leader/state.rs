@@ -1,0 +1,112 @@
+//! The state of a leader, which is discarded when its leadership ends.
+
+use super::queue::Queue;
+use crate::requests::{classify::Submission, forward::Inbox};
+use crate::sessions::tracker::Expiry;
+use crate::state::LastTransactions;
+use stateright::actor::Id;
+use std::sync::Arc;
+use types::persistent::{OrdMap, Vector};
+use types::quorum::{Membership, ServerSet};
+use types::{Epoch, ServerId, Zxid};
+use znode::{SessionId, Tree};
+
+/// The state that the service has only while it leads.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct LeaderState {
+    /// The epoch in which this leadership began.
+    pub(super) began: Epoch,
+    /// The tree with all proposed transactions applied.
+    pub(crate) tree: Tree,
+    /// An earlier copy of that tree, which replaces the committed tree when both are equal.
+    pub(crate) shared: Option<Box<Tree>>,
+    /// Whether the tree contains the ensemble's secret.
+    pub(super) has_secret: bool,
+    /// The last transaction that has been proposed.
+    pub(crate) proposed: Zxid,
+    pub(super) inboxes: OrdMap<ServerId, Inbox>,
+    /// The writes and other items that wait for a zxid.
+    pub(crate) waiting: Queue<Queued>,
+    /// The reconfiguration request that waits for new voters, if any.
+    pub(super) delayed: Option<Delayed>,
+    /// The connection that owns each session that was created, resumed or reattached under this
+    /// leader.
+    pub(super) owners: OrdMap<SessionId, Owner>,
+    /// The last proposed transaction of each session.
+    pub(super) last_transactions: LastTransactions,
+    /// The time that each session has left.
+    pub expiry: Expiry,
+    /// The time of the last sweep for unused znodes, according to `Clock::now_ms`.
+    pub(super) swept_ms: i64,
+    /// When this leader has written age checkpoints, or `None` before the first one.
+    pub(super) checkpoints: Option<CheckpointTimes>,
+    /// The servers whose trees differ from this leader's.
+    pub(crate) differing: Differing,
+    /// The leadership transfer that has been proposed, if any.
+    pub(crate) pending_transfer: Option<Transfer>,
+}
+
+/// Identifies a client connection across the whole ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Owner {
+    pub(super) origin: ServerId,
+    pub(super) incarnation: u64,
+    pub(super) connection: Id,
+}
+
+/// An item that may become a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Queued {
+    /// A client's write.
+    Submitted {
+        owner: Owner,
+        write: Arc<Submission>,
+    },
+    /// The session has timed out.
+    Expired { session: SessionId },
+    /// The leadership has begun or a server has moved, so `/zookeeper/config` may need an update.
+    Members,
+    /// A reconfiguration needs proof that the new voters can write to their disks.
+    Probe,
+    /// A learner needs a transaction from this leader in order to compare digests.
+    Comparison,
+    /// A sweep found this container or TTL znode unused.
+    Unused { path: String },
+    /// An age checkpoint is due.
+    Checkpoint,
+}
+
+/// A reconfiguration request that waits for servers that are catching up.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Delayed {
+    /// The requested membership.
+    pub(super) next: Membership,
+    /// The voters that it adds.
+    pub(super) added: ServerSet,
+    /// The zxid of the probe.
+    pub(super) probe: Zxid,
+    pub(super) session: SessionId,
+    /// The request and the later writes of its session, which must not overtake it.
+    pub(super) writes: Vector<Queued>,
+    pub(super) ticks_left: u8,
+}
+
+/// A leadership transfer that has been proposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Transfer {
+    /// The leader steps down when this transaction is committed.
+    pub at: Zxid,
+    /// The voters, other than the leader, that must yield.
+    pub others: ServerSet,
+}
+
+/// The times at which a leader has written age checkpoints, according to `Clock::now_ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct CheckpointTimes {
+    pub first_ms: i64,
+    pub last_ms: i64,
+}
+
+/// The learners that have reported a mismatch to the leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Differing(pub(crate) ServerSet);
