@@ -4,7 +4,6 @@
 //! which no write number does.
 
 use crate::Mutant;
-use crate::invariants::{self, Invariant};
 use types::ServerId;
 use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
@@ -37,19 +36,12 @@ impl Payload for Writes {
     }
 }
 
-/// These functions are not generic, so the mutants and the invariants are compiled for this payload
-/// once, and not again in each crate that uses them.
+/// This function is not generic, so the mutants are compiled for this payload once, and not again
+/// in each crate that uses them.
 impl Writes {
     /// Calls [`Mutant::actor`].
     pub fn actor(mutant: Mutant, config: Config) -> Zab<Self> {
         mutant.actor(config)
-    }
-
-    /// Returns those of [`invariants::all`] whose ids are in `ids`.
-    pub fn invariants(ids: &[&str]) -> Vec<Invariant<Self>> {
-        let mut all = invariants::all();
-        all.retain(|invariant| ids.contains(&invariant.id));
-        all
     }
 }
 

@@ -12,21 +12,23 @@ mod connections;
 mod html;
 mod pages;
 mod rates;
+mod response;
 mod status_page;
 mod template;
 
 use backup::{AnyResponse, Backups, Requester};
 use config::{HttpAddress, Monitoring};
 use connections::{Connections, Lease};
-use http_body_util::{Either, Full};
-use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use http_body_util::Either;
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use pages::Pages;
 use port::{ClientPort, listen};
+use response::{Response, page, text};
 use status_page::StatusPage;
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -40,8 +42,6 @@ use tokio::time::sleep;
 
 /// The timeout for reading the request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-
-type Response = hyper::Response<Full<Bytes>>;
 
 /// One HTTP server.
 struct Site {
@@ -208,18 +208,4 @@ impl Site {
         let page = self.pages.get(&self.port, &request, peer).await;
         page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
     }
-}
-
-fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
-    page(status, "text/plain; charset=utf-8", text)
-}
-
-fn page(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response {
-    let mut response = Response::new(Full::new(body.into()));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    // A stored response could show a stopped server as healthy, or keep znode data on a disk.
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
 }

@@ -29,136 +29,31 @@
 
 mod election;
 mod handover;
+mod interface;
 mod learner;
 mod packet;
 pub mod requests;
 mod resync;
 pub mod wire;
 
+pub use interface::{Event, Host, Input, Link, Output, Problem, Replay};
 pub use packet::{Notification, Packet, PeerState};
 
 use crate::election::Election;
 use crate::handover::Handover;
+use crate::interface::start_of;
 use crate::learner::Learner;
 use service::replica::Restriction;
 use std::time::Duration;
-use types::quorum::{Membership, ServerSet};
-use types::{Epoch, ServerId, Zxid};
-use zab::{Entry, Message, Payload, State, Zab};
+use types::ServerId;
+use types::quorum::ServerSet;
+use zab::Payload;
 
 /// The interval of [`Event::Poll`].
 ///
 /// A ZooKeeper server concludes an election only after 200 ms without any notification, so several
 /// keepright servers together must not repeat theirs more often than that.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A payload whose transactions the gateway can apply to a snapshot.
-pub trait Replay: Payload {
-    /// Applies `entry` to `state`, which may already include it and some later transactions.
-    fn replay(state: &mut Self::Snapshot, entry: &Entry<Self::Txn>);
-}
-
-/// The server in which a gateway runs.
-pub trait Host<P: Payload> {
-    /// Returns the id of the server.
-    fn id(&self) -> ServerId;
-    /// Returns its Zab actor.
-    fn zab(&self) -> &Zab<P>;
-    /// Returns the current state of that actor.
-    fn state(&self) -> &State<P>;
-    /// Passes an input to the actor, and returns when the actor has handled it.
-    fn run(&mut self, input: Input<P>);
-    /// Carries out an action on the network.
-    fn emit(&mut self, output: Output<P>);
-
-    /// Returns the configured voters and observers.
-    fn membership(&self) -> &Membership {
-        &self.zab().config.membership
-    }
-}
-
-/// An input that the gateway passes to Zab.
-#[derive(Clone, Debug)]
-pub enum Input<P: Payload> {
-    /// This server leads, so a LOOKING actor must follow it.
-    Follow(ServerId),
-    /// The connection to the leader has ended, so the actor must look for another one.
-    Leave,
-    /// A message from this server.
-    Receive(ServerId, Message<P>),
-    /// This ZooKeeper server has data, so an empty actor must not start a new ensemble.
-    HasData(ServerId),
-    /// The limit on the actor's leadership from now on.
-    Restrict(Restriction),
-}
-
-/// A TCP connection between quorum ports. The learner is always the one that dials.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Link {
-    /// The connection from this server to a ZooKeeper leader.
-    Leader(ServerId),
-    /// The connection from a ZooKeeper follower to this server.
-    Follower(ServerId),
-}
-
-/// An action that the gateway requests from its host.
-#[derive(Clone, Debug)]
-pub enum Output<P: Payload> {
-    /// Sends a notification to the election port of this server. It replaces an unsent one.
-    Notify(ServerId, Notification),
-    /// Dials the quorum port of this server until it accepts, and then reports
-    /// [`Event::Connected`].
-    Dial(ServerId),
-    /// Sends a packet.
-    Send(Link, Packet<P>),
-    /// Closes a connection or stops dialing. No further event of that connection may be reported.
-    Close(Link),
-    /// Sends a message to a keepright server.
-    ToPeer(ServerId, Message<P>),
-    /// The ZooKeeper leader has responded to the oldest sync request, and had committed this zxid.
-    Synced(Zxid),
-    /// Logs a problem that an operator should know about.
-    Warn(Problem),
-}
-
-/// An event that the host reports to the gateway.
-#[derive(Clone, Debug)]
-pub enum Event<P: Payload> {
-    /// A ZooKeeper server has sent a notification, together with its member list.
-    Notified(ServerId, Notification, Membership),
-    /// The connection to the election port of a ZooKeeper server has ended.
-    Disconnected(ServerId),
-    /// The server that [`Output::Dial`] named has accepted the connection.
-    Connected(ServerId),
-    /// A packet has arrived.
-    Received(Link, Packet<P>),
-    /// A connection has ended.
-    Closed(Link),
-    /// A keepright server has sent a message.
-    Peer(ServerId, Message<P>),
-    /// [`POLL_INTERVAL`] has passed.
-    Poll,
-}
-
-/// A reason why this server cannot work with a ZooKeeper server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Problem {
-    /// The two servers would count different quorums.
-    #[error(
-        "ZooKeeper server {0} lists other voters than this server, so this server neither votes \
-         nor leads; copy that server's server.N lines into the configuration, and restart"
-    )]
-    OtherVoters(ServerId),
-    /// This server has promised to ignore the leader's epoch.
-    #[error(
-        "ZooKeeper server {0} leads epoch {1}, but this server has accepted a later one; it will \
-         join after the next election, which you can start by restarting that leader"
-    )]
-    EarlierEpoch(ServerId, Epoch),
-    /// The server has sent a packet that the protocol does not allow at that point.
-    #[error("ZooKeeper server {0} has sent an unexpected packet; closing the connection")]
-    Unexpected(ServerId),
-}
 
 /// The state of one server's contact with ZooKeeper servers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -251,9 +146,4 @@ impl<P: Replay> Gateway<P> {
             host.run(Input::Restrict(restriction));
         }
     }
-}
-
-/// Returns the zxid with which ZooKeeper names the start of `epoch`. No transaction has it.
-fn start_of(epoch: Epoch) -> Zxid {
-    Zxid::new(epoch, 0)
 }

@@ -15,10 +15,11 @@
 //! state with the smallest hash at its depth.
 
 use super::checkpoint::{CheckpointFiles, SearchSummary};
+use super::control::End;
+use super::expand::touch;
 use super::frontier::Level;
 use super::level::{Search, run_parallel, share};
 use super::space::{Expansion, PREFETCH_STATES};
-use super::{End, touch};
 use crate::visited::{Visited, owner};
 use crate::workers::{Failure, WorkerGroup};
 use std::collections::{BTreeSet, VecDeque};

@@ -10,9 +10,10 @@
 //! In each pass, threads take work items until none are left. Successors and discoveries are always
 //! recorded in the order of the shares, so paths do not depend on the number of threads.
 
+use super::control::{Discovery, End, Limits, Progress};
+use super::expand::touch;
 use super::frontier::{Batch, Level, Piece};
 use super::space::{Expansion, PARTITIONS, PREFETCH_STATES, Space, Task};
-use super::{Discovery, End, Limits, Progress, touch};
 use crate::memory;
 use crate::visited::{NO_PARENT, Partition, Visited};
 use crate::workers::Failure;

@@ -3,8 +3,8 @@
 //! The engine sees only hashes and opaque lists of states. Each dynamic call processes a whole
 //! list, so the indirection costs nothing per state.
 
+use super::expand::{Expand, Successor, fingerprint, touch};
 use super::frontier::{Batch, Piece};
-use super::{Expand, Successor, fingerprint, touch};
 use crate::visited::{Visited, owner};
 use stateright::{Expectation, Property};
 use std::any::Any;

@@ -4,12 +4,12 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
+use super::describe::{epochs, history, list};
 use super::record::better_supporter;
 use super::synchronization::{Omission, left_behind};
-use super::{Ensemble, Recorded, breaks_promise, delivered, is_durable, whole};
+use super::{Ensemble, Recorded, breaks_promise, delivered, is_durable};
 use types::ServerId;
-use types::quorum::ServerSet;
-use zab::{Entry, Message, Payload, Role, State, Storage};
+use zab::{Message, Payload, Role, State, Storage};
 
 /// The last step of a counterexample. Some invariants concern what a server does in a step, which
 /// no state shows.
@@ -113,41 +113,5 @@ impl<P: Recorded> LastStep<'_, P> {
         Some(format!(
             "leader {id} counts server {peer} as synchronized up to {has}, but {omission}"
         ))
-    }
-}
-
-/// Formats a transaction with its zxid.
-pub fn entry<P: Payload>(entry: &Entry<P::Txn>) -> String {
-    format!("{}={}", entry.zxid, P::describe(&entry.txn))
-}
-
-/// Formats transactions as a list in brackets.
-pub fn list<'a, P: Payload>(entries: impl IntoIterator<Item = &'a Entry<P::Txn>>) -> String {
-    let all: Vec<_> = entries.into_iter().map(entry::<P>).collect();
-    if all.is_empty() {
-        "[-]".to_owned()
-    } else {
-        format!("[{}]", all.join(" "))
-    }
-}
-
-/// Formats all transactions of a history.
-pub fn history<P: Recorded>(storage: &Storage<P>) -> String {
-    list::<P>(whole(storage))
-}
-
-/// Formats the current and the accepted epoch.
-pub fn epochs<P: Payload>(storage: &Storage<P>) -> String {
-    let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
-    format!("epochs {current}/{accepted}")
-}
-
-/// Formats a set of servers, for example as "server 1 and server 2".
-pub fn servers(ids: ServerSet) -> String {
-    let all: Vec<_> = ids.iter().map(|id| format!("server {id}")).collect();
-    match all.split_last() {
-        None => "no server".to_owned(),
-        Some((last, [])) => last.clone(),
-        Some((last, others)) => format!("{} and {last}", others.join(", ")),
     }
 }

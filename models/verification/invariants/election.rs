@@ -3,9 +3,9 @@
 //! Spec: `spec/1-election.md`.
 
 use super::{Ensemble, Recorded, Verdict, servers, unless_flagged};
-use types::quorum::{Membership, ServerSet};
+use types::quorum::ServerSet;
 use types::{Round, ServerId};
-use zab::{History, Payload, Role, State, VoterConfig};
+use zab::{Payload, Role, State, VoterConfig};
 
 /// Invariant: in each round, a quorum supports at most one leader at a time. Only leaders that
 /// share a membership are compared. The check uses the actor's own definition of a quorum.
@@ -76,18 +76,13 @@ fn share_membership(one: VoterConfig<'_>, other: VoterConfig<'_>) -> bool {
     memberships.any(|membership| other.memberships().any(|theirs| theirs == membership))
 }
 
-/// Returns whether a history excludes `server` from the voters, regardless of the configured
-/// membership.
-pub(super) fn is_excluded<P: Payload>(history: &History<P>, server: ServerId) -> bool {
-    let configured = Membership::majority(ServerSet::of(server));
-    !history.voter_config(&configured).votes(server)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::invariants::record::is_excluded;
     use crate::testing::{ACTIVATE, PROPOSE_9, history, set};
     use types::Zxid;
+    use types::quorum::Membership;
 
     #[test]
     fn voter_configs_share_an_active_or_proposed_membership() {

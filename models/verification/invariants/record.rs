@@ -1,12 +1,11 @@
 //! The history variables of a run, which record facts about earlier steps for the invariants.
 
-use super::Recorded;
-use super::{delivered, is_excluded, serves_too_early};
+use super::ensemble::{Recorded, delivered};
 use crate::refinement::Unrefined;
 use serde::{Deserialize, Serialize};
-use types::quorum::ServerSet;
+use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{Broadcast, Change, Election, Entry, Payload, Role, Stage, State, StateSummary};
+use zab::{Broadcast, Change, Election, Entry, History, Payload, Role, Stage, State, StateSummary};
 
 /// The history variables of a run: facts about earlier steps that only the invariants read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -193,4 +192,24 @@ pub(super) fn better_supporter<'a, P: Payload>(
     };
     let mut supporters = election.supporters.iter().filter(|sid| *sid != winner);
     supporters.find(is_better)
+}
+
+/// Returns whether a step made a server start serving before it delivered the initial history.
+fn serves_too_early<P: Recorded>(
+    initial: &[(Epoch, Zxid)],
+    before: Option<&State<P>>,
+    after: &State<P>,
+) -> bool {
+    after.serving()
+        && !before.is_some_and(State::serving)
+        && initial
+            .iter()
+            .any(|(epoch, zxid)| Some(*epoch) == after.epoch() && *zxid > after.committed())
+}
+
+/// Returns whether a history excludes `server` from the voters, regardless of the configured
+/// membership.
+pub(super) fn is_excluded<P: Payload>(history: &History<P>, server: ServerId) -> bool {
+    let configured = Membership::majority(ServerSet::of(server));
+    !history.voter_config(&configured).votes(server)
 }

@@ -4,7 +4,7 @@
 //!
 //! Spec: `spec/invariants.toml`, `spec/bugs.md`.
 
-use super::diagnosis::{entry, epochs, history};
+use super::describe::{entry, epochs, history};
 use super::{Ensemble, Recorded, Server, Stored, Verdict, unless_flagged, whole};
 use types::{Epoch, ServerId, Zxid};
 use zab::{Broadcast, Difference, Message, Payload, State, Storage, Zab};
@@ -179,19 +179,6 @@ pub fn serving_adopted_history<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     epochs
         .flat_map(|epoch| e.initial_ends(epoch))
         .any(|zxid| zxid > Zxid::ZERO)
-}
-
-/// Returns whether a step made a server start serving before it delivered the initial history.
-pub(super) fn serves_too_early<P: Recorded>(
-    initial: &[(Epoch, Zxid)],
-    before: Option<&State<P>>,
-    after: &State<P>,
-) -> bool {
-    after.serving()
-        && !before.is_some_and(State::serving)
-        && initial
-            .iter()
-            .any(|(epoch, zxid)| Some(*epoch) == after.epoch() && *zxid > after.committed())
 }
 
 /// Invariant: a leader sends each streaming follower the commit point and every proposal after the

@@ -1,6 +1,5 @@
 //! The commands and arguments of the shell, which follow ZooKeeper's `zkCli.sh`.
 
-use super::UsageError;
 use clap::{Args, Parser, Subcommand};
 use jute::CreateMode;
 use std::path::PathBuf;
@@ -423,6 +422,11 @@ pub fn split(line: &str) -> Result<Vec<String>, UsageError> {
     }
     Ok(tokens.iter().map(|token| token.text.to_owned()).collect())
 }
+
+/// An invalid command or argument, as opposed to a valid command that failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.trim_end())]
+pub struct UsageError(pub(super) String);
 
 #[cfg(test)]
 mod tests {

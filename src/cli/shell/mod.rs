@@ -11,7 +11,7 @@ mod watch;
 use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
-pub use arguments::Line;
+pub use arguments::{Line, UsageError};
 use clap::{CommandFactory, Parser};
 use client::{ConnectString, Listener, RequestError, Session, SessionEvent};
 use completion::Completion;
@@ -90,11 +90,6 @@ struct Shell {
     /// Whether Ctrl-C has ended a `watch`. A script then stops.
     is_interrupted: Cell<bool>,
 }
-
-/// An invalid command or argument, as opposed to a valid command that failed.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", .0.trim_end())]
-pub struct UsageError(String);
 
 /// Runs the command from the arguments, the commands from a pipe, or an interactive session.
 pub fn run(options: &Options) -> Result<()> {

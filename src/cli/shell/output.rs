@@ -1,6 +1,6 @@
 //! Formats results and errors. The wording follows `zkCli.sh`, because scripts depend on it.
 
-use super::UsageError;
+use super::arguments::UsageError;
 use anyhow::anyhow;
 use client::RequestError;
 use jute::{EventType, WatchEvent};

@@ -1,0 +1,120 @@
+//! The interface between the gateway and the server that runs it.
+
+use crate::packet::{Notification, Packet};
+use service::replica::Restriction;
+use types::quorum::Membership;
+use types::{Epoch, ServerId, Zxid};
+use zab::{Entry, Message, Payload, State, Zab};
+
+/// A payload whose transactions the gateway can apply to a snapshot.
+pub trait Replay: Payload {
+    /// Applies `entry` to `state`, which may already include it and some later transactions.
+    fn replay(state: &mut Self::Snapshot, entry: &Entry<Self::Txn>);
+}
+
+/// The server in which a gateway runs.
+pub trait Host<P: Payload> {
+    /// Returns the id of the server.
+    fn id(&self) -> ServerId;
+    /// Returns its Zab actor.
+    fn zab(&self) -> &Zab<P>;
+    /// Returns the current state of that actor.
+    fn state(&self) -> &State<P>;
+    /// Passes an input to the actor, and returns when the actor has handled it.
+    fn run(&mut self, input: Input<P>);
+    /// Carries out an action on the network.
+    fn emit(&mut self, output: Output<P>);
+
+    /// Returns the configured voters and observers.
+    fn membership(&self) -> &Membership {
+        &self.zab().config.membership
+    }
+}
+
+/// An input that the gateway passes to Zab.
+#[derive(Clone, Debug)]
+pub enum Input<P: Payload> {
+    /// This server leads, so a LOOKING actor must follow it.
+    Follow(ServerId),
+    /// The connection to the leader has ended, so the actor must look for another one.
+    Leave,
+    /// A message from this server.
+    Receive(ServerId, Message<P>),
+    /// This ZooKeeper server has data, so an empty actor must not start a new ensemble.
+    HasData(ServerId),
+    /// The limit on the actor's leadership from now on.
+    Restrict(Restriction),
+}
+
+/// A TCP connection between quorum ports. The learner is always the one that dials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Link {
+    /// The connection from this server to a ZooKeeper leader.
+    Leader(ServerId),
+    /// The connection from a ZooKeeper follower to this server.
+    Follower(ServerId),
+}
+
+/// An action that the gateway requests from its host.
+#[derive(Clone, Debug)]
+pub enum Output<P: Payload> {
+    /// Sends a notification to the election port of this server. It replaces an unsent one.
+    Notify(ServerId, Notification),
+    /// Dials the quorum port of this server until it accepts, and then reports
+    /// [`Event::Connected`].
+    Dial(ServerId),
+    /// Sends a packet.
+    Send(Link, Packet<P>),
+    /// Closes a connection or stops dialing. No further event of that connection may be reported.
+    Close(Link),
+    /// Sends a message to a keepright server.
+    ToPeer(ServerId, Message<P>),
+    /// The ZooKeeper leader has responded to the oldest sync request, and had committed this zxid.
+    Synced(Zxid),
+    /// Logs a problem that an operator should know about.
+    Warn(Problem),
+}
+
+/// An event that the host reports to the gateway.
+#[derive(Clone, Debug)]
+pub enum Event<P: Payload> {
+    /// A ZooKeeper server has sent a notification, together with its member list.
+    Notified(ServerId, Notification, Membership),
+    /// The connection to the election port of a ZooKeeper server has ended.
+    Disconnected(ServerId),
+    /// The server that [`Output::Dial`] named has accepted the connection.
+    Connected(ServerId),
+    /// A packet has arrived.
+    Received(Link, Packet<P>),
+    /// A connection has ended.
+    Closed(Link),
+    /// A keepright server has sent a message.
+    Peer(ServerId, Message<P>),
+    /// [`crate::POLL_INTERVAL`] has passed.
+    Poll,
+}
+
+/// A reason why this server cannot work with a ZooKeeper server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// The two servers would count different quorums.
+    #[error(
+        "ZooKeeper server {0} lists other voters than this server, so this server neither votes \
+         nor leads; copy that server's server.N lines into the configuration, and restart"
+    )]
+    OtherVoters(ServerId),
+    /// This server has promised to ignore the leader's epoch.
+    #[error(
+        "ZooKeeper server {0} leads epoch {1}, but this server has accepted a later one; it will \
+         join after the next election, which you can start by restarting that leader"
+    )]
+    EarlierEpoch(ServerId, Epoch),
+    /// The server has sent a packet that the protocol does not allow at that point.
+    #[error("ZooKeeper server {0} has sent an unexpected packet; closing the connection")]
+    Unexpected(ServerId),
+}
+
+/// Returns the zxid with which ZooKeeper names the start of `epoch`. No transaction has it.
+pub(crate) fn start_of(epoch: Epoch) -> Zxid {
+    Zxid::new(epoch, 0)
+}

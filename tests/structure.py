@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""Counts the production code, and fails if a crate is too large or an import cycle is too long.
+
+An import is a private `use` at the top level of a file. It leads to the file that defines the name,
+also through re-exports. Paths inside functions and calls of methods do not count.
+"""
+import re
+import sys
+from collections import Counter
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+MAX_CYCLE_FILES = 3
+MAX_CRATE_LINES = 7000
+MAX_PROTOCOL_CODE_LINES = 4500
+
+
+def read_modules():
+    """Returns the text without tests of each module, whose key is (crate directory, names...)."""
+    modules = {}
+    for file in sorted([*ROOT.glob("src/**/*.rs"), *ROOT.glob("models/**/*.rs")]):
+        if re.search(r"/(tests|target)/|/(tests|testing)\.rs", str(file.relative_to(ROOT))):
+            continue
+        crate = next(folder for folder in file.parents if (folder / "Cargo.toml").exists())
+        names = file.relative_to(crate).with_suffix("").parts
+        key = (str(crate.relative_to(ROOT)), *(it for it in names if it not in ("lib", "mod")))
+        text = re.split(r"\n#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", file.read_text())[0]
+        modules[key] = re.sub(r"#\[cfg\(test\)\]\n.*mod \w+;", "", text)
+    return modules
+
+
+def imports(text):
+    """Yields each imported path as a list of names, together with whether it is a re-export."""
+    for public, tree in re.findall(r"(?m)^(pub\S* )?use ([^;]*);", text):
+        tree = re.sub(r" as \w+|\s", "", tree)
+        while group := re.search(r"([\w:]*)\{([^{}]*)\}", tree):
+            paths = ",".join(group[1] + name for name in group[2].split(",") if name)
+            tree = tree[: group.start()] + paths + tree[group.end() :]
+        for path in tree.split(","):
+            yield [name for name in path.split("::") if name != "self"], bool(public)
+
+
+def resolve(modules, key, path):
+    """Returns the module that defines `path`, or None if it is in another crate."""
+    if path[0] not in ("crate", "super") and (*key, path[0]) not in modules:
+        return None
+    for index, name in enumerate(path):
+        step = {"crate": key[:1], "super": key[:-1]}.get(name, (*key, name))
+        if step not in modules:
+            for other, _ in imports(modules[key]):
+                if other[-1] == name != "*":
+                    return resolve(modules, key, other + path[index + 1 :])
+            break
+        key = step
+    return key
+
+
+def cycles(modules):
+    """Returns the strongly connected components of the import graph."""
+    edges = {
+        key: {resolve(modules, key, path) for path, public in imports(text) if not public} - {None}
+        for key, text in modules.items()
+    }
+    reached = {key: set(targets) for key, targets in edges.items()}
+    for seen in reached.values():
+        while more := set().union(*(edges[key] for key in seen)) - seen:
+            seen |= more
+    return {frozenset(it for it in seen if key in reached[it]) for key, seen in reached.items()}
+
+
+def main():
+    modules, lines, code = read_modules(), Counter(), Counter()
+    for (crate, *_), text in modules.items():
+        lines[crate] += text.count("\n")
+        code[crate] += len(re.findall(r"(?m)^ *(?!//)\S", text))
+    for crate, count in code.most_common():
+        print(f"{count:7} lines of code, {lines[crate]:6} with comments  {crate}")
+    print(f"{code.total():7} lines of code in total")
+    problems = [
+        "import cycle: " + ", ".join(sorted("/".join(key) for key in cycle))
+        for cycle in cycles(modules)
+        if len(cycle) > MAX_CYCLE_FILES
+    ]
+    for crate, count in lines.items():
+        if crate.startswith("src") and count > MAX_CRATE_LINES:
+            problems.append(f"{crate} has more than {MAX_CRATE_LINES} lines")
+    if code["src/zab"] > MAX_PROTOCOL_CODE_LINES:
+        problems.append(f"src/zab has more than {MAX_PROTOCOL_CODE_LINES} lines of code")
+    sys.exit("\n".join(problems) or 0)
+
+
+if __name__ == "__main__":
+    main()
