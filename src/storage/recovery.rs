@@ -301,6 +301,8 @@ fn read_logs<P: Payload, C: Codec<P>>(
     if let Some(first) = files.iter().rposition(|(zxid, _)| *zxid <= base) {
         files.drain(..first);
     }
+    let snapshots = layout.list_snapshots()?;
+    let is_next = |previous, next| follows(previous, next, lineage, &snapshots);
     let mut entries = Vec::new();
     for (index, (_, path)) in files.iter().enumerate() {
         let read = read_log(path, codec, flushed)?;
@@ -321,7 +323,7 @@ fn read_logs<P: Payload, C: Codec<P>>(
                     found: entry.zxid.0,
                 });
             }
-            push(&mut entries, entry, base, lineage, path, offset)?;
+            push(&mut entries, entry, base, is_next, path, offset)?;
         }
         match read.scan.tail {
             Tail::Clean => {}
@@ -392,7 +394,7 @@ fn push<T>(
     entries: &mut Vec<Entry<T>>,
     entry: Entry<T>,
     base: Zxid,
-    lineage: &Lineage,
+    is_next: impl Fn(Zxid, Zxid) -> bool,
     path: &Path,
     offset: usize,
 ) -> Result<(), StorageError> {
@@ -401,7 +403,7 @@ fn push<T>(
         let problem = format!("zxid 0x{:x} is out of order", entry.zxid.0);
         return Err(StorageError::corrupt(path, offset, problem));
     }
-    let follows = |previous| follows(previous, entry.zxid, lineage);
+    let follows = |previous| is_next(previous, entry.zxid);
     if !last.is_some_and(follows) {
         if entry.zxid > base && !follows(base) {
             return Err(StorageError::Gap {
@@ -422,13 +424,17 @@ fn push<T>(
 /// `next` is the first zxid of a later epoch that, according to the lineage, starts no later than
 /// `previous`.
 ///
+/// ZooKeeper's files have no lineage, but a snapshot between the two zxids also proves that
+/// transactions are missing, even if it is unreadable. A name with counter 0 is not a transaction.
+///
 /// Standalone ZooKeeper has no epochs: 0x100000000 follows 0xffffffff.
-fn follows(previous: Zxid, next: Zxid, lineage: &Lineage) -> bool {
+fn follows(previous: Zxid, next: Zxid, lineage: &Lineage, snapshots: &[(Zxid, PathBuf)]) -> bool {
     let mut records = lineage.records().iter();
     let record = records.find(|record| record.epoch == next.epoch());
     let is_next = record.is_none_or(|record| record.after <= previous);
     let begins = next.epoch() > previous.epoch() && next.counter() == 1 && is_next;
-    begins || next.0.checked_sub(1) == Some(previous.0)
+    let is_skipped = |&(zxid, _): &(Zxid, _)| previous < zxid && zxid < next && zxid.counter() > 0;
+    begins && !snapshots.iter().any(is_skipped) || next.0.checked_sub(1) == Some(previous.0)
 }
 
 /// Builds a history from the snapshot and the transactions before and after it.

@@ -51,6 +51,17 @@ fn entries_before_a_gap_below_the_snapshot_are_dropped() {
 }
 
 #[test]
+fn snapshot_reveals_a_gap_at_the_end_of_an_epoch() {
+    let (skipped, next) = (0x1_0000_0002, 0x2_0000_0001);
+    let (_dir, layout) = directory(next, &[&[0x1_0000_0001, next]]);
+    fs::write(layout.snapshot(Zxid(skipped)), "rubbish").unwrap();
+    // A leader must not send the transactions around the gap to a learner.
+    assert_eq!(open(&layout).unwrap().storage().history.start().0, next);
+    fs::remove_file(layout.snapshot(Zxid(next))).unwrap();
+    assert!(matches!(recovery_error(&layout), StorageError::Gap { .. }));
+}
+
+#[test]
 fn log_that_the_snapshot_covers_may_be_corrupt() {
     let (_dir, layout) = directory(5, &[&[4, 5, 6]]);
     fs::write(layout.log(Zxid(1)), "rubbish").unwrap();
