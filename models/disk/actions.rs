@@ -6,6 +6,7 @@ use crate::invariants::{self, Findings};
 use crate::model::{Model, RETAINED_SNAPSHOTS, SMALL_LIMITS, file_name};
 use crate::mutants::Mutant;
 use crate::payload::{Format, Storage};
+use crate::samples;
 use crate::starts::script;
 use crate::state::{Action, Budget, Expected, Phase, Server, State, Task};
 use explore::erased::AnyModel;
@@ -26,39 +27,45 @@ pub fn open(
     mutant: Option<Mutant>,
     invariant: Option<&str>,
 ) -> Box<dyn Exploration> {
-    let options = bounds.options;
-    let mut invariants = invariants::within(bounds);
-    invariants.retain(|index| invariant.is_none_or(|id| id == invariants::ALL[*index].id));
-    let devices = &["/data", "/logs"].map(PathBuf::from)[..options.devices.into()];
-    let (limits, compression) = if options.small_limits {
-        (SMALL_LIMITS, Compression::Snappy)
-    } else {
-        (Limits::default(), Compression::None)
-    };
-    let model = Model {
-        bounds,
-        mutant,
-        invariants,
-        layout: Layout {
-            data_dir: devices[0].clone(),
-            log_dir: devices[devices.len() - 1].clone(),
-            retain: RETAINED_SNAPSHOTS,
-            purge: Purge::WithSnapshots,
-            compression,
-        },
-        dirs: devices.iter().map(|dir| dir.join("version-2")).collect(),
-        // ZooKeeper's files have no lineage, so only the digests reveal some missing logs. In other
-        // directories, the digests would hide a bug in the remaining checks.
-        format: Format {
-            digests: matches!(options.start, Start::Zookeeper | Start::Standalone),
-        },
-        limits,
-        script: script(options.start),
-    };
+    let mut model = Model::new(bounds, mutant);
+    model
+        .invariants
+        .retain(|index| invariant.is_none_or(|id| id == invariants::ALL[*index].id));
     AnyModel::of(model).into()
 }
 
 impl Model {
+    pub fn new(bounds: Bounds, mutant: Option<Mutant>) -> Self {
+        let options = bounds.options;
+        let devices = &["/data", "/logs"].map(PathBuf::from)[..options.devices.into()];
+        let (limits, compression) = if options.small_limits {
+            (SMALL_LIMITS, Compression::Snappy)
+        } else {
+            (Limits::default(), Compression::None)
+        };
+        Self {
+            bounds,
+            mutant,
+            invariants: invariants::within(bounds),
+            layout: Layout {
+                data_dir: devices[0].clone(),
+                log_dir: devices[devices.len() - 1].clone(),
+                retain: RETAINED_SNAPSHOTS,
+                purge: Purge::WithSnapshots,
+                compression,
+            },
+            dirs: devices.iter().map(|dir| dir.join("version-2")).collect(),
+            // ZooKeeper's files have no lineage, so only the digests reveal some missing logs. In
+            // other directories, the digests would hide a bug in the remaining checks.
+            format: Format {
+                digests: matches!(options.start, Start::Zookeeper | Start::Standalone),
+            },
+            limits,
+            has_provisional_snapshots: false,
+            script: script(options.start),
+        }
+    }
+
     pub fn log_dir(&self) -> &Path {
         &self.dirs[self.dirs.len() - 1]
     }
@@ -67,7 +74,7 @@ impl Model {
     pub fn snapshots(&self, files: &FileSystem) -> Vec<Zxid> {
         let zxid = |path| {
             let name = file_name(path).strip_prefix("snapshot.")?;
-            let hexadecimal = name.trim_end_matches(Compression::Snappy.suffix());
+            let hexadecimal = name.trim_end_matches(".snappy").trim_end_matches(".gz");
             u64::from_str_radix(hexadecimal, 16).ok().map(Zxid)
         };
         let mut zxids = Vec::from_iter(files.list(&self.dirs[0]).filter_map(zxid));
@@ -161,6 +168,7 @@ impl stateright::Model for Model {
             return actions.push(action.clone());
         }
         match &state.phase {
+            _ if self.bounds.options.start == Start::Sampled => {}
             Phase::Down => {
                 actions.push(Action::Run(Task::Start));
                 // Before the first startup, the directories record nothing about their content.
@@ -233,6 +241,7 @@ impl stateright::Model for Model {
                 self.run_zookeeper(&mut state.files, &mut expected.allowed[0]);
                 expected.marked = None;
             }
+            (Action::Sample(generator), _) => state.findings = samples::check(*generator),
             // An error has stopped the server in the middle of the script.
             _ => return None,
         }

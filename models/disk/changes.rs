@@ -4,8 +4,7 @@
 //! includes sequences that need several leaders and failures in an ensemble.
 
 use crate::payload::{Entry, Storage, entry_after, transactions};
-use types::quorum::ServerSet;
-use types::{EpochId, ServerId, Zxid};
+use types::{Epoch, EpochId, ServerId, Zxid};
 use zab::{DiskState, EpochRecord, History, Snapshot};
 
 /// One change to the durable state.
@@ -27,6 +26,9 @@ pub enum Change {
     /// Replaces the history with a snapshot that ends at a lower zxid. The protocol does not need
     /// this, but the store supports it.
     ReplaceWithOlder,
+    /// Replaces the history with a snapshot that lacks this number of its transactions, as a
+    /// ZooKeeper leader can. Only random walks make this change.
+    Discard(usize),
     /// Takes a snapshot that omits this number of transactions.
     Compact(usize),
     /// Changes the disk state.
@@ -98,6 +100,12 @@ impl Change {
                 records.retain(|record| record.epoch <= zxid.epoch());
                 storage.lineage = before.lineage.with_records(records);
             }
+            Self::Discard(count) if may_truncate => {
+                all.truncate(all.len().checked_sub(count)?);
+                let end = Some(end_of(&all)).filter(|end| !(compacted..committed).contains(end))?;
+                storage.history = History::from_snapshot(snapshot(all));
+                storage.lineage = before.lineage.up_to(end);
+            }
             Self::Compact(omitted) => {
                 all.truncate(all.len().checked_sub(omitted)?);
                 let snapshot = Some(snapshot(all)).filter(|new| new.zxid > compacted)?;
@@ -132,15 +140,25 @@ fn next_entry(storage: &mut Storage, all: &[Entry]) -> Entry {
 fn record_epoch(storage: &mut Storage) {
     let (epoch, after) = (storage.accepted_epoch, storage.history.last_zxid());
     if after.epoch() < epoch {
-        let leader = ServerId(1);
-        storage.lineage = storage.lineage.begin(EpochRecord {
-            epoch,
-            id: EpochId {
-                leader,
-                incarnation: 7,
-            },
-            after,
-            voters: ServerSet::of(leader),
-        });
+        storage.lineage = storage.lineage.begin(epoch_record(epoch, after));
+    }
+}
+
+/// Returns the record of an epoch. Its numbers differ between decimal and hexadecimal notation.
+pub fn epoch_record(epoch: Epoch, after: Zxid) -> EpochRecord {
+    let id = EpochId {
+        leader: ServerId(12),
+        incarnation: u64::MAX - u64::from(epoch.0),
+    };
+    let voters = [12, 200, 3]
+        .into_iter()
+        .take(epoch.0 as usize % 4)
+        .map(ServerId)
+        .collect();
+    EpochRecord {
+        epoch,
+        id,
+        after,
+        voters,
     }
 }

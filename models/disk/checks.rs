@@ -1,13 +1,13 @@
 //! Evaluates the invariants of the disk model after each recovery and each write.
 
-use crate::bounds::{Corruptions, Start};
+use crate::bounds::Corruptions;
 use crate::invariants::{
     DETECTED, EPOCHS, Findings, IDEMPOTENT, REPAIRED, SAVES_SURVIVE, SNAPSHOTS, STARTS, VOTES,
 };
-use crate::model::{Model, RETAINED_SNAPSHOTS, file_name};
+use crate::model::{Model, file_name};
 use crate::payload::Storage;
 use crate::state::{Duty, Execution, Expected, Server, State, Task, View};
-use std::sync::OnceLock;
+use storage::Purge;
 use zab::DiskState;
 
 impl Model {
@@ -24,13 +24,6 @@ impl Model {
                     check_recovery(&mut findings, expected, &server.storage, has_mark);
                     if execution.failing.is_none() {
                         self.check_repairs(&mut findings, state, &server.storage);
-                    }
-                    if self.bounds.options.start == Start::Zookeeper && self.bounds.has_corruption()
-                    {
-                        static MISREAD: OnceLock<Option<String>> = OnceLock::new();
-                        if let Some(why) = MISREAD.get_or_init(|| self.find_misread_files()) {
-                            findings.ensure(DETECTED, false, &|| why.clone());
-                        }
                     }
                 }
                 self.check_snapshots(&mut findings, execution, state, server);
@@ -95,16 +88,20 @@ impl Model {
             self.snapshots(&state.files),
             server.storage.history.snapshot().zxid,
         );
+        let retain = match self.layout.purge {
+            Purge::WithSnapshots => self.layout.retain,
+            Purge::Every(_) | Purge::Never => usize::MAX,
+        };
         let mut holds = stored.last() == Some(&zxid);
         if execution.task == Task::Snapshot {
             let count = self.snapshots(&execution.origin.files).len() + 1;
-            holds &= stored.len() == count.min(RETAINED_SNAPSHOTS);
-            findings.witness(SNAPSHOTS, count > RETAINED_SNAPSHOTS);
+            holds &= stored.len() == count.min(retain);
+            findings.witness(SNAPSHOTS, count > retain);
         }
         findings.ensure(SNAPSHOTS, holds, &|| {
             let stored = Vec::from_iter(stored.iter().map(ToString::to_string)).join(" ");
             format!(
-                "server 1 has taken a snapshot at {zxid} and must retain {RETAINED_SNAPSHOTS} \
+                "server 1 has taken a snapshot at {zxid} and must retain {retain} \
                  snapshots, but its disk has the snapshots [{stored}]"
             )
         });

@@ -13,11 +13,11 @@ mod changes;
 mod checks;
 mod corruption;
 mod explain;
-mod foreign;
 pub mod invariants;
 mod model;
 pub mod mutants;
 mod payload;
+mod samples;
 mod starts;
 mod state;
 mod tasks;
@@ -66,6 +66,7 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Member, 1, 2, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Zookeeper, 1, 0, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Skipped, 1, 1, 1),
+    Bounds::new(Start::Sampled, 1, 0, 0),
 ];
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.
