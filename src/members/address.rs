@@ -131,6 +131,9 @@ pub enum AddressError {
     /// The host contains a comma, which separates the lines of a member list.
     #[error("`{0}` is not a valid host: it has a comma, which does not separate servers here")]
     Comma(String),
+    /// The host contains a bracket other than the pair around an IPv6 address.
+    #[error("`{0}` is not a valid host: remove the extra bracket")]
+    ExtraBracket(String),
     /// The election port is missing.
     #[error("there must be two ports")]
     OnePort,
@@ -201,6 +204,10 @@ fn split_host(text: &str) -> Result<(String, &str), AddressError> {
     // A comma separates the lines of a member list, so no server could parse the list again.
     if host.contains(',') {
         return Err(AddressError::Comma(host.to_owned()));
+    }
+    // The host of `[[a]:1:2` would be stored as `[a:1:2`, which no server could parse either.
+    if host.contains(['[', ']']) {
+        return Err(AddressError::ExtraBracket(host.to_owned()));
     }
     Ok((host.to_owned(), rest))
 }

@@ -48,6 +48,7 @@ fn invalid_changes_are_rejected_with_a_description() {
     assert!(problem(&[], &["server.999=d:1:2;9"]).contains("does not support ids above 255"));
     assert!(problem(&["999"], &[]).contains("does not support ids above 255"));
     assert!(problem(&[], &["server.4=10.0,0.4:1:2;9"]).contains("it has a comma"));
+    assert!(problem(&[], &["server.4=[[d]:1:2;9"]).contains("extra bracket"));
     assert!(problem(&[], &["weight.1=2"]).contains("`weight.1=2` is not a server line"));
     assert!(problem(&[], &["server.4=a:5:2;6"]).contains("server.4 and server.1 share a:2"));
     assert!(problem(&["1", "2"], &[]).contains("every server is an observer"));
