@@ -7,6 +7,7 @@ use crate::actor::{Output, Transaction, superuser};
 use crate::violation::{RECONFIG, TRANSFER};
 use jute::{Reconfiguration, Request};
 use service::leader::NO_CXID;
+use service::replica::Timer;
 use service::requests::classify::Write;
 use service::{ClientOutput, Input, PeerMsg, ZooKeeper};
 use std::collections::BTreeMap;
@@ -300,6 +301,34 @@ impl Admin {
             Ok(next)
         })
     }
+}
+
+/// Checks that an election waits longer exactly if its best candidate yields, and a reachable
+/// voter, which may be the successor, does not support that candidate.
+pub fn check_successor_wait(t: &Transition<'_>) -> Verdict {
+    let (id, zab) = (t.id, t.actor.replica.zab());
+    let wait = t
+        .plain_outputs
+        .iter()
+        .rev()
+        .find_map(|output| match output {
+            Output::SetTimer(Timer::Zab(zab::Timer::Finalize), range) => Some(range.start),
+            _ => None,
+        });
+    if let (Some(wait), Role::Looking(election)) = (wait, t.plain.role()) {
+        let others = zab
+            .voter_config(&t.plain)
+            .voters()
+            .difference(&election.supporters);
+        let reachable = others.intersection(&t.plain.links.unwrap_or(others));
+        let must_wait = election.vote.penalty.yields && !reachable.is_empty();
+        ensure!(
+            TRANSFER,
+            must_wait == (wait > zab.config.finalize_wait),
+            "server {id} waits {wait:?} for a better vote, which is too long or too short"
+        );
+    }
+    Ok(())
 }
 
 /// Returns whether the input is a write of a session without other requests, and the leader could

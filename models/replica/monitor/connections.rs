@@ -307,13 +307,18 @@ fn check_handshake(
     };
     let is_marked =
         matches!(&response[..], [ClientOutput::Connected(it)] if it.read_only == Some(true));
+    // A linearizable read is impossible without a quorum.
+    let read_error = actor
+        .config
+        .reads_through_quorum
+        .then_some(ErrorCode::NotReadOnly);
     let rejects = Some((applied, Some(ErrorCode::NotReadOnly)));
     ensure!(
         CONNECTIONS,
         is_marked
             && call(1, Op::Set("/", -1)) == rejects
             && call(2, Op::Sync("/")) == rejects
-            && call(3, Op::Get("/", false)) == Some((applied, None)),
+            && call(3, Op::Get("/", false)) == Some((applied, read_error)),
         "server {id} is in read-only mode, but would not report it, reject writes and serve reads"
     );
     Ok(())

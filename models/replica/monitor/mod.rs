@@ -59,6 +59,7 @@ impl Monitor {
             wiring::check_commands(t),
             wiring::check_applied(t),
             wiring::check_reports(t),
+            admin::check_successor_wait(t),
             members::check_addresses(t),
             members::check_leader(t),
             members::check_moves(t),

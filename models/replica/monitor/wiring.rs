@@ -174,6 +174,10 @@ pub fn check_status(t: &Transition<'_>) -> Verdict {
             && status.current_epoch == storage.current_epoch
             && status.membership == *members.now
             && status.next_membership.as_ref() == members.next.map(|(_, next)| next)
+            && status.applied == t.after.service().applied()
+            && status.digest == t.after.service().tree().digest()
+            && status.mismatch == t.after.service().mismatch()
+            && (status.disk_state, status.disk_health) == (storage.disk_state, zab.disk_health)
             && status.migration.is_some() == t.config().is_migrating,
         "server {} reports the wrong status {status:?}",
         t.id
