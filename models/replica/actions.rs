@@ -19,6 +19,8 @@ use zab::{Contact, Message, Role};
 
 /// The number of timely inputs in a row after which the servers count as never coming to rest.
 const MAX_TIMELY_INPUTS: usize = 1000;
+/// The number of unreliable messages to one server that a walk keeps. Older ones are lost.
+const MAX_WALK_INBOX: usize = 6;
 
 /// A step of the replica model. Clients are identified by their index in the scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,6 +35,8 @@ pub enum Action {
     Isolate(ServerId),
     /// The partition ends.
     Heal,
+    /// The random walk with this seed begins.
+    Seed(u16),
 }
 
 /// The behaviour of the network during a step.
@@ -102,6 +106,9 @@ impl Model {
         }
         if scenario.is_timed {
             self.restrict_to_time(world, all);
+        }
+        if scenario.walks > 0 {
+            self.restrict_to_walk(world, all);
         }
     }
 
@@ -252,6 +259,10 @@ impl Model {
                 world.isolated = Some(id);
             }
             Action::Heal => world.isolated = None,
+            Action::Seed(seed) => world.walk.seed = seed,
+        }
+        if self.scenario().walks > 0 && network == Network::OfScenario {
+            world.walk.steps += u16::from(!matches!(action, Action::Timely(_)));
         }
         if self.scenario().drops_obsolete && network == Network::OfScenario {
             self.drop_obsolete(world);
@@ -319,7 +330,12 @@ impl Model {
             let found = all.binary_search_by_key(&envelope.order(), |other| other.order());
             // A notice has no effect other than to start `Timer::Abandon`.
             let is_notice = matches!(zab_message(&envelope), Some((_, Message::Notice(_))));
-            if let (Err(position), false) = (found, is_notice) {
+            if self.scenario().walks > 0 {
+                // A walk must not depend on the hash seed, so its messages are not sorted.
+                all.retain(|other| *other != envelope);
+                all.push(envelope);
+                all.drain(..all.len().saturating_sub(MAX_WALK_INBOX));
+            } else if let (Err(position), false) = (found, is_notice) {
                 all.insert(position, envelope);
             }
             intern(&self.network.inboxes, all)

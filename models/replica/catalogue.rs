@@ -9,6 +9,7 @@
 mod digests;
 mod elections;
 mod operators;
+mod sampled;
 
 use crate::actor::WRITE_BYTES;
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout};
@@ -116,6 +117,8 @@ const BASE: Scenario = Scenario {
     ticking: &[],
     reports: Vec::new,
     goal: |_| None,
+    generated: |_| Ok(()),
+    walks: 0,
     faults: &[],
 };
 
@@ -571,7 +574,6 @@ pub const ALL: &[Scenario] = &[
         ..BASE
     },
     operators::LINES,
-    operators::IDS,
     operators::GROUPS,
     operators::ROLES,
     operators::PROMOTION,
@@ -635,7 +637,11 @@ pub const ALL: &[Scenario] = &[
     operators::LISTENING,
     operators::MOVE_AGAIN,
     operators::CLIENT_PORTS,
-    operators::VERSIONS,
+    sampled::GENERATED,
+    sampled::CLIENTS,
+    sampled::OPTIONS,
+    sampled::ROLES,
+    sampled::FIVE_SERVERS,
 ];
 
 /// Configures the new address that server 1 has in [`MOVED`].

@@ -44,6 +44,7 @@ impl fmt::Debug for Action {
                 write!(f, "client {} {verb} server {server}", client + 1)
             }
             Self::Isolate(id) => write!(f, "a partition isolates server {id}"),
+            Self::Seed(seed) => write!(f, "the random walk with seed {seed} begins"),
             Self::Heal => f.write_str("the partition heals"),
         }
     }
@@ -231,7 +232,7 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
                 });
             }
             Some(Action::Isolate(id)) => row.marks.push((index(id), Mark::Fault)),
-            Some(Action::Heal) | None => {}
+            Some(Action::Heal | Action::Seed(_)) | None => {}
         }
         rows.push(row);
         for envelope in in_flight(world) {

@@ -13,6 +13,7 @@
 //! | `observer` | the committed history and the clients, which check each response |
 //! | `protocol` | Zab's own invariants |
 //! | `time` | real time, for the bound on holding a connection |
+//! | `generated`, `walk`, `random` | samples of generated inputs and of long runs |
 //! | `suffix` | the fault-free run that must lead to a working ensemble |
 //! | [`invariants`], [`mutants`] | the list of invariants, and the bugs that they must detect |
 //!
@@ -22,12 +23,14 @@ mod actions;
 mod actor;
 pub mod catalogue;
 mod explain;
+mod generated;
 pub mod invariants;
 mod model;
 mod monitor;
 pub mod mutants;
 mod observer;
 mod protocol;
+mod random;
 pub mod scenario;
 mod state;
 mod step;
@@ -36,6 +39,7 @@ mod suffix;
 mod tests;
 mod time;
 mod violation;
+mod walk;
 
 pub use actions::Action;
 pub use state::World;
@@ -62,7 +66,8 @@ pub struct Model {
     observers: observer::Cache,
     protocol: protocol::Cache,
     suffixes: suffix::Cache,
-    verdicts: search::memo::Memo<model::Verdict>,
+    /// The verdicts with and without the fault-free suffix.
+    verdicts: [search::memo::Memo<model::Verdict>; 2],
 }
 
 impl Model {

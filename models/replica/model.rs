@@ -36,7 +36,8 @@ impl Model {
                 witnessed: 0,
             };
         }
-        self.verdicts.get(world.key(), || Verdict {
+        let verdicts = &self.verdicts[usize::from(world.skips_suffix())];
+        verdicts.get(world.key(), || Verdict {
             violated: bits(&|invariant| self.check_state(invariant.id, world).is_some()),
             witnessed: bits(&|invariant| self.has_witnesses && (invariant.witness)(world)),
         })

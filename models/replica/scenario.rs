@@ -2,11 +2,13 @@
 //!
 //! Spec: `spec/17-replica-model.md`.
 
-use crate::actor::SYNC_LIMIT_TICKS;
+use crate::actor::{Actor, SYNC_LIMIT_TICKS};
 use crate::state::World;
+use crate::violation::Violation;
 use clap::Args;
 use members::Members;
 use models::service::script;
+use service::replica::State;
 use service::{Input, PeerMsg};
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
@@ -21,7 +23,7 @@ pub struct Scenario {
     pub name: &'static str,
     /// A one-line description.
     pub about: &'static str,
-    /// The number of servers, from 1 to 3.
+    /// The number of servers, from 1 to 5.
     pub(crate) servers: u8,
     /// The member list in each server's configuration file, or `None` for a standalone server.
     pub(crate) members: fn(ServerId) -> Option<&'static str>,
@@ -63,9 +65,15 @@ pub struct Scenario {
     pub(crate) reports: fn() -> Vec<Input>,
     /// Describes what a fault-free run has not achieved yet, in addition to the general goal.
     pub(crate) goal: fn(&World) -> Option<String>,
+    /// Checks generated inputs on the servers of the initial state.
+    pub(crate) generated: Check,
+    /// The number of [random walks](crate::walk), or zero for an exhaustive search.
+    pub(crate) walks: u16,
     /// The recorded budgets.
     pub(crate) faults: &'static [(Fault, u8)],
 }
+
+type Check = fn(&[(&Actor, &State)]) -> Result<(), Violation>;
 
 /// The state in which a search starts.
 #[derive(Clone, Copy, PartialEq, Eq)]

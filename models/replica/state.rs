@@ -35,8 +35,16 @@ pub struct World {
     pub(crate) budget: Budget,
     /// The time, in a scenario that measures it.
     pub(crate) time: Time,
+    pub(crate) walk: Walk,
     /// The first violation that a step has shown.
     pub(crate) violation: Option<Interned<Violation>>,
+}
+
+/// The position in a random walk. It stays at zero in an exhaustive search.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Walk {
+    pub seed: u16,
+    pub steps: u16,
 }
 
 /// One server with its disk.
@@ -81,7 +89,7 @@ pub(crate) enum Event {
     Start,
 }
 
-/// The unreliable messages to one server, sorted by [`Interned::order`].
+/// The unreliable messages to one server, sorted by [`Interned::order`] except in a walk.
 pub(crate) type Inbox = Vec<Interned<Envelope>>;
 
 impl World {
@@ -132,10 +140,14 @@ pub(crate) fn index(id: ServerId) -> usize {
     usize::from(id.0) - 1
 }
 
-/// Packs at most four numbers of interned values into a key, without loss.
+/// Packs at most six numbers of interned values into a key, without loss.
 pub(crate) fn key(numbers: impl IntoIterator<Item = u32>) -> Key {
     let all = numbers.into_iter();
-    let packed = all.fold(0, |all: u128, number| all << 32 | u128::from(number));
+    let bits = if all.size_hint().0 > 4 { 21 } else { 32 };
+    let packed = all.map(u128::from).fold(0, |all, number| {
+        assert!(number >> bits == 0, "too many values for a {bits}-bit key");
+        all << bits | number
+    });
     ((packed >> 64) as u64, packed as u64)
 }
 

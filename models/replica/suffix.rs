@@ -45,6 +45,8 @@ pub struct Failure {
 #[derive(Default)]
 pub struct Cache {
     results: [Memo<Option<&'static Failure>>; 3],
+    /// The result for the generated inputs, which are checked only once.
+    generated: OnceLock<Result<(), Violation>>,
     /// For each server, the timeouts of Zab that fire in every round.
     periodic: OnceLock<Vec<[Interned<Envelope>; 3]>>,
 }
@@ -61,6 +63,7 @@ impl Model {
             observer: self.new_observer(),
             budget: self.bounds.budget,
             time: Default::default(),
+            walk: Default::default(),
             violation: None,
         };
         let network = match scenario.start {
@@ -73,6 +76,15 @@ impl Model {
         }
         if network == Network::Timely {
             self.set_up(&mut world);
+        }
+        if world.violation.is_none() {
+            let servers = world
+                .running()
+                .map(|(id, state)| (self.actor(id, 1), state));
+            let check = || (scenario.generated)(&Vec::from_iter(servers));
+            if let Err(violation) = self.suffixes.generated.get_or_init(check) {
+                self.report(&mut world, violation);
+            }
         }
         world
     }
@@ -132,7 +144,7 @@ impl Model {
 
     /// Runs the fault-free suffix of `world`. Returns `None` if it reaches its goal.
     pub(crate) fn check_recovery(&self, world: &World) -> Option<&'static Failure> {
-        if !self.checks(RECOVERS) {
+        if !self.checks(RECOVERS) || world.skips_suffix() {
             return None;
         }
         let world = World {

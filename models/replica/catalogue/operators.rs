@@ -4,9 +4,9 @@
 //! Spec: `spec/17-replica-model.md`.
 
 use super::{
-    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3,
-    THREE, WILDCARD, WITH_OBSERVER, WRITE, address, change, clients, move_server_1, move_to,
-    operator, shown_address,
+    ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE, WILDCARD,
+    WITH_OBSERVER, WRITE, address, change, clients, move_server_1, move_to, operator,
+    shown_address,
 };
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Report, Tick, Timeout};
 use crate::scenario::kinds::ACKS;
@@ -71,21 +71,6 @@ pub const INVALID: Scenario = Scenario {
             )),
         ]),
     ]),
-    ..BASE
-};
-
-pub const VERSIONS: Scenario = Scenario {
-    name: "versions",
-    about: "a conditional reconfiguration expects the current version or a similar one",
-    workload: clients(&[operator(3, 1).sends(&[
-        Reconfigure(&conditional("at version 0.2", FIRST_VERSION - (1 << 32))),
-        Reconfigure(&conditional("at version 2.2", FIRST_VERSION + (1 << 32))),
-        Reconfigure(&conditional("at version 1.1", FIRST_VERSION - 1)),
-        Reconfigure(&conditional("at version 1.3", FIRST_VERSION + 1)),
-        Reconfigure(&conditional("at version 0", 0)),
-        Reconfigure(&conditional("at version -2", -2)),
-        Reconfigure(&conditional("at version 1.2", FIRST_VERSION)),
-    ])]),
     ..BASE
 };
 
@@ -162,23 +147,6 @@ pub const LINES: Scenario = Scenario {
     ..BASE
 };
 
-pub const IDS: Scenario = Scenario {
-    name: "ids",
-    about: "reconfigurations name invalid ids or lines, with and without permission",
-    workload: clients(&[
-        operator(3, 1).sends(&[
-            Reconfigure(&change("remove 256", "", "256")),
-            Reconfigure(&change("add a weight", "weight.1=2", "")),
-            Reconfigure(&list("only an observer", "server.1=a:1:2:observer;9")),
-        ]),
-        without_reconnect(3, 1).sends(&[
-            Reconfigure(&change("remove 256", "", "256")),
-            Reconfigure(&change("remove x", "", "x")),
-        ]),
-    ]),
-    ..BASE
-};
-
 pub const GROUPS: Scenario = Scenario {
     name: "groups",
     about: "an operator sets valid and invalid groups and weights",
@@ -191,17 +159,8 @@ pub const GROUPS: Scenario = Scenario {
         REMOVE_1,
     ])]),
     choices: &[
-        three_with!("server.3=z:1:2;9"),
-        three_with!("server.3=c:1:2:observer;9"),
         three_with!("server.4=d:1:2:observer;9,group.1=1:2:3"),
         three_with!("server.4=d:1:2:observer;9,group.1=1:2,group.2=3,weight.1=2"),
-        three_with!("nonsense"),
-        three_with!("color=red"),
-        three_with!("version=100000002"),
-        three_with!("weight.1=2"),
-        three_with!("group.1=1:1:2:3"),
-        three_with!("group.1=x:2:3"),
-        three_with!("group.1=1:2:3,weight.1=0,weight.2=0,weight.3=0"),
     ],
     ..BASE
 };
