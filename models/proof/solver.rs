@@ -8,8 +8,9 @@ use std::io::{self, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// The number of elements of each sort among which Z3 searches for a model first.
-const SMALL_MODEL_SIZE: usize = 4;
+/// The numbers of elements of each sort among which Z3 searches for a model, in this order. A
+/// search among more elements than necessary can take many times as long.
+const MODEL_SIZES: [usize; 3] = [2, 3, 4];
 
 /// A supported solver. Its program must be on the `PATH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,10 +61,17 @@ impl Solver {
 
     /// Returns whether the solver finds a model of a query. It may miss a large one.
     pub fn finds_model(self, spec: &Spec, query: &Query, timeout: Duration) -> bool {
-        // cvc5 tries small models first by itself.
-        let limit = (self == Self::Z3).then(|| spec.size_limit(SMALL_MODEL_SIZE));
-        let script = format!("{}{}(check-sat)\n", query.script, limit.unwrap_or_default());
-        Response::of(&self.run(&script, true, timeout)) == Response::Satisfiable
+        let is_satisfiable = |limit: &str| {
+            let script = format!("{}{limit}(check-sat)\n", query.script);
+            Response::of(&self.run(&script, true, timeout)) == Response::Satisfiable
+        };
+        match self {
+            // cvc5 tries small models first by itself.
+            Self::Cvc5 => is_satisfiable(""),
+            Self::Z3 => MODEL_SIZES
+                .into_iter()
+                .any(|size| is_satisfiable(&spec.size_limit(size))),
+        }
     }
 
     /// Returns the output for `script`, followed by a description of any failure.
