@@ -156,6 +156,14 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check --threads 0", "at least 1"),
         ("check --max-time 0", "omit the option"),
         ("check --max-states 1,000", "without separators"),
+        (
+            "check run service --scenario tables --elections 1",
+            "injects its own faults",
+        ),
+        (
+            "check run disk --start sampled --crashes 5",
+            "injects its own faults",
+        ),
         ("check run zab --servers 0", "1..=6"),
         ("check run zab --writes 255", "0..=100"),
         (
