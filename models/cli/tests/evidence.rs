@@ -78,6 +78,25 @@ const FILES: &[(&str, &[&str])] = &[
     ("session_gets_full_timeout", &["service/sessions/tracker"]),
     ("reconfig_validated", &["service/leader/membership"]),
     ("transfer_as_requested", &["service/leader/transfer"]),
+    (
+        "results_match_reference",
+        &["service/requests/prepare", "service/requests/keeper"],
+    ),
+    (
+        "tree_matches_reference",
+        &["service/requests/prepare", "znode/apply"],
+    ),
+    (
+        "mixed_one_leader_per_epoch",
+        &["migration/election", "migration/handover"],
+    ),
+    (
+        "mixed_committed_survives",
+        &["migration/learner", "migration/handover"],
+    ),
+    ("mixed_durable_before_sent", &["migration/learner"]),
+    ("mixed_snapshot_is_exact", &["migration/learner"]),
+    ("mixed_learner_keeps_up", &["migration/learner"]),
 ];
 
 /// The file for all other invariants of the replica model.
@@ -213,6 +232,7 @@ fn row(invariant: &Table, theorem: Option<&str>, hooks: &Hooks) -> String {
         assert!(root().join(format!("src/{file}.rs")).exists(), "{file}");
         code.insert(format!("[`{file}.rs`](../../../src/{file}.rs)"));
     }
+    assert!(!code.is_empty(), "add {} to FILES", text("id"));
     let cells = [
         format!("`{}`: {}", text("id"), text("prose")),
         theorem.map_or("none".to_owned(), |name| format!("`{name}`")),
@@ -227,8 +247,9 @@ fn row(invariant: &Table, theorem: Option<&str>, hooks: &Hooks) -> String {
 /// Returns one section with the recorded searches for each of `models`.
 fn recorded_bounds(models: &BTreeSet<&str>) -> String {
     let mut text =
-        "\n## Recorded bounds\n\n`check --all` repeats these searches. `check list MODEL` \
-                    explains the bounds.\n"
+        "\n## Recorded bounds\n\n`check --all` repeats these searches. `check run MODEL` \
+         explains the bounds.\nMost replica scenarios also [limit the faults of the \
+         network](../spec/17-replica-model.md#the-network).\n"
             .to_owned();
     let checked = read("spec/checked.txt");
     for model in models {
