@@ -42,6 +42,24 @@ fn a_search_that_stops_early_is_incomplete_and_not_failed() {
 }
 
 #[test]
+fn a_sample_is_not_reported_as_exhaustive() {
+    for (case, is_sampled) in [
+        ("generated", true),
+        ("walk_roles", true),
+        ("closing", false),
+    ] {
+        let (text, code) = check(&format!("run replica --case {case}"));
+        assert_eq!(code, Some(0), "{text}");
+        assert_eq!(text.contains("  sampled"), is_sampled, "{text}");
+        assert_eq!(
+            last_line(&text).contains("random samples"),
+            is_sampled,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn the_default_report_has_one_row_per_model() {
     let (text, _) = check("--max-states 100");
     let (list, _) = check("list --json");

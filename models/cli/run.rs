@@ -23,7 +23,7 @@ pub enum Engine {
     /// keepright's parallel breadth-first search
     #[default]
     Check,
-    /// Stateright's search, which is slower and must give the same result
+    /// Stateright's search, which is slower and must give the same verdict
     Stateright,
 }
 

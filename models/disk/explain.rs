@@ -162,7 +162,9 @@ impl Checked for Model {
     fn info(&self) -> ModelInfo {
         let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
         let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
-        let info = info.with_invariants(invariants);
+        let info = info
+            .with_invariants(invariants)
+            .with_sampling(self.bounds.options.start == crate::bounds::Start::Sampled);
         match self.mutant {
             Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
             None => info,

@@ -103,6 +103,8 @@ pub struct ModelInfo {
     pub mutant_in_trace: Option<String>,
     /// The invariants that the model checks.
     pub invariants: Vec<InvariantIds>,
+    /// Whether the model checks random samples, so that even a finished search is not exhaustive.
+    pub is_sampled: bool,
 }
 
 impl ModelInfo {
@@ -116,6 +118,7 @@ impl ModelInfo {
             mutant: None,
             mutant_in_trace: None,
             invariants: Vec::new(),
+            is_sampled: false,
         }
     }
 
@@ -125,6 +128,11 @@ impl ModelInfo {
             invariants: invariants.collect(),
             ..self
         }
+    }
+
+    /// Sets whether the model checks random samples.
+    pub fn with_sampling(self, is_sampled: bool) -> Self {
+        Self { is_sampled, ..self }
     }
 
     /// Sets the mutant. `mutant` is its name on the command line, and `in_trace` in a trace file.

@@ -14,9 +14,12 @@ use std::time::Duration;
 
 /// The legend above the table of searches.
 pub const BOUNDS_LEGEND: &str = "\
-Any message can be lost, duplicated, delayed or reordered. The bounds limit all other events:
+Messages can be lost, duplicated, delayed or reordered. The bounds limit all other events:
   Zab models: (servers, writes, timeouts, crashes with restart)
   service:    scenario (servers, elections, crashes, reconnects, expirations)
+  replica:    scenario: budgets; most scenarios deliver some messages once and in order
+  disk:       start (devices, writes, crashes)
+  mixed:      (elections, writes, crashes)
   unbounded:  the number of transactions in flight at one time
 \"pending\" means that saves take time and a crash can lose them. Other bounds: check run --help
 ";
@@ -34,7 +37,7 @@ const COLLISION_WARNING_THRESHOLD: f64 = 1e-4;
 pub fn line(run: &Run) -> String {
     let outcome = &run.outcome;
     let result = match outcome.end {
-        End::Complete => "complete".to_owned(),
+        End::Complete => result_label(run).to_owned(),
         End::Violation => format!("{} is VIOLATED", violated_invariant(run)),
         End::Stopped => "stopped early".to_owned(),
         End::OutOfMemory => "stopped at the memory limit (--max-memory)".to_owned(),
@@ -73,8 +76,15 @@ pub fn row(run: &Run) -> [String; 8] {
         outcome.depth.to_string(),
         seconds(outcome.elapsed),
         rate(outcome.distinct, outcome.elapsed),
-        end_label(outcome.end).to_owned(),
+        result_label(run).to_owned(),
     ]
+}
+
+fn result_label(run: &Run) -> &'static str {
+    match run.outcome.end {
+        End::Complete if run.is_sampled => "sampled",
+        end => end_label(end),
+    }
 }
 
 /// Returns the table cell that shows how a search ended.
@@ -253,7 +263,7 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
         .filter(|run| run.outcome.end == End::Complete)
         .count();
     let violated = runs.iter().find(|run| run.outcome.end == End::Violation);
-    let (verdict, reason) = if let Some(run) = violated {
+    let (verdict, mut reason) = if let Some(run) = violated {
         let invariant = violated_invariant(run);
         (
             Verdict::Failed,
@@ -285,6 +295,10 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
         );
         (Verdict::Passed, reason)
     };
+    let sampled = runs.iter().filter(|run| run.is_sampled).count();
+    if verdict == Verdict::Passed && sampled > 0 {
+        reason += &format!("; {sampled} of {planned} searches checked only random samples");
+    }
     let distinct: usize = runs.iter().map(|run| run.outcome.distinct).sum();
     let elapsed: Duration = runs.iter().map(|run| run.outcome.elapsed).sum();
     let totals = format!(

@@ -117,7 +117,7 @@ const BASE: Scenario = Scenario {
     ticking: &[],
     reports: Vec::new,
     goal: |_| None,
-    generated: |_| Ok(()),
+    generated: None,
     walks: 0,
     faults: &[],
 };

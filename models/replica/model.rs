@@ -170,6 +170,7 @@ impl Checked for Model {
             None => info,
         }
         .with_invariants(ids)
+        .with_sampling(self.bounds.scenario.walks > 0 || self.bounds.scenario.generated.is_some())
     }
 
     fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {

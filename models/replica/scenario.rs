@@ -66,7 +66,7 @@ pub struct Scenario {
     /// Describes what a fault-free run has not achieved yet, in addition to the general goal.
     pub(crate) goal: fn(&World) -> Option<String>,
     /// Checks generated inputs on the servers of the initial state.
-    pub(crate) generated: Check,
+    pub(crate) generated: Option<Check>,
     /// The number of [random walks](crate::walk), or zero for an exhaustive search.
     pub(crate) walks: u16,
     /// The recorded budgets.

@@ -81,7 +81,11 @@ impl Model {
             let servers = world
                 .running()
                 .map(|(id, state)| (self.actor(id, 1), state));
-            let check = || (scenario.generated)(&Vec::from_iter(servers));
+            let check = || {
+                scenario
+                    .generated
+                    .map_or(Ok(()), |check| check(&Vec::from_iter(servers)))
+            };
             if let Err(violation) = self.suffixes.generated.get_or_init(check) {
                 self.report(&mut world, violation);
             }

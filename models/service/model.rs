@@ -174,7 +174,8 @@ impl Checked for Model {
             witness_id: invariant.witness_id,
         };
         let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
-            .with_invariants(self.checked.iter().map(named));
+            .with_invariants(self.checked.iter().map(named))
+            .with_sampling(self.bounds.scenario.tests_tables);
         // A mutant can have several rows, which all have the same name.
         match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
             Some(case) => about.with_mutant(case.name, format!("{:?}", self.mutant)),

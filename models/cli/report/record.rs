@@ -1,4 +1,4 @@
-//! Writes `spec/checked.txt`, the record of the configurations that were searched completely.
+//! Writes `spec/checked.txt`, the record of the configurations that `check --all` searches.
 //!
 //! Spec: `spec/0-assumptions.md`.
 
@@ -8,8 +8,9 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 const HEADER: &str = "\
-# The configurations that `check --all` searches completely. Every invariant holds and every witness
-# is found. Models with symmetry reduction count states up to a renaming of the servers. Written by
+# The configurations that `check --all` searches. Every invariant holds and every witness is found.
+# The scenarios generated, sampled, tables and walk_... use random samples. All others are exhaustive.
+# Models with symmetry reduction count states up to a renaming of the servers. Written by
 #   cargo run --release --bin check -- --all --record spec/checked.txt
 #
 # Zab model | (servers, writes, timeouts, crashes) and other bounds | distinct states | depth

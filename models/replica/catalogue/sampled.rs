@@ -24,7 +24,7 @@ pub const GENERATED: Scenario = Scenario {
     servers: 5,
     members: |_| Some(FIVE),
     workload: clients(&[client(1, 1)]),
-    generated: generated::check,
+    generated: Some(generated::check),
     ..BASE
 };
 
