@@ -2,32 +2,29 @@
 //!
 //! A search has few distinct servers and inboxes compared with its states. Every function of one
 //! server, of one inbox or of both is therefore computed once, and a transition consists almost
-//! entirely of lookups. This module declares the results; the other modules compute them.
+//! entirely of lookups. `member.rs` declares the results; the other modules compute them.
 
-use super::action::{Action, RoleLoss};
-use super::assumptions::{Assumptions, Broken};
+use super::assumptions::Assumptions;
 use super::bounds::Bounds;
-use super::draft::{Draft, MAX_SERVERS, Member, MessageSet, id_at, key};
-use super::recent::RecentStates;
-use super::stable_prefix::StablePrefix;
+use super::draft::{Draft, MAX_SERVERS, key};
+use super::member::{
+    CheckedStep, EpochUse, Member, Numbers, OwnActions, Plain, Responses, Sequence,
+};
 use crate::zab::model::Environment;
 use crate::zab::properties::EvaluationCache;
-use crate::zab::state::{CachedProcess, Envelope, Inbox, LocalStep, Node, Process};
-use crate::zab::state::{RemoteEffect, World, sort_inbox};
-use crate::zab::successors::SuccessorCache;
-use search::intern::{Images, Interned, Interner};
+use crate::zab::state::{CachedProcess, Envelope, Inbox, Node, Process, World, sort_inbox};
+use search::intern::{Images, Interned, Interner, mix};
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;
-use types::{Epoch, ServerId};
 use verification::invariants::Record;
-use zab::StateSummary;
 
 /// Computes the transitions of one model with the caches of one search.
 pub struct Quotient<'a> {
     pub environment: &'a Environment,
     pub(super) bounds: &'a Bounds,
     pub(super) assumptions: &'a Assumptions,
-    pub(super) message_sets: &'a Interner<MessageSet>,
+    pub(super) inboxes: &'a Interner<Inbox>,
+    pub(super) members: &'a Interner<Member>,
     pub(super) cache: &'a SearchCache,
     /// See [`Bounds::sorts_by_epoch`].
     pub(super) is_sorted: bool,
@@ -39,18 +36,14 @@ macro_rules! caches {
         /// The caches for one search.
         #[derive(Default)]
         pub struct SearchCache {
-            pub(super) bounded: SuccessorCache,
             pub(super) verdicts: EvaluationCache,
-            pub(super) recent: RecentStates,
             $($(#[$meta])* pub(super) $name: Cache<$value>,)*
         }
 
         impl SearchCache {
             /// Enlarges the caches.
             pub fn grow(&mut self) {
-                <Environment as search::engine::Expand>::grow_caches(&mut self.bounded);
                 self.verdicts.grow();
-                self.recent.grow();
                 $(self.$name.grow();)*
             }
         }
@@ -58,128 +51,43 @@ macro_rules! caches {
 }
 
 caches! {
-    /// The inbox of a node.
-    inbox_of: Interned<MessageSet>,
-    /// The node of a server and an inbox.
-    nodes: Interned<Node>,
-    /// The actions of a node.
-    actions: &'static NodeActions,
+    /// The member that corresponds to a node.
+    member_of: Interned<Member>,
+    /// A member after a change.
+    members: Interned<Member>,
     /// The actions of a server that do not depend on its inbox.
     own_actions: &'static OwnActions,
     /// The result of an action on a server.
     steps: &'static CheckedStep,
-    /// An inbox after a step of its own server or of a sender.
-    received: Interned<MessageSet>,
+    /// The steps of a server for a plan.
+    sequences: &'static Sequence,
     /// A server without its dead fields.
     plain: &'static Plain,
-    /// The responses of a server to its inbox.
+    /// Responses by their hash, so that members share them.
     responses: &'static Responses,
-    /// A server and its inbox after pruning, for given active epochs.
-    pruned: &'static Pruned,
-    /// The stable prefix of a server with its inbox.
-    prefixes: &'static StablePrefix,
-    /// The epochs of a server, an inbox or a message, for a given trimmed prefix.
+    /// Numbers by their hash, so that members share them.
+    numbers: &'static Numbers,
+    /// The epochs of a server, a member or a message, for a given trimmed prefix.
     epochs: &'static EpochUse,
     /// A server after a change that no handler makes, such as renumbering.
     processes: Interned<CachedProcess>,
-    /// A renumbered inbox.
-    inboxes: Interned<MessageSet>,
+    /// A renumbered or renamed inbox.
+    inboxes: Interned<Inbox>,
     /// A renumbered message, unless it is trimmed.
     envelopes: &'static Option<Interned<Envelope>>,
-    /// A renumbered record.
+    /// A record after a change.
     records: Interned<Record<u8>>,
     /// The FollowerInfo with a given sender, recipient and accepted epoch.
     follower_info: Interned<Envelope>,
-}
-
-/// The actions of one server with its inbox.
-pub struct NodeActions {
-    pub own: &'static OwnActions,
-    /// The NewEpoch messages in the inbox.
-    pub proposals: Vec<Interned<Envelope>>,
-    /// The deliveries that can lead to another state.
-    pub deliveries: Vec<Action>,
-}
-
-/// The actions of one server that do not depend on its inbox.
-pub struct OwnActions {
-    /// The ways in which the server can lose its role. The flag is set if it can then start an
-    /// epoch by itself.
-    pub losses: Vec<(RoleLoss, bool)>,
-    /// The actions that leave the role unchanged.
-    pub steps: Vec<Action>,
-}
-
-/// The result of an action on one server.
-#[derive(Clone, Copy)]
-pub struct CheckedStep {
-    /// The step, or `None` if the action has no effect.
-    pub step: Option<&'static LocalStep>,
-    /// The assumption that the handlers break in this step, if any.
-    pub broken: Option<&'static Broken>,
-}
-
-/// A server without its dead fields, and the facts about it that normalization reads.
-pub struct Plain {
-    pub process: Interned<CachedProcess>,
-    pub accepted_epoch: Epoch,
-    pub is_leading: bool,
-    pub led: Option<LedEpoch>,
-    /// The hash of the id and of `led`.
-    pub led_hash: u64,
-    /// The assumption that the handlers break in this state, if any.
-    pub broken: Option<&'static Broken>,
-    /// The responses that do not depend on the inbox, computed on first use.
-    pub unprompted: std::sync::OnceLock<Vec<CheckedStep>>,
-}
-
-/// An epoch that a server leads or has proposed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct LedEpoch {
-    pub epoch: Epoch,
-    /// The current epoch and last zxid of the leader when it proposed the epoch.
-    pub had: StateSummary,
-    /// Whether the epoch has started, which means that a quorum has promised it.
-    pub has_started: bool,
-}
-
-/// The steps in which a server sends messages without changing its state.
-#[derive(Default)]
-pub struct Responses {
-    /// The messages of all steps, with one effect for each recipient.
-    pub effects: SmallVec<[RemoteEffect; 2]>,
-    /// The steps that also change the record. Only a mutant has any.
-    pub recorded: Vec<&'static LocalStep>,
-    /// The first assumption that the handlers break for a message to the server.
-    pub broken: Option<&'static Broken>,
-}
-
-/// A server and its inbox without the parts that can have no further effect.
-pub struct Pruned {
-    pub member: Member,
-    /// Whether the server has a role that cannot make progress.
-    pub is_idle: bool,
-}
-
-/// The epochs that a value refers to.
-#[derive(Default)]
-pub struct EpochUse {
-    /// The epochs other than promises, as a bit mask.
-    pub epochs: u64,
-    /// The promised epochs, as a bit mask.
-    pub promised: u64,
-    /// The pairs (current epoch, accepted epoch) in the storage values of a server in which the
-    /// accepted epoch is later.
-    pub later: Vec<(Epoch, Epoch)>,
 }
 
 impl Quotient<'_> {
     /// Converts a state to the form that the other methods change.
     pub fn draft(&self, world: &World) -> Draft {
         let nodes = world.nodes.as_slice();
-        let mut members = [self.member(nodes[0]); MAX_SERVERS];
+        let mut members = [self.member_of(nodes[0]); MAX_SERVERS];
         for index in 1..nodes.len() {
-            members[index] = self.member(nodes[index]);
+            members[index] = self.member_of(nodes[index]);
         }
         Draft {
             members,
@@ -193,46 +101,68 @@ impl Quotient<'_> {
     /// Converts a draft to a state.
     pub fn world(&self, draft: &Draft) -> World {
         let mut nodes = SmallVec::new();
-        for index in 0..draft.size {
-            nodes.push(self.node(id_at(index), draft.members[index]));
+        for member in draft.members() {
+            nodes.push(*member.node.get_or_init(|| {
+                let inbox = Inbox::from_slice(&member.inbox);
+                self.environment
+                    .intern_node(member.id, member.process, inbox)
+            }));
         }
         World::new(nodes, draft.record, draft.budget)
     }
 
-    fn member(&self, node: Interned<Node>) -> Member {
-        let intern = || self.message_set(node.inbox.clone());
-        Member {
-            process: node.process,
-            inbox: self.cache.inbox_of.get(key(node, 0), intern),
-        }
+    fn member_of(&self, node: Interned<Node>) -> Interned<Member> {
+        let intern = || self.member(node.id, node.process, self.inbox(node.inbox.clone()));
+        self.cache.member_of.get(key(node, 0), intern)
     }
 
-    fn node(&self, id: ServerId, member: Member) -> Interned<Node> {
-        self.cache.nodes.get(member.key(id.0.into()), || {
-            let inbox = Inbox::from_slice(&member.inbox.all);
-            self.environment.intern_node(id, member.process, inbox)
+    /// Returns `old` with the server and the inbox that `change` returns. `by` identifies `change`
+    /// in the cache.
+    #[inline]
+    pub(super) fn changed_member(
+        &self,
+        old: Interned<Member>,
+        by: u64,
+        change: impl FnOnce() -> (Interned<CachedProcess>, Interned<Inbox>),
+    ) -> Interned<Member> {
+        self.cache.members.get(key(old, by), || match change() {
+            same if same == (old.process, old.inbox) => old,
+            (process, inbox) => self.member(old.id, process, inbox),
         })
     }
 
+    /// Returns `old` with another state of its server.
+    #[inline]
+    pub(super) fn with_process(
+        &self,
+        old: Interned<Member>,
+        process: Interned<CachedProcess>,
+    ) -> Interned<Member> {
+        if old.process == process {
+            return old;
+        }
+        let by = Change::Process.with(process.address() as u64);
+        self.changed_member(old, by, || (process, old.inbox))
+    }
+
     /// Interns messages in any order.
-    pub(super) fn message_set(&self, mut all: Inbox) -> Interned<MessageSet> {
+    pub(super) fn inbox(&self, mut all: Inbox) -> Interned<Inbox> {
         sort_inbox(&mut all);
-        self.message_sets
-            .intern(MessageSet::of(all), |_| Images::new())
+        self.inboxes.intern(all, |_| Images::new())
     }
 
     /// Returns the inbox that results from `change`, without caching it.
     pub(super) fn changed_inbox(
         &self,
-        inbox: Interned<MessageSet>,
+        inbox: Interned<Inbox>,
         change: &mut dyn FnMut(&mut Inbox),
-    ) -> Interned<MessageSet> {
-        let mut all = Inbox::from_slice(&inbox.all);
+    ) -> Interned<Inbox> {
+        let mut all = Inbox::from_slice(&inbox);
         change(&mut all);
-        if all == inbox.all {
+        if all == *inbox {
             inbox
         } else {
-            self.message_set(all)
+            self.inbox(all)
         }
     }
 
@@ -272,21 +202,26 @@ impl Quotient<'_> {
     }
 }
 
-/// The cached changes of a server or an inbox besides renumbering.
+/// The cached changes of a server, an inbox, a member or a record.
 #[derive(Clone, Copy)]
 pub enum Change {
     AcceptedEpoch = 1,
     ActiveLearner,
+    Effects,
     EndedPhase,
     Gap,
     OnlyAcks,
+    Process,
+    Pruning,
     Renaming,
+    Renumbering,
 }
 
 impl Change {
     /// Returns the number that identifies this change with the given argument.
-    pub fn with(self, argument: u32) -> u64 {
-        (self as u64) << 32 | u64::from(argument)
+    #[inline]
+    pub fn with(self, argument: u64) -> u64 {
+        mix(argument, self as u64)
     }
 }
 

@@ -1,14 +1,12 @@
 //! The form of a state while a transition is computed.
 //!
-//! A transition passes through many intermediate states. Interning each of their nodes would cost
-//! far more than the rest of the search. A [`Draft`] therefore keeps each server and its inbox as
-//! two separate interned values, so that a change of one is cached independently of the other. Only
-//! the canonical result becomes a [`World`](crate::zab::state::World).
+//! A transition passes through many intermediate states. A [`Draft`] represents them without their
+//! hashes. Only the canonical result becomes a [`World`](crate::zab::state::World).
 
 use super::assumptions::Broken;
-use crate::zab::state::{Budget, CachedProcess, Inbox};
+use super::member::Member;
+use crate::zab::state::{Budget, CachedProcess};
 use search::intern::{Interned, mix};
-use std::hash::{Hash, Hasher};
 use types::ServerId;
 use verification::invariants::Record;
 
@@ -19,7 +17,7 @@ pub const MAX_SERVERS: usize = 8;
 #[derive(Clone, Copy)]
 pub struct Draft {
     /// The servers, indexed by id minus 1. Only the first `size` of them are meaningful.
-    pub members: [Member; MAX_SERVERS],
+    pub members: [Interned<Member>; MAX_SERVERS],
     pub size: usize,
     pub record: Interned<Record<u8>>,
     /// No step uses up this budget. It only selects a payload and marks a state between epochs.
@@ -28,32 +26,22 @@ pub struct Draft {
     pub broken: Option<&'static Broken>,
 }
 
-/// A server and the messages in flight to it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Member {
-    pub process: Interned<CachedProcess>,
-    pub inbox: Interned<MessageSet>,
-}
-
-/// The messages in flight to one server.
-#[derive(PartialEq, Eq)]
-pub struct MessageSet {
-    /// The messages in their canonical order.
-    pub all: Inbox,
-    /// The senders of the messages. Bit `id - 1` represents server `id`.
-    pub senders: u8,
-}
-
 impl Draft {
     /// Returns a server and its disk.
     #[inline]
     pub fn server(&self, id: ServerId) -> Interned<CachedProcess> {
-        self.members[index_of(id)].process
+        self.member(id).process
+    }
+
+    /// Returns a server with its inbox.
+    #[inline]
+    pub fn member(&self, id: ServerId) -> Interned<Member> {
+        self.members[index_of(id)]
     }
 
     /// Returns the servers with their inboxes, in the order of their ids.
     #[inline]
-    pub fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[Interned<Member>] {
         &self.members[..self.size]
     }
 
@@ -69,50 +57,10 @@ impl Draft {
         self.budget.timeouts == 0
     }
 
-    /// Returns the cache key for a function of this state and of the value that `by` identifies.
+    /// Returns whether two drafts represent the same state.
     #[inline]
-    pub fn key(&self, by: u64) -> u64 {
-        let own = mix(key(self.record, by), self.budget.code());
-        let members = self.members().iter().zip(0..);
-        members.fold(own, |sum, (member, index)| {
-            sum.wrapping_add(member.key(index))
-        })
-    }
-
-    /// Returns to the state `earlier`, but remembers a broken assumption.
-    pub fn restore(&mut self, earlier: &Self) {
-        let broken = self.broken;
-        *self = Self { broken, ..*earlier };
-    }
-}
-
-impl Member {
-    /// Returns the cache key for a function of this member and of the value that `by` identifies.
-    #[inline]
-    pub fn key(self, by: u64) -> u64 {
-        key(self.process, key(self.inbox, by))
-    }
-}
-
-impl MessageSet {
-    /// Creates the set of these messages, which must be in their canonical order.
-    pub fn of(all: Inbox) -> Self {
-        let senders = all.iter().map(|envelope| 1 << index_of(envelope.src));
-        let senders = senders.fold(0, |all, one| all | one);
-        Self { all, senders }
-    }
-
-    /// Returns whether a message comes from the server with this index.
-    #[inline]
-    pub fn has_sender(&self, index: usize) -> bool {
-        self.senders >> index & 1 == 1
-    }
-}
-
-impl Hash for MessageSet {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let hashes = self.all.iter().map(|envelope| envelope.fingerprint());
-        state.write_u64(hashes.fold(0, u64::wrapping_add));
+    pub fn is_same(&self, other: &Self) -> bool {
+        (self.members(), self.record, self.budget) == (other.members(), other.record, other.budget)
     }
 }
 

@@ -6,11 +6,12 @@
 //! Spec: `spec/12-unbounded-model.md`.
 
 use super::action::{Action, RoleLoss, RoleLosses, discovers};
-use super::cache::{NodeActions, OwnActions, Quotient, leak};
+use super::cache::{Quotient, leak};
 use super::draft::{Draft, MAX_SERVERS, id_at, index_of, key};
 use super::election;
+use super::member::{Member, NodeActions, OwnActions, RoleSummary};
 use crate::zab::model;
-use crate::zab::state::{Budget, CachedProcess, Node, World};
+use crate::zab::state::{Budget, CachedProcess};
 use search::intern::Interned;
 use types::{Epoch, ServerId, Zxid};
 use verification::prelude::*;
@@ -27,21 +28,15 @@ pub enum Deliveries {
 }
 
 impl Quotient<'_> {
-    /// Appends the enabled actions. `draft` must be the draft of `world`.
-    pub fn actions(
-        &self,
-        world: &World,
-        draft: &Draft,
-        deliveries: Deliveries,
-        actions: &mut Vec<Action>,
-    ) {
+    /// Appends the enabled actions.
+    pub fn actions(&self, draft: &Draft, deliveries: Deliveries, actions: &mut Vec<Action>) {
         if draft.is_between_epochs() {
             return self.epoch_starts(draft, actions);
         }
-        let nodes = world.nodes.as_slice();
-        let mut all = [self.node_actions(nodes[0]); MAX_SERVERS];
+        let nodes = draft.members();
+        let mut all = [self.node_actions(&nodes[0]); MAX_SERVERS];
         for index in 1..nodes.len() {
-            all[index] = self.node_actions(nodes[index]);
+            all[index] = self.node_actions(&nodes[index]);
         }
         let all = &all[..nodes.len()];
         let active_epochs = self.active_epochs(draft);
@@ -74,8 +69,8 @@ impl Quotient<'_> {
         }
     }
 
-    fn node_actions(&self, node: Interned<Node>) -> &'static NodeActions {
-        self.cache.actions.get(key(node, 0), || {
+    fn node_actions(&self, node: &Member) -> &'static NodeActions {
+        node.actions.get_or_init(|| {
             let inbox = || node.inbox.iter().copied();
             let steps = inbox().map(model::Action::Deliver).collect();
             leak(NodeActions {
@@ -165,7 +160,7 @@ impl Quotient<'_> {
     ) {
         // In a sorted run, pending saves are flushed or lost before the next epoch starts. A server
         // sends no AckEpoch while it has pending saves.
-        let is_saving = |id| self.is_sorted && !draft.server(id).unsaved.is_empty();
+        let is_saving = |id| self.is_sorted && draft.member(id).plain.has_pending_saves;
         let may_end = waiting.is_none() && !draft.ids().any(is_saving);
         for (index, node) in all.iter().enumerate() {
             let (server, losses) = (id_at(index), node.own.losses.as_slice());
@@ -211,14 +206,11 @@ impl Quotient<'_> {
         } else {
             0
         };
-        let looks = |id: &ServerId| matches!(draft.server(*id).role(), Some(Role::Looking(_)));
+        let looks = |id: &ServerId| draft.member(*id).plain.role == RoleSummary::Looking;
         let looking = || draft.ids().filter(looks).filter(|id| !self.observes(*id));
-        let accepted = |id| {
-            let state = draft.server(id).get().state.as_ref();
-            state.map_or(0, |state| state.storage().accepted_epoch.0)
-        };
+        let accepted = |id| draft.member(id).plain.promised_epoch.0;
         for server in looking() {
-            let is_alone = self.is_quorum_alone(draft.server(server), server, None);
+            let is_alone = self.starts_alone(&draft.member(server));
             for epoch in accepted(server).max(earliest)..=latest {
                 let can_promise =
                     |id: &ServerId| !is_alone && *id != server && accepted(*id) <= epoch;
@@ -242,9 +234,15 @@ impl Quotient<'_> {
         self.bounds.shared.reconfigure.is_none() && id.0 > self.bounds.shared.servers
     }
 
+    /// Returns whether a LOOKING server can start an epoch by itself.
+    pub(super) fn starts_alone(&self, member: &Member) -> bool {
+        let find = || self.is_quorum_alone(member.plain.process, member.id, None);
+        *member.plain.is_quorum_alone.get_or_init(find)
+    }
+
     /// Returns whether a server can start an epoch by itself after it loses its role through
     /// `lost`.
-    pub(super) fn is_quorum_alone(
+    fn is_quorum_alone(
         &self,
         process: Interned<CachedProcess>,
         server: ServerId,

@@ -27,13 +27,14 @@ mod checked;
 pub(crate) mod draft;
 mod election;
 mod enabled;
+mod member;
 pub(crate) mod model;
 mod normalize;
 mod probes;
 pub(crate) mod quotient;
-mod recent;
 mod representative;
 mod responses;
+mod sequence;
 mod stable_prefix;
 mod steps;
 #[cfg(test)]

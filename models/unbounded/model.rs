@@ -8,13 +8,14 @@ use super::action::Action;
 use super::assumptions::Assumptions;
 use super::bounds::Bounds;
 use super::cache::{Quotient, SearchCache};
-use super::draft::{Draft, MessageSet, key};
+use super::draft::Draft;
 use super::election;
 use super::enabled::Deliveries;
+use super::member::Member;
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
-use crate::zab::state::World;
+use crate::zab::state::{Inbox, World};
 use explore::properties::IndexedProperties;
 use search::engine::{self, Expand, Successor, touch};
 use search::intern::Interner;
@@ -30,7 +31,8 @@ pub struct Unbounded {
     pub(crate) bounds: Bounds,
     properties: Vec<Property<Self>>,
     assumptions: Assumptions,
-    message_sets: Interner<MessageSet>,
+    inboxes: Interner<Inbox>,
+    members: Interner<Member>,
     /// The number of steps that were skipped because they exceed the limit on epochs.
     pub(super) pruned_steps: AtomicU64,
 }
@@ -77,7 +79,8 @@ impl Unbounded {
         let (properties, _) = properties(&environment.invariants, true);
         Self {
             assumptions: Assumptions::new(&environment),
-            message_sets: Interner::default(),
+            inboxes: Interner::default(),
+            members: Interner::default(),
             environment,
             bounds,
             properties,
@@ -91,61 +94,49 @@ impl Unbounded {
             environment: &self.environment,
             bounds: &self.bounds,
             assumptions: &self.assumptions,
-            message_sets: &self.message_sets,
+            inboxes: &self.inboxes,
+            members: &self.members,
             cache,
             is_sorted: self.bounds.sorts_by_epoch(),
         }
     }
 
-    /// Completes a transition from `before`, given the draft and the result of [`Quotient::take`].
-    /// Returns `None` if the action changes nothing or exceeds the bounds. A broken assumption
-    /// always results in a state, whose record reports it.
-    fn successor(
-        &self,
-        quotient: &Quotient,
-        before: &World,
-        draft: &mut Draft,
-        taken: Option<()>,
-    ) -> Option<World> {
-        let mut next = taken.and_then(|()| self.finish(quotient, draft));
+    /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
+    /// bounds. A broken assumption always results in a state, whose record reports it.
+    fn successor(&self, quotient: &Quotient, before: &Draft, action: Action) -> Option<World> {
+        let mut draft = *before;
+        let is_taken = self.transition(quotient, &mut draft, action).is_some();
         if let Some(broken) = draft.broken {
-            let next = next.get_or_insert_with(|| before.clone());
-            let record = broken.recorded_in(&next.record);
-            next.record = self.environment.intern_record(record);
-            next.seal();
+            if !is_taken {
+                draft = *before;
+            }
+            draft.record = self
+                .environment
+                .intern_record(broken.recorded_in(&draft.record));
+        } else if !is_taken {
+            return None;
         }
-        next.filter(|next| next != before)
+        (!draft.is_same(before)).then(|| quotient.world(&draft))
     }
 
-    /// Applies an action, and returns the result in normalized canonical form. Returns `None` if
-    /// the action has no effect or exceeds the bounds. Afterwards, only [`Draft::broken`] is
-    /// meaningful.
+    /// Applies an action, and converts the result to normalized canonical form. Returns `None` if
+    /// the action has no effect or exceeds the bounds; only [`Draft::broken`] is then meaningful.
     pub(super) fn transition(
         &self,
         quotient: &Quotient,
         draft: &mut Draft,
         action: Action,
-    ) -> Option<World> {
+    ) -> Option<()> {
         quotient.take(draft, action)?;
-        self.finish(quotient, draft)
-    }
-
-    /// Returns the normalized canonical form of a draft, or `None` if it exceeds the bounds.
-    fn finish(&self, quotient: &Quotient, draft: &mut Draft) -> Option<World> {
         if self.bounds.election {
-            return Some(quotient.world(draft));
+            return Some(());
         }
-        let next = cached(quotient, Stage::Taken, draft, |draft| {
-            quotient.normalize(draft);
-            cached(quotient, Stage::Normalized, draft, |draft| {
-                self.canonical(quotient, draft)?;
-                Some(quotient.world(draft))
-            })
-        });
-        if next.is_none() {
+        quotient.normalize(draft);
+        let result = self.canonical(quotient, draft);
+        if result.is_none() {
             self.pruned_steps.fetch_add(1, Relaxed);
         }
-        next
+        result
     }
 
     /// Converts a normalized state to canonical form. Returns `None` if the state exceeds the limit
@@ -167,42 +158,13 @@ impl Unbounded {
     }
 }
 
-/// The points at which a transition looks for its result in the cache.
-enum Stage {
-    Taken,
-    Normalized,
-}
-
-/// Returns the state that `finish` makes of a draft at this stage. The result is cached unless an
-/// assumption is broken, because the cache does not record that.
-fn cached(
-    quotient: &Quotient,
-    stage: Stage,
-    draft: &mut Draft,
-    finish: impl FnOnce(&mut Draft) -> Option<World>,
-) -> Option<World> {
-    let (recent, key) = (&quotient.cache.recent, draft.key(stage as u64));
-    recent.find(key).unwrap_or_else(|| {
-        let next = finish(draft);
-        if draft.broken.is_none() {
-            recent.insert(key, next.clone());
-        }
-        next
-    })
-}
-
 /// Returns whether a leader is about to reuse a zxid. Only a mutant does this.
 fn repeats_a_zxid(draft: &Draft) -> bool {
-    let proposed = draft.record.proposed.as_slice();
-    !proposed.is_empty()
-        && draft.members().iter().any(|member| {
-            let next = member
-                .process
-                .state
-                .as_ref()
-                .and_then(zab::State::next_zxid);
-            next.is_some_and(|zxid| proposed.iter().any(|known| known.zxid == zxid))
-        })
+    let mut next = draft
+        .members()
+        .iter()
+        .filter_map(|member| member.plain.next_zxid);
+    next.any(|zxid| draft.record.proposed.iter().any(|known| known.zxid == zxid))
 }
 
 /// Returns the bounded model that this model wraps.
@@ -226,15 +188,13 @@ impl Model for Unbounded {
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         let memory = SearchCache::default();
         let quotient = self.quotient(&memory);
-        quotient.actions(world, &quotient.draft(world), Deliveries::All, actions);
+        quotient.actions(&quotient.draft(world), Deliveries::All, actions);
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         let memory = SearchCache::default();
         let quotient = self.quotient(&memory);
-        let mut draft = quotient.draft(world);
-        let taken = quotient.take(&mut draft, action);
-        self.successor(&quotient, world, &mut draft, taken)
+        self.successor(&quotient, &quotient.draft(world), action)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -277,44 +237,32 @@ impl Expand for Unbounded {
         // The liveness check has no invariants, and continues from the states that it visits.
         let may_rename =
             !self.environment.invariants.is_empty() && self.environment.renamings.len() > 1;
-        let (mut starts, mut drafts, mut keys) = (Vec::new(), Vec::with_capacity(64), Vec::new());
-        let nodes = worlds.iter().flat_map(|world| world.nodes.as_slice());
-        touch(
-            nodes
-                .map(|node| key(*node, 0))
-                .map(|key| memory.inbox_of.touch(key) ^ memory.actions.touch(key)),
-        );
-        for (parent, world) in worlds.iter().enumerate() {
-            let mut draft = quotient.draft(world);
+        let mut starts: Vec<(Draft, Action)> = Vec::new();
+        let drafts = Vec::from_iter(worlds.iter().map(|world| quotient.draft(world)));
+        let members = || drafts.iter().flat_map(Draft::members);
+        touch(members().map(|member| member.plain.led_hash));
+        for (parent, mut draft) in drafts.into_iter().enumerate() {
             let renames_starts = may_rename && draft.is_between_epochs();
-            let is_renamed =
-                may_rename && !renames_starts && quotient.sort_servers(&mut draft, [None; 2]);
-            let renamed = is_renamed.then(|| quotient.world(&draft));
-            let world = renamed.as_ref().unwrap_or(world);
+            if may_rename && !renames_starts {
+                quotient.sort_servers(&mut draft, [None; 2]);
+            }
             actions.clear();
             starts.clear();
-            drafts.clear();
-            keys.clear();
-            quotient.actions(world, &draft, Deliveries::Effective, &mut actions);
+            quotient.actions(&draft, Deliveries::Effective, &mut actions);
             for action in actions.as_slice() {
                 let (mut draft, mut action) = (draft, *action);
                 if renames_starts {
                     action = quotient.put_leader_first(&mut draft, action);
                     // Servers in equal states start an epoch in the same way.
-                    let start = (draft.key(0), action);
-                    if starts.contains(&start) {
+                    if starts
+                        .iter()
+                        .any(|start| start.0.is_same(&draft) && start.1 == action)
+                    {
                         continue;
                     }
-                    starts.push(start);
+                    starts.push((draft, action));
                 }
-                let taken = quotient.take(&mut draft, action);
-                keys.extend(taken.map(|()| draft.key(Stage::Taken as u64)));
-                drafts.push((draft, taken));
-            }
-            // Most lookups miss the processor's caches, so start those of all transitions together.
-            touch(keys.iter().map(|key| memory.recent.touch(*key)));
-            for (draft, taken) in &mut drafts {
-                if let Some(state) = self.successor(&quotient, world, draft, *taken) {
+                if let Some(state) = self.successor(&quotient, &draft, action) {
                     let hash = engine::fingerprint(&state.fingerprint);
                     found.push(Successor {
                         hash,

@@ -5,19 +5,21 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::cache::{Change, LedEpoch, Plain, Pruned, Quotient, leak};
-use super::draft::{Draft, MAX_SERVERS, Member, id_at, index_of, key};
+use super::cache::{Change, Quotient, leak};
+use super::draft::{Draft, MAX_SERVERS, index_of, key};
+use super::member::{LedEpoch, Member, Plain, RoleSummary};
+use super::stable_prefix::trimmed_change;
 use crate::zab::model;
-use crate::zab::state::{Budget, CachedProcess, Envelope, Process};
-use search::intern::{Interned, fingerprint, mix};
+use crate::zab::state::{Budget, CachedProcess, Envelope, Inbox, Process};
+use search::intern::{Images, Interned, fingerprint, mix};
 use std::sync::OnceLock;
-use types::{Epoch, ServerId};
+use types::{Epoch, ServerId, Zxid};
 use zab::{Message, Role, Stage, State, StateSummary};
 
 /// The epochs that can still make progress.
 pub struct ActiveEpochs {
     /// The servers, indexed like [`Draft::members`].
-    pub servers: [&'static Plain; MAX_SERVERS],
+    servers: [&'static Plain; MAX_SERVERS],
     /// The servers that lead or have proposed an active epoch. Bit `id - 1` represents server `id`.
     leaders: u8,
     /// In a sorted run, the latest epoch. All earlier epochs have ended.
@@ -60,18 +62,21 @@ impl Quotient<'_> {
             self.send_all(draft)
         };
         // The last result for each server. A timeout usually changes only one of them.
-        let mut results: [Option<&Pruned>; MAX_SERVERS] = [None; MAX_SERVERS];
+        let mut results = [None; MAX_SERVERS];
         loop {
-            let mut idle = None;
-            for index in 0..draft.size {
-                let member = &mut draft.members[index];
-                let known = results[index].filter(|pruned| pruned.member == *member);
-                let id = id_at(index);
-                let pruned = known.unwrap_or_else(|| self.pruned(id, *member, &active_epochs));
-                (results[index], *member) = (Some(pruned), pruned.member);
-                idle = idle.or(pruned.is_idle.then_some(id));
+            for (member, result) in draft.members[..draft.size].iter_mut().zip(&mut results) {
+                if *result != Some(*member) {
+                    *member = self.pruned(*member, &active_epochs);
+                    *result = Some(*member);
+                }
             }
-            let Some(server) = idle else { return };
+            let idle = draft
+                .members()
+                .iter()
+                .find(|member| is_idle(member, &active_epochs));
+            let Some(server) = idle.map(|member| member.id) else {
+                return;
+            };
             let timeout = self.step(draft, model::Action::Timeout(server));
             timeout.expect("a server that is not an established leader can time out");
         }
@@ -80,10 +85,10 @@ impl Quotient<'_> {
     /// Returns the active epochs. In a sorted run, only the latest epoch is active, and only until
     /// servers step down to start the next one.
     pub(super) fn active_epochs(&self, draft: &Draft) -> ActiveEpochs {
-        let mut servers = [self.plain(id_at(0), draft.members[0].process); MAX_SERVERS];
+        let mut servers = [draft.members[0].plain; MAX_SERVERS];
         let mut latest = servers[0].accepted_epoch;
         for index in 1..draft.size {
-            servers[index] = self.plain(id_at(index), draft.members[index].process);
+            servers[index] = draft.members[index].plain;
             latest.0 = latest.0.max(servers[index].accepted_epoch.0);
         }
         let latest = if self.is_sorted { latest } else { Epoch(0) };
@@ -103,7 +108,7 @@ impl Quotient<'_> {
             leaders,
             latest,
             is_between_epochs,
-            hash,
+            hash: Change::Pruning.with(hash),
         }
     }
 
@@ -112,10 +117,37 @@ impl Quotient<'_> {
         let active_epochs = self.active_epochs(draft);
         for index in 0..draft.size {
             let plain = active_epochs.servers[index];
-            draft.members[index].process = plain.process;
+            draft.members[index] = self.with_process(draft.members[index], plain.process);
             draft.broken = draft.broken.or(plain.broken);
         }
         active_epochs
+    }
+
+    /// Interns a server with its inbox.
+    pub(super) fn member(
+        &self,
+        id: ServerId,
+        process: Interned<CachedProcess>,
+        inbox: Interned<Inbox>,
+    ) -> Interned<Member> {
+        let plain = self.plain(id, process);
+        let member = Member {
+            id,
+            process,
+            inbox,
+            senders: inbox
+                .iter()
+                .fold(0, |all, envelope| all | 1 << index_of(envelope.src)),
+            sender_hash: process.sender_hash,
+            plain,
+            has_leader_message: matches!(plain.role, RoleSummary::Following(leader, epoch)
+                if has_leader_message(&inbox, leader, epoch)),
+            responses: OnceLock::new(),
+            numbers: OnceLock::new(),
+            actions: OnceLock::new(),
+            node: OnceLock::new(),
+        };
+        self.members.intern(member, |_| Images::new())
     }
 
     fn plain(&self, id: ServerId, old: Interned<CachedProcess>) -> &'static Plain {
@@ -130,30 +162,43 @@ impl Quotient<'_> {
             if process != old {
                 return self.plain(id, process);
             }
-            let led = led_epoch(&process);
+            let (led, mark, state) = (led_epoch(&process), process.mark, process.state.as_ref());
             leak(Plain {
                 process,
-                accepted_epoch: process.mark.accepted_epoch,
-                is_leading: process.state.as_ref().is_some_and(State::is_leading),
+                accepted_epoch: mark.accepted_epoch,
+                promised_epoch: state.map_or(Epoch(0), |state| state.storage().accepted_epoch),
+                role: match process.role() {
+                    None => RoleSummary::Down,
+                    Some(Role::Looking(_)) => RoleSummary::Looking,
+                    Some(Role::Following(own)) => RoleSummary::Following(own.leader, own.epoch),
+                    Some(Role::Leading(leader)) => RoleSummary::Leading {
+                        is_established: leader.established(),
+                    },
+                },
+                progress: (
+                    mark.accepted_epoch,
+                    [state.is_some_and(State::is_leading), process.follows],
+                    state.map_or(Zxid::ZERO, State::committed),
+                    mark.current_epoch,
+                    mark.last_zxid,
+                ),
+                has_pending_saves: !process.unsaved.is_empty(),
+                next_zxid: state.and_then(State::next_zxid),
+                trimmed_change: trimmed_change(&process).next().map_or(0, |entry| entry.txn),
                 led,
                 led_hash: fingerprint(&(id, led)),
                 broken: self.assumptions.check_server(self.environment, id, process),
                 unprompted: OnceLock::new(),
+                is_quorum_alone: OnceLock::new(),
             })
         })
     }
 
     /// Removes the messages and fields of a server that have had their effect or that could only
     /// block a step.
-    fn pruned(
-        &self,
-        id: ServerId,
-        member: Member,
-        active_epochs: &ActiveEpochs,
-    ) -> &'static Pruned {
-        let key = member.key(active_epochs.hash.wrapping_add(id.0.into()));
-        self.cache.pruned.get(key, || {
-            let mut process = member.process;
+    fn pruned(&self, member: Interned<Member>, active_epochs: &ActiveEpochs) -> Interned<Member> {
+        self.changed_member(member, active_epochs.hash, || {
+            let (id, mut process) = (member.id, member.process);
             // A LOOKING server between epochs is about to promise a later epoch, and then ignores
             // the earlier ones. Only a non-voter can return to an earlier epoch.
             let moves_on = active_epochs.is_between_epochs
@@ -163,7 +208,7 @@ impl Quotient<'_> {
             let inbox = self.changed_inbox(member.inbox, &mut |inbox| {
                 inbox.retain(|envelope| {
                     is_premature(&process, envelope)
-                        || (!moves_on && self.is_relevant(id, member, active_epochs, *envelope))
+                        || (!moves_on && self.is_relevant(&member, active_epochs, *envelope))
                 });
             });
             let has_ended = match process.role() {
@@ -186,21 +231,18 @@ impl Quotient<'_> {
             {
                 process = self.with_accepted_epoch(process, Epoch(latest.0 - 1));
             }
-            let member = Member { process, inbox };
-            let is_idle = is_idle(id, member, active_epochs);
-            leak(Pruned { member, is_idle })
+            (process, inbox)
         })
     }
 
-    /// Returns whether a message to server `id` can still have a relevant effect.
+    /// Returns whether a message to `member` can still have a relevant effect.
     fn is_relevant(
         &self,
-        id: ServerId,
-        member: Member,
+        member: &Member,
         active_epochs: &ActiveEpochs,
         envelope: Interned<Envelope>,
     ) -> bool {
-        let epoch = envelope.message.epoch();
+        let (id, epoch) = (member.id, envelope.message.epoch());
         let theirs = active_epochs.of_epoch(envelope.src, epoch);
         let own = active_epochs.of_epoch(id, epoch);
         if self.is_sorted && theirs.or(own).is_none() {
@@ -221,7 +263,7 @@ impl Quotient<'_> {
                 // join the epoch to receive its old messages.
                 None => {
                     !self.environment.always_votes(id)
-                        && has_leader_message(member, envelope.src, epoch)
+                        && has_leader_message(&member.inbox, envelope.src, epoch)
                 }
             },
             // Before its epoch starts, a report without a promise can only make the leader step
@@ -267,23 +309,22 @@ fn is_premature(process: &Process, envelope: &Envelope) -> bool {
 
 /// Returns whether the role of a server cannot make progress. An established leader is never idle,
 /// because invariants refer to it.
-fn is_idle(server: ServerId, member: Member, active_epochs: &ActiveEpochs) -> bool {
-    match member.process.role() {
-        Some(Role::Following(follower)) => {
-            let (leader, epoch) = (follower.leader, follower.epoch);
-            active_epochs.of_epoch(leader, epoch).is_none()
-                && !has_leader_message(member, leader, epoch)
+fn is_idle(member: &Member, active_epochs: &ActiveEpochs) -> bool {
+    match member.plain.role {
+        RoleSummary::Following(leader, epoch) => {
+            active_epochs.of_epoch(leader, epoch).is_none() && !member.has_leader_message
         }
-        Some(Role::Leading(leader)) => !active_epochs.has_leader(server) && !leader.established(),
-        Some(Role::Looking(_)) | None => false,
+        RoleSummary::Leading { is_established } => {
+            !active_epochs.has_leader(member.id) && !is_established
+        }
+        RoleSummary::Looking | RoleSummary::Down => false,
     }
 }
 
-/// Returns whether a synchronization or broadcast message from `leader` in epoch `of` is in flight
-/// to the learner.
-fn has_leader_message(learner: Member, leader: ServerId, of: Option<Epoch>) -> bool {
-    let mut inbox = learner.inbox.all.iter();
-    inbox.any(|envelope| match envelope.message {
+/// Returns whether a synchronization or broadcast message from `leader` in epoch `of` is in
+/// `inbox`.
+fn has_leader_message(inbox: &Inbox, leader: ServerId, of: Option<Epoch>) -> bool {
+    inbox.iter().any(|envelope| match envelope.message {
         Message::Sync(_)
         | Message::NewLeader(_)
         | Message::Propose(_)

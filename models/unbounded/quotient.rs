@@ -6,13 +6,14 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::cache::{Change, EpochUse, Quotient, leak};
-use super::draft::{Draft, MAX_SERVERS, Member, MessageSet, key};
-use super::stable_prefix::{stable_prefix, storages};
+use super::cache::{Change, Quotient, leak};
+use super::draft::{Draft, MAX_SERVERS, key};
+use super::member::{EpochUse, Member, Numbers};
+use super::stable_prefix::{stable_prefix, storages, trimmed_change};
 use crate::zab::model::Action;
-use crate::zab::state::{CachedProcess, Envelope, Inbox};
+use crate::zab::state::{CachedProcess, Envelope};
 use crate::zab::transaction;
-use search::intern::{Interned, mix};
+use search::intern::{Interned, fingerprint, mix};
 use std::cell::Cell;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
@@ -94,7 +95,7 @@ impl Quotient<'_> {
         let numbering = self.numbering(draft, retain);
         let (to, by) = (
             numbering.numbers(),
-            mix(mix(numbering.epochs, 1), numbering.cut.0),
+            mix(Change::Renumbering.with(numbering.epochs), numbering.cut.0),
         );
         if !numbering.is_canonical() {
             self.renumber_members(draft, &to, by);
@@ -115,7 +116,7 @@ impl Quotient<'_> {
     /// Increments `epoch` and all later epochs, which leaves the number `epoch` unused.
     pub(super) fn open_gap(&self, draft: &mut Draft, epoch: Epoch) {
         let to = mapping(move |known| Epoch(known.0 + u32::from(known >= epoch)));
-        let by = Change::Gap.with(epoch.0);
+        let by = Change::Gap.with(epoch.0.into());
         self.renumber_members(draft, &to, by);
         self.renumber_record(draft, by, &|record| to.record(record, |_| true));
     }
@@ -132,11 +133,12 @@ impl Quotient<'_> {
             let find = || leak(to.message(&old.message).map(intern));
             *self.cache.envelopes.get(key(*old, by), find)
         };
-        for Member { process, inbox } in &mut draft.members[..draft.size] {
-            *process = self.changed_process(*process, by, &|process| to.process(process));
-            let find =
-                || self.message_set(inbox.all.iter().filter_map(envelope).collect::<Inbox>());
-            *inbox = self.cache.inboxes.get(key(*inbox, by), find);
+        for member in &mut draft.members[..draft.size] {
+            *member = self.changed_member(*member, by, || {
+                let process = self.changed_process(member.process, by, &|old| to.process(old));
+                let find = || self.inbox(member.inbox.iter().filter_map(envelope).collect());
+                (process, self.cache.inboxes.get(key(member.inbox, by), find))
+            });
         }
     }
 
@@ -148,16 +150,9 @@ impl Quotient<'_> {
         by: u64,
         renumbered: &dyn Fn(&Record<u8>) -> Record<u8>,
     ) {
-        let (process, old) = (draft.members[0].process, draft.record);
-        let members = || {
-            let entries = process.get().disk.history.snapshot().state.iter();
-            entries
-                .take_while(|entry| entry.zxid == Zxid::ZERO)
-                .cloned()
-        };
-        let reconfiguration = self.environment.bounds.reconfigure;
-        let first = reconfiguration.and_then(|_| members().next());
-        let first = u64::from(first.map_or(0, |entry| entry.txn));
+        let (plain, old) = (draft.members[0].plain, draft.record);
+        let members = || trimmed_change(&plain.process).cloned();
+        let first = u64::from(plain.trimmed_change);
         draft.record = self.cache.records.get(key(old, by ^ first << 56), || {
             let mut record = renumbered(&old);
             record.proposed.splice(..0, members());
@@ -176,13 +171,15 @@ impl Quotient<'_> {
         let (mut epochs, mut promised) = (1u64, 1);
         let mut later: [&[(Epoch, Epoch)]; MAX_SERVERS] = [&[]; MAX_SERVERS];
         for index in 0..draft.size {
-            let Member { process, inbox } = draft.members[index];
-            let (own, received) = (
-                self.process_epochs(process, cut),
-                self.inbox_epochs(inbox, cut),
-            );
-            epochs |= own.epochs | received.epochs;
-            promised |= own.promised | received.promised;
+            let member = draft.members[index];
+            let own = if cut == Zxid::ZERO {
+                &self.numbers(&member).epochs
+            } else {
+                let find = || leak(self.member_epochs(&member, cut));
+                self.cache.epochs.get(key(member, cut.0), find)
+            };
+            epochs |= own.epochs;
+            promised |= own.promised;
             later[index] = &own.later;
         }
         // Preserve the fact that the accepted epoch of a server is above its current epoch. Such a
@@ -215,10 +212,7 @@ impl Quotient<'_> {
 
     /// Returns the last zxid of the prefix to trim from all histories.
     fn cut(&self, draft: &Draft, retain: Retain) -> Zxid {
-        let prefix = |member: &Member| {
-            let find = || leak(stable_prefix(&member.process, &member.inbox.all));
-            self.cache.prefixes.get(member.key(0), find).as_slice()
-        };
+        let prefix = |member: &Member| self.numbers(member).prefix.as_slice();
         let mut shared = prefix(&draft.members[0]);
         for member in &draft.members()[1..] {
             if shared.is_empty() {
@@ -258,14 +252,29 @@ impl Quotient<'_> {
         self.cache.epochs.get(key(envelope, cut.0), find)
     }
 
-    fn inbox_epochs(&self, inbox: Interned<MessageSet>, cut: Zxid) -> &'static EpochUse {
-        self.cache.epochs.get(key(inbox, cut.0), || {
-            let mut all = EpochUse::default();
-            for one in inbox.all.iter().map(|one| self.message_epochs(*one, cut)) {
-                all.epochs |= one.epochs;
-                all.promised |= one.promised;
-            }
-            leak(all)
+    fn member_epochs(&self, member: &Member, cut: Zxid) -> EpochUse {
+        let mut all = self.process_epochs(member.process, cut).clone();
+        for one in member
+            .inbox
+            .iter()
+            .map(|one| self.message_epochs(*one, cut))
+        {
+            all.epochs |= one.epochs;
+            all.promised |= one.promised;
+        }
+        all
+    }
+
+    #[inline]
+    fn numbers(&self, member: &Member) -> &'static Numbers {
+        member.numbers.get_or_init(|| {
+            let numbers = Numbers {
+                prefix: stable_prefix(&member.process, &member.inbox),
+                epochs: self.member_epochs(member, Zxid::ZERO),
+            };
+            self.cache
+                .numbers
+                .get(fingerprint(&numbers), || leak(numbers))
         })
     }
 
@@ -300,18 +309,22 @@ impl Quotient<'_> {
         process: Interned<CachedProcess>,
         epoch: Epoch,
     ) -> Interned<CachedProcess> {
-        self.changed_process(process, Change::AcceptedEpoch.with(epoch.0), &|process| {
-            let to = Renumbering {
-                cut: Zxid::ZERO,
-                epoch: |known| known,
-                promised: |_| epoch,
-            };
-            let mut process = to.process(process).without_dead_fields();
-            if let Some(Role::Looking(election)) = process.role_mut() {
-                election.round = Round::default(); // The oracle does not use rounds.
-            }
-            process
-        })
+        self.changed_process(
+            process,
+            Change::AcceptedEpoch.with(epoch.0.into()),
+            &|process| {
+                let to = Renumbering {
+                    cut: Zxid::ZERO,
+                    epoch: |known| known,
+                    promised: |_| epoch,
+                };
+                let mut process = to.process(process).without_dead_fields();
+                if let Some(Role::Looking(election)) = process.role_mut() {
+                    election.round = Round::default(); // The oracle does not use rounds.
+                }
+                process
+            },
+        )
     }
 }
 

@@ -8,7 +8,8 @@
 
 use super::action::Action;
 use super::cache::{Change, Quotient, leak};
-use super::draft::{Draft, MAX_SERVERS, Member, id_at, index_of, key};
+use super::draft::{Draft, MAX_SERVERS, id_at, index_of, key};
+use super::member::Member;
 use crate::zab::state::Envelope;
 use search::intern::Interned;
 use std::cmp::Reverse;
@@ -28,29 +29,21 @@ impl Quotient<'_> {
     }
 
     /// Renames the voters of a symmetric model. The servers in `front` get the lowest ids, and the
-    /// others follow in the order of their progress. Returns whether any id has changed.
-    pub(super) fn sort_servers(&self, draft: &mut Draft, front: [Option<ServerId>; 2]) -> bool {
+    /// others follow in the order of their progress.
+    pub(super) fn sort_servers(&self, draft: &mut Draft, front: [Option<ServerId>; 2]) {
         let voters = usize::from(self.bounds.shared.servers);
         let mut order: [usize; MAX_SERVERS] = std::array::from_fn(|index| index);
         let progress = |index: &usize| {
-            let process = draft.members[*index].process.get();
-            let (mark, state) = (process.mark, process.state.as_ref());
-            let role = state.map(|state| (state.is_leading(), process.follows, state.committed));
-            Reverse((
-                front.map(|id| id == Some(id_at(*index))),
-                mark.accepted_epoch,
-                role,
-                mark.current_epoch,
-                mark.last_zxid,
-            ))
+            let is_in_front = front.map(|id| id == Some(id_at(*index)));
+            Reverse((is_in_front, &draft.members[*index].plain.progress))
         };
         if order[..voters].is_sorted_by_key(progress) {
-            return false;
+            return;
         }
         order[..voters].sort_by_key(progress);
         let (mut ids, mut code) = ([ServerId(0); MAX_SERVERS], 0);
         for (new, old) in order.into_iter().enumerate() {
-            (ids[old], code) = (id_at(new), code << 3 | old as u32);
+            (ids[old], code) = (id_at(new), code << 3 | old as u64);
         }
         let (by, old) = (Change::Renaming.with(code), *draft);
         let names = |id| *ids.get(index_of(id)).unwrap_or(&id);
@@ -62,18 +55,22 @@ impl Quotient<'_> {
             *self.cache.envelopes.get(key(*old, by), find)
         };
         for index in 0..draft.size {
-            let Member { process, inbox } = old.members[order[index]];
-            let renamed = || self.message_set(inbox.all.iter().filter_map(envelope).collect());
-            draft.members[index] = Member {
-                process: self.changed_process(process, by, &|process| process.renamed(&names)),
-                inbox: self.cache.inboxes.get(key(inbox, by), renamed),
-            };
+            let member = old.members[order[index]];
+            draft.members[index] = self.cache.members.get(key(member, by), || {
+                let Member { process, inbox, .. } = *member;
+                let process = self.changed_process(process, by, &|process| process.renamed(&names));
+                let renamed = || self.inbox(inbox.iter().filter_map(envelope).collect());
+                self.member(
+                    id_at(index),
+                    process,
+                    self.cache.inboxes.get(key(inbox, by), renamed),
+                )
+            });
         }
         let renamed = || {
             self.environment
                 .intern_record(old.record.get().renamed(&names))
         };
         draft.record = self.cache.records.get(key(old.record, by), renamed);
-        true
     }
 }

@@ -5,14 +5,15 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::cache::{CheckedStep, Plain, Quotient, Responses, leak};
-use super::draft::{Draft, MAX_SERVERS, Member, id_at, index_of};
+use super::cache::{Quotient, leak};
+use super::draft::{Draft, index_of};
+use super::member::{CheckedStep, Member, Plain, Responses, RoleSummary, Sequence, recipients};
 use super::normalize::ActiveEpochs;
 use crate::zab::model::Action;
 use crate::zab::node::sender;
 use crate::zab::state::{Budget, CachedProcess, Effect, Envelope, Inbox, RemoteEffect};
 use crate::zab::state::{Step, Writes, sort_inbox};
-use search::intern::{Images, Interned};
+use search::intern::{Images, Interned, fingerprint};
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, Lineage, Message};
 
@@ -24,28 +25,26 @@ impl Quotient<'_> {
         // The servers whose inboxes have changed since they last responded, as a bit mask.
         let mut prompted = u8::MAX;
         while prompted != 0 {
-            let mut all = [None; MAX_SERVERS];
-            for index in 0..draft.size {
-                let (id, plain) = (id_at(index), active_epochs.servers[index]);
-                let can_send = !plain.is_leading || active_epochs.has_leader(id);
-                if can_send && prompted >> index & 1 == 1 {
-                    all[index] = Some(self.responses(id, plain, draft.members[index]));
+            let (members, due) = (draft.members, std::mem::take(&mut prompted));
+            for (index, member) in members[..draft.size].iter().enumerate() {
+                let leads = matches!(member.plain.role, RoleSummary::Leading { .. });
+                if due >> index & 1 == 0 || (leads && !active_epochs.has_leader(member.id)) {
+                    continue;
                 }
-            }
-            prompted = 0;
-            for responses in &all[..draft.size] {
-                let Some(responses) = responses else { continue };
+                let responses = *member.responses.get_or_init(|| self.responses(member));
                 draft.broken = draft.broken.or(responses.broken);
-                for step in responses.recorded.as_slice() {
+                for sequence in responses.recorded.as_slice() {
                     let is_new = |remote: &RemoteEffect| {
-                        !remote.is_repetition(&draft.members[index_of(remote.to)].inbox.all)
+                        !remote.is_repetition(&draft.member(remote.to).inbox)
                     };
-                    if step.remote_effects.iter().any(is_new) && self.apply(draft, step) {
+                    let mut effects = sequence.steps.iter().flat_map(|step| &step.remote_effects);
+                    if effects.any(is_new) && self.apply(draft, member.id, sequence) {
                         prompted = u8::MAX;
                     }
                 }
-                for remote in responses.effects.as_slice() {
-                    prompted |= u8::from(self.receive(draft, remote)) << index_of(remote.to);
+                for recipient in responses.recipients.as_slice() {
+                    let has_changed = self.receive(draft, recipient, responses.effects.iter());
+                    prompted |= u8::from(has_changed) << index_of(recipient.id);
                 }
             }
         }
@@ -53,30 +52,37 @@ impl Quotient<'_> {
     }
 
     /// Returns the steps that send messages and leave the server unchanged.
-    fn responses(&self, id: ServerId, plain: &Plain, member: Member) -> &'static Responses {
-        self.cache.responses.get(member.key(id.0.into()), || {
-            let (process, budget) = (member.process, Budget::default());
-            let unprompted = plain.unprompted.get_or_init(|| self.unprompted(id, plain));
-            let deliveries = member.inbox.all.iter().copied().map(Action::Deliver);
-            let deliveries = deliveries.map(|action| self.checked_step(process, &budget, action));
-            let (mut responses, mut sent) = (Responses::default(), Inbox::new());
-            for checked in deliveries.chain(unprompted) {
-                responses.broken = responses.broken.or(checked.broken);
-                let Some(step) = checked.step.filter(|step| step.after == process) else {
-                    continue;
-                };
+    fn responses(&self, member: &Member) -> &'static Responses {
+        let Member {
+            id, process, plain, ..
+        } = *member;
+        let unprompted = plain.unprompted.get_or_init(|| self.unprompted(id, plain));
+        let deliveries = member.inbox.iter().copied().map(Action::Deliver);
+        let deliveries =
+            deliveries.map(|action| self.checked_step(process, &Budget::default(), action));
+        let (mut responses, mut sent) = (Responses::default(), Inbox::new());
+        for checked in deliveries.chain(unprompted) {
+            responses.broken = responses.broken.or(checked.broken);
+            let Some(step) = checked.step.filter(|step| step.after == process) else {
+                continue;
+            };
+            if step.updates_record {
                 responses
                     .recorded
-                    .extend(step.updates_record.then_some(step));
-                for remote in step.remote_effects.as_slice() {
-                    sent.extend_from_slice(&remote.effect.sent);
-                }
+                    .push(leak(Sequence::of(vec![step], None)));
             }
-            sort_inbox(&mut sent);
+            for remote in step.remote_effects.as_slice() {
+                sent.extend_from_slice(&remote.effect.sent);
+            }
+        }
+        sort_inbox(&mut sent);
+        let from = sender(id, &process);
+        let only_sends = responses.broken.is_none() && responses.recorded.is_empty();
+        let complete = || {
             for to in (1..=self.environment.size()).map(ServerId) {
                 let sent: Inbox = sent.iter().copied().filter(|e| e.dst == to).collect();
                 if !sent.is_empty() {
-                    let (from, effects) = (sender(id, &process), &self.environment.effects);
+                    let effects = &self.environment.effects;
                     let effect = effects.intern(Effect { from, sent }, |_| Images::new());
                     responses.effects.push(RemoteEffect {
                         to,
@@ -86,8 +92,16 @@ impl Quotient<'_> {
                     });
                 }
             }
+            responses.recipients = recipients(responses.effects.iter());
             leak(responses)
-        })
+        };
+        if only_sends {
+            self.cache
+                .responses
+                .get(fingerprint(&(from, &sent)), complete)
+        } else {
+            complete()
+        }
     }
 
     /// Returns the steps that do not depend on the inbox: the responses to a FollowerInfo from any
@@ -96,7 +110,8 @@ impl Quotient<'_> {
         let others = (1..=self.environment.size()).map(ServerId);
         let others = others.filter(|other| *other != id);
         let info = |other| Action::Deliver(self.follower_info(other, id, Epoch(0)));
-        let heartbeat = plain.is_leading.then_some(Action::Heartbeat(id));
+        let leads = matches!(plain.role, RoleSummary::Leading { .. });
+        let heartbeat = leads.then_some(Action::Heartbeat(id));
         let actions = others.clone().map(info).chain(heartbeat);
         let steps =
             actions.map(|action| self.checked_step(plain.process, &Budget::default(), action));

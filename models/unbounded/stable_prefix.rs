@@ -56,6 +56,12 @@ pub fn storages(process: &Process) -> impl Iterator<Item = &Storage<Writes>> {
     memory.chain(&process.unsaved).chain([&process.disk])
 }
 
+/// Returns the transactions of the membership change that was trimmed from a server's history.
+pub fn trimmed_change(process: &Process) -> impl Iterator<Item = &Entry<u8>> {
+    let entries = process.disk.history.snapshot().state.iter();
+    entries.take_while(|entry| entry.zxid == Zxid::ZERO)
+}
+
 /// Returns every transaction of a history, including those in its snapshot.
 fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = &Entry<u8>> {
     let snapshot = storage.history.snapshot();

@@ -149,41 +149,49 @@ impl Environment {
     }
 
     /// Returns the ghost record after a step. `server` returns a server before the step.
-    pub(crate) fn record_after(
+    fn record_after(
         &self,
         memory: &SuccessorCache,
         old: Interned<Record<u8>>,
         server: &dyn Fn(ServerId) -> Interned<CachedProcess>,
         step: &LocalStep,
     ) -> Interned<Record<u8>> {
-        let find = || {
-            let mut record = old.get().clone();
-            record.unrefined.add(&step.unrefined);
-            let Some(state) = step.after.get().state.as_ref() else {
-                let alone = step.alone.iter().cloned();
-                record.alone.extend(alone.map(|entry| (step.server, entry)));
-                return self.intern_record(record);
-            };
-            record.sent_before_durable |= step.sent_before_durable;
-            record.broke_promise |= step.broke_promise;
-            record.left_behind |= step.left_behind;
-            let others = |id| server(id).get().state.as_ref();
-            let before = server(step.server).get().state.as_ref();
-            record.observe(step.server, before, state, others);
-            if let Some(before) = before.filter(|_| self.setting.strict_reconfig) {
-                record.observe_reconfiguration(before, state);
-            }
-            if record == *old {
-                old
-            } else {
-                self.intern_record(record)
-            }
-        };
+        let find = || self.recorded(old, server, step);
         if step.is_elected {
             return find(); // The result also depends on the other servers, so it is not cached.
         }
         let key = u64::from(step.number) << 32 | u64::from(old.number());
         memory.records.get(key, find)
+    }
+
+    /// Computes the record after a step. `server` returns a server before the step.
+    pub(crate) fn recorded(
+        &self,
+        old: Interned<Record<u8>>,
+        server: &dyn Fn(ServerId) -> Interned<CachedProcess>,
+        step: &LocalStep,
+    ) -> Interned<Record<u8>> {
+        let mut record = old.get().clone();
+        record.unrefined.add(&step.unrefined);
+        let Some(state) = step.after.get().state.as_ref() else {
+            let alone = step.alone.iter().cloned();
+            record.alone.extend(alone.map(|entry| (step.server, entry)));
+            return self.intern_record(record);
+        };
+        record.sent_before_durable |= step.sent_before_durable;
+        record.broke_promise |= step.broke_promise;
+        record.left_behind |= step.left_behind;
+        let others = |id| server(id).get().state.as_ref();
+        let before = server(step.server).get().state.as_ref();
+        record.observe(step.server, before, state, others);
+        if let Some(before) = before.filter(|_| self.setting.strict_reconfig) {
+            record.observe_reconfiguration(before, state);
+        }
+        if record == *old {
+            old
+        } else {
+            self.intern_record(record)
+        }
     }
 }
 

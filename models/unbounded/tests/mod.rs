@@ -102,7 +102,7 @@ fn renumbering_commutes_with_steps() {
         let mut world = model.environment.init_states().remove(0);
         for _ in 0..100 {
             let (draft, mut actions) = (quotient.draft(&world), Vec::new());
-            quotient.actions(&world, &draft, Deliveries::All, &mut actions);
+            quotient.actions(&draft, Deliveries::All, &mut actions);
             // Make role changes rare, so that leaders live long enough to commit.
             let often = random.next_u32() % 8 > 0;
             let is_rare = |action: &Action| {
