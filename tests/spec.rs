@@ -235,7 +235,7 @@ fn tabulated_cases(model: &str) -> Vec<Case> {
         mutant: between(row, "name: \"", "\"").to_owned(),
         invariant: between(row, "invariant: \"", "\"").to_owned(),
     };
-    source.split("\n    Mutant {").skip(1).map(parse).collect()
+    source.split("\n    Case {").skip(1).map(parse).collect()
 }
 
 /// Returns the (invariant, witness) pairs of such a model.

@@ -2,8 +2,10 @@
 
 use crate::bounds::{AllBounds, Target};
 use crate::error::{Error, Result};
+use crate::select::first_case;
 use clap::Parser;
 use explore::exploration::Exploration;
+use explore::mutant::{Case, Mutation};
 use explore::trace::{self, Trace};
 use models::liveness::convergence;
 use models::mutants::{self, cases};
@@ -53,30 +55,39 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             service::Model::new(bounds, mutant, &ids, false).into()
         }
         Target::Replica(Some(bounds)) => {
-            let name = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
-            let case = name.map(crate::select::replica_mutant).transpose()?;
+            let case = case(trace, replica::mutants::ALL)?;
             let all = replica::invariants::ids();
             let ids = invariants(trace, &all, all.clone())?;
             replica::Model::new(bounds, case.map(|case| case.mutant), &ids).into()
         }
         Target::Protocol(kind, Some(bounds)) => {
-            let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
-            kind.reopen(bounds, mutant, trace.invariant.as_deref())?
+            kind.reopen(bounds, mutant_name(trace), trace.invariant.as_deref())?
         }
         Target::Disk(Some(bounds)) => {
-            let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
             let all = disk::invariants::ALL.map(|ids| ids.id);
-            let invariant = invariants(trace, &all, Vec::new())?.pop();
-            crate::select::open_disk(mutant, Some(bounds), invariant)?
+            let case = case(trace, disk::mutants::ALL)?;
+            let default = case.map_or(all.to_vec(), |case| vec![case.invariant]);
+            disk::open(bounds, case, &invariants(trace, &all, default)?)
         }
         Target::Mixed(Some(bounds)) => {
-            let mutant = Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED);
             let all = mixed::invariants::ALL.map(|ids| ids.id);
-            let invariant = invariants(trace, &all, Vec::new())?.pop();
-            crate::select::open_mixed(mutant, Some(bounds), invariant)?
+            let case = case(trace, mixed::mutants::ALL)?;
+            let default = case.map_or(all.to_vec(), |case| vec![case.invariant]);
+            mixed::open(bounds, case, &invariants(trace, &all, default)?)
         }
         _ => return Err(Error::usage("the trace has no bounds")),
     })
+}
+
+fn mutant_name(trace: &Trace) -> Option<&str> {
+    Some(trace.mutant.as_str()).filter(|name| *name != trace::UNMODIFIED)
+}
+
+/// Returns the first case of the mutant that `trace` names, if it names one.
+fn case<M: Mutation>(trace: &Trace, all: &[Case<M>]) -> Result<Option<Case<M>>> {
+    mutant_name(trace)
+        .map(|name| first_case(all, name))
+        .transpose()
 }
 
 /// Returns the mutant of the Zab actor that `trace` names.

@@ -3,6 +3,7 @@
 use crate::bounds::{AllBounds, Target, model_names};
 use crate::error::{Error, Result};
 use explore::exploration::Exploration;
+use explore::mutant::{self, Mutation, named};
 use explore::summary::Witnesses;
 use models::bugs::case::Case;
 use models::mutants::{self, cases};
@@ -111,14 +112,26 @@ impl Plan {
 
 /// Builds the model for `check explore`.
 pub fn open(model: &str, mutant: Option<&str>, given: &AllBounds) -> Result<Box<dyn Exploration>> {
-    Ok(match given.target(model)? {
-        Target::Disk(bounds) => open_disk(mutant, bounds, None)?,
-        Target::Mixed(bounds) => open_mixed(mutant, bounds, None)?,
-        Target::Zab(spec, bounds) => open_zab(spec, mutant, bounds)?.into(),
-        Target::Unbounded(bounds) => open_unbounded(mutant, bounds)?.into(),
-        Target::Service(bounds) => open_service(mutant, bounds)?.into(),
-        Target::Replica(bounds) => open_replica(mutant, bounds)?.into(),
-        Target::Protocol(kind, bounds) => kind.open(bounds, mutant, given.claim())?,
+    Ok(match (given.target(model)?, mutant) {
+        (Target::Zab(spec, bounds), _) => open_zab(spec, mutant, bounds)?.into(),
+        (Target::Unbounded(bounds), _) => open_unbounded(mutant, bounds)?.into(),
+        (Target::Protocol(kind, bounds), _) => kind.open(bounds, mutant, given.claim())?,
+        (Target::Disk(bounds), None) => disk::unmodified(bounds.unwrap_or(disk::BOUNDS[0])),
+        (Target::Disk(bounds), Some(name)) => open_mutant(disk::mutants::ALL, name, bounds)?,
+        (Target::Mixed(bounds), None) => mixed::unmodified(bounds.unwrap_or(mixed::BOUNDS[0])),
+        (Target::Mixed(bounds), Some(name)) => open_mutant(mixed::mutants::ALL, name, bounds)?,
+        (Target::Service(bounds), None) => {
+            service::unmodified(bounds.unwrap_or(service::BOUNDS[0])).into()
+        }
+        (Target::Service(bounds), Some(name)) => {
+            open_mutant(service::mutants::ALL, name, bounds)?.into()
+        }
+        (Target::Replica(bounds), None) => {
+            replica::Model::unmodified(bounds.unwrap_or(replica::catalogue::recorded()[0])).into()
+        }
+        (Target::Replica(bounds), Some(name)) => {
+            open_mutant(replica::mutants::ALL, name, bounds)?.into()
+        }
     })
 }
 
@@ -148,45 +161,23 @@ pub fn open_zab(spec: &Spec, mutant: Option<&str>, bounds: Option<Bounds>) -> Re
     ))
 }
 
-/// Builds the disk model. It checks only `invariant` if that is given, or else the invariant that
-/// the mutant violates.
-pub fn open_disk(
-    mutant: Option<&str>,
-    bounds: Option<disk::bounds::Bounds>,
-    invariant: Option<&str>,
-) -> Result<Box<dyn Exploration>> {
-    let Some(name) = mutant else {
-        return Ok(disk::open(
-            bounds.unwrap_or(disk::BOUNDS[0]),
-            None,
-            invariant,
-        ));
-    };
-    let case = *find("mutant of disk", name, disk::mutants::ALL, |case| case.name)?;
-    let invariant = invariant.or(Some(case.invariant));
-    Ok(disk::open(
-        bounds.unwrap_or(case.bounds),
-        Some(case),
-        invariant,
-    ))
+/// Builds the model of the mutant called `name`. It checks the invariants that the mutant violates.
+pub fn open_mutant<M: Mutation>(
+    all: &[mutant::Case<M>],
+    name: &str,
+    bounds: Option<M::Bounds>,
+) -> Result<M::Model> {
+    let mut case = first_case(all, name)?;
+    case.bounds = bounds.unwrap_or(case.bounds);
+    let same = all.iter().filter(|other| other.name == name);
+    let ids: Vec<_> = same.map(|other| other.invariant).collect();
+    Ok(M::model(case, &ids))
 }
 
-/// Builds the mixed model, with the same choice of invariants as [`open_disk`].
-pub fn open_mixed(
-    mutant: Option<&str>,
-    bounds: Option<mixed::bounds::Bounds>,
-    invariant: Option<&str>,
-) -> Result<Box<dyn Exploration>> {
-    let all = mixed::mutants::ALL;
-    let case = mutant.map(|name| find("mutant of mixed", name, all, |case| case.name).copied());
-    let case = case.transpose()?;
-    let bounds = bounds.or(case.map(|case| case.bounds));
-    let invariant = invariant.or(case.map(|case| case.invariant));
-    Ok(mixed::open(
-        bounds.unwrap_or(mixed::BOUNDS[0]),
-        case,
-        invariant,
-    ))
+/// Returns the first case of the mutant called `name`.
+pub fn first_case<M: Mutation>(all: &[mutant::Case<M>], name: &str) -> Result<mutant::Case<M>> {
+    let kind = format!("mutant of {}", M::MODEL);
+    find(&kind, name, all, |case| case.name).copied()
 }
 
 /// Builds the unbounded model, optionally with a mutant.
@@ -205,52 +196,12 @@ fn open_unbounded(
     Ok(case.model(&unbounded::invariants(case.bounds)))
 }
 
-/// Builds the service model. With a mutant, it checks the invariants that the mutant violates.
-pub fn open_service(
-    mutant: Option<&str>,
-    bounds: Option<service::bounds::Bounds>,
-) -> Result<service::Model> {
-    let Some(name) = mutant else {
-        return Ok(service::unmodified(bounds.unwrap_or(service::BOUNDS[0])));
-    };
-    let all = service::mutants::ALL;
-    let case = find("mutant of service", name, all, |row| row.name)?;
-    let same = all.iter().filter(|row| row.name == name);
-    let ids: Vec<_> = same.map(|row| row.invariant).collect();
-    let bounds = bounds.unwrap_or(case.bounds);
-    Ok(service::Model::new(bounds, case.mutant, &ids, false))
-}
-
-/// Builds the replica model. With a mutant, it checks the invariants that the mutant violates.
-fn open_replica(
-    mutant: Option<&str>,
-    bounds: Option<replica::scenario::Bounds>,
-) -> Result<replica::Model> {
-    let Some(name) = mutant else {
-        let first = replica::catalogue::recorded()[0];
-        return Ok(replica::Model::unmodified(bounds.unwrap_or(first)));
-    };
-    let case = replica_mutant(name)?;
-    let same = replica::mutants::ALL
-        .iter()
-        .filter(|other| other.name == name);
-    let ids: Vec<_> = same.map(|case| case.invariant).collect();
-    let bounds = bounds.unwrap_or(case.bounds);
-    Ok(replica::Model::new(bounds, Some(case.mutant), &ids))
-}
-
-/// Returns the first case of the mutant of the replica called `name`.
-pub fn replica_mutant(name: &str) -> Result<replica::mutants::Case> {
-    let all = replica::mutants::ALL.iter().copied();
-    find("mutant of replica", name, all, |case| case.name)
-}
-
 /// Returns the cases of the mutants of all models.
 pub fn all_mutants() -> impl Iterator<Item = mutants::Named> {
     mutants::everywhere()
-        .chain(replica::mutants::all())
-        .chain(disk::mutants::cases())
-        .chain(mixed::mutants::cases())
+        .chain(named(replica::mutants::ALL))
+        .chain(named(disk::mutants::ALL))
+        .chain(named(mixed::mutants::ALL))
 }
 
 /// Returns the first case of the mutant or reproduced bug of the Zab actor called `name`.

@@ -4,13 +4,14 @@ use crate::bounds::{Bounds, Start};
 use crate::changes::Change;
 use crate::invariants::{self, Findings};
 use crate::model::{Model, RETAINED_SNAPSHOTS, SMALL_LIMITS, file_name};
-use crate::mutants::Mutant;
+use crate::mutants::Bug;
 use crate::payload::{Format, Storage};
 use crate::samples;
 use crate::starts::script;
 use crate::state::{Action, Budget, Expected, Phase, Server, State, Task};
 use explore::erased::AnyModel;
-use explore::exploration::{Exploration, MutantCase};
+use explore::exploration::Exploration;
+use explore::mutant::{Case, Mutation};
 use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
 use stateright::Property;
@@ -20,22 +21,18 @@ use storage::testing::{FileOp, FileSystem, Limits};
 use storage::{Compression, Layout, Purge};
 use types::Zxid;
 
-/// Builds the model, optionally with a mutant. It checks only `invariant` if that is given, and
-/// otherwise every invariant that applies within `bounds`.
-pub fn open(
-    bounds: Bounds,
-    mutant: Option<Mutant>,
-    invariant: Option<&str>,
-) -> Box<dyn Exploration> {
+/// Builds the model, optionally with a mutant. It checks those of the invariants `ids` that apply
+/// within `bounds`.
+pub fn open(bounds: Bounds, mutant: Option<Case<Bug>>, ids: &[&str]) -> Box<dyn Exploration> {
     let mut model = Model::new(bounds, mutant);
     model
         .invariants
-        .retain(|index| invariant.is_none_or(|id| id == invariants::ALL[*index].id));
+        .retain(|index| ids.contains(&invariants::ALL[*index].id));
     AnyModel::of(model).into()
 }
 
 impl Model {
-    pub fn new(bounds: Bounds, mutant: Option<Mutant>) -> Self {
+    pub fn new(bounds: Bounds, mutant: Option<Case<Bug>>) -> Self {
         let options = bounds.options;
         let devices = &["/data", "/logs"].map(PathBuf::from)[..options.devices.into()];
         let (limits, compression) = if options.small_limits {
@@ -279,21 +276,16 @@ impl Expand for Model {
     type Memory = ();
 }
 
-impl MutantCase for Mutant {
-    fn configuration(&self) -> String {
-        format!("{} {}", crate::NAME, self.bounds)
+impl Mutation for Bug {
+    const MODEL: &'static str = crate::NAME;
+    type Bounds = Bounds;
+    type Model = Box<dyn Exploration>;
+
+    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
+        open(case.bounds, Some(case), ids)
     }
 
-    fn invariant(&self) -> &'static str {
-        self.invariant
-    }
-
-    fn exploration(&self) -> Box<dyn Exploration> {
-        open(self.bounds, Some(*self), Some(self.invariant))
-    }
-
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let within = |bounds| Self { bounds, ..*self }.boxed();
-        self.bounds.smaller().map(within).collect()
+    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
+        bounds.smaller()
     }
 }

@@ -71,5 +71,5 @@ pub const BOUNDS: &[Bounds] = &[
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.
 pub fn unmodified(bounds: Bounds) -> Box<dyn Exploration> {
-    open(bounds, None, None)
+    open(bounds, None, &invariants::ALL.map(|ids| ids.id))
 }

@@ -1,9 +1,10 @@
 //! The configuration of the disk model.
 
 use crate::bounds::Bounds;
-use crate::mutants::Mutant;
+use crate::mutants::Bug;
 use crate::payload::{Format, RECORD_BYTES};
 use crate::state::Action;
+use explore::mutant::Case;
 use std::path::{Path, PathBuf};
 use storage::Layout;
 use storage::testing::Limits;
@@ -24,7 +25,7 @@ pub(crate) const SMALL_LIMITS: Limits = Limits {
 /// One server and its disk, within bounds.
 pub struct Model {
     pub bounds: Bounds,
-    pub mutant: Option<Mutant>,
+    pub mutant: Option<Case<Bug>>,
     /// The indices of the invariants to check.
     pub invariants: Vec<usize>,
     pub layout: Layout,

@@ -7,24 +7,12 @@
 use crate::bounds::{Bounds, Corruptions, Start};
 use crate::model::{Model, file_name};
 use crate::state::Task;
-use explore::exploration::MutantCase;
+use explore::mutant::Case;
 use storage::testing::{FileOp, FileSystem};
-
-/// A deliberate bug, the invariant that it violates, and the smallest bounds that show this.
-#[derive(Clone, Copy)]
-pub struct Mutant {
-    /// The name on the command line.
-    pub name: &'static str,
-    /// The id of the invariant.
-    pub invariant: &'static str,
-    /// The bounds of the search.
-    pub bounds: Bounds,
-    pub(crate) bug: Bug,
-}
 
 /// A change to the file operations. Each string is a prefix of file names.
 #[derive(Clone, Copy)]
-pub(crate) enum Bug {
+pub enum Bug {
     /// The content of these files is not flushed.
     OmitSync(&'static str),
     /// Directories are not flushed.
@@ -36,92 +24,83 @@ pub(crate) enum Bug {
 }
 
 /// All mutants.
-pub const ALL: &[Mutant] = &[
-    Mutant {
+pub const ALL: &[Case<Bug>] = &[
+    Case {
         name: "log_not_flushed",
         invariant: "reported_saves_survive",
         bounds: Bounds::new(Start::Zookeeper, 1, 0, 1),
-        bug: Bug::OmitSync("log."),
+        mutant: Bug::OmitSync("log."),
     },
-    Mutant {
+    Case {
         name: "epoch_file_not_flushed",
         invariant: "restart_succeeds",
         bounds: Bounds::new(Start::Empty, 1, 0, 1),
-        bug: Bug::OmitSync("acceptedEpoch"),
+        mutant: Bug::OmitSync("acceptedEpoch"),
     },
-    Mutant {
+    Case {
         name: "rename_not_flushed",
         invariant: "reported_epochs_survive",
         bounds: Bounds::new(Start::Zookeeper, 1, 1, 1),
-        bug: Bug::OmitSyncDir,
+        mutant: Bug::OmitSyncDir,
     },
-    Mutant {
+    Case {
         name: "disk_state_not_stored",
         invariant: "empty_disk_does_not_vote",
         bounds: Bounds::new(Start::Empty, 1, 1, 1),
-        bug: Bug::OmitRename(&["keepright.lineage", "keepright.highwater"]),
+        mutant: Bug::OmitRename(&["keepright.lineage", "keepright.highwater"]),
     },
-    Mutant {
+    Case {
         name: "last_log_not_rewritten",
         invariant: "recovery_is_idempotent",
         bounds: Bounds::new(Start::Member, 1, 1, 2),
-        bug: Bug::OmitRename(&["log."]),
+        mutant: Bug::OmitRename(&["log."]),
     },
-    Mutant {
+    Case {
         name: "purge_keeps_one_snapshot",
         invariant: "snapshots_are_retained",
         bounds: Bounds::new(Start::Member, 1, 1, 1),
-        bug: Bug::PurgeOldest("snapshot."),
+        mutant: Bug::PurgeOldest("snapshot."),
     },
-    Mutant {
+    Case {
         name: "no_high_water_mark",
         invariant: "corruption_is_detected",
         bounds: Bounds::new(Start::Member, 1, 0, 1).corruption(Corruptions::Loss),
-        bug: Bug::OmitRename(&["keepright.highwater"]),
+        mutant: Bug::OmitRename(&["keepright.highwater"]),
     },
-    Mutant {
+    Case {
         name: "purge_removes_needed_log",
         invariant: "redundant_file_repaired",
         bounds: Bounds::new(Start::Member, 1, 1, 1).corruption(Corruptions::Loss),
-        bug: Bug::PurgeOldest("log."),
+        mutant: Bug::PurgeOldest("log."),
     },
 ];
 
-/// Returns the name and the case of each mutant.
-pub fn cases() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
-    ALL.iter().map(|mutant| (mutant.name, mutant.boxed()))
-}
-
-impl Mutant {
+impl Bug {
     /// Returns whether the mutant omits an operation of the production code.
-    pub(crate) fn omits(&self, operation: &FileOp) -> bool {
-        match (self.bug, operation) {
-            (Bug::OmitSync(prefix), FileOp::Sync(path)) => file_name(path).starts_with(prefix),
-            (Bug::OmitRename(prefixes), FileOp::Rename(_, path)) => {
+    pub(crate) fn omits(self, operation: &FileOp) -> bool {
+        match (self, operation) {
+            (Self::OmitSync(prefix), FileOp::Sync(path)) => file_name(path).starts_with(prefix),
+            (Self::OmitRename(prefixes), FileOp::Rename(_, path)) => {
                 let name = file_name(path);
                 prefixes.iter().any(|prefix| name.starts_with(prefix))
             }
-            (Bug::OmitSyncDir, FileOp::SyncDir(_)) => true,
+            (Self::OmitSyncDir, FileOp::SyncDir(_)) => true,
             _ => false,
         }
     }
 
     /// Returns the operation that the mutant adds at the end of a task, which left `files`.
     pub(crate) fn extra_operation(
-        &self,
+        self,
         model: &Model,
         task: Task,
         files: &FileSystem,
     ) -> Option<FileOp> {
-        let (Bug::PurgeOldest(prefix), Task::Snapshot) = (self.bug, task) else {
+        let (Self::PurgeOldest(prefix), Task::Snapshot) = (self, task) else {
             return None;
         };
         let mut paths = model.dirs.iter().flat_map(|dir| files.list(dir));
         let oldest = paths.find(|path| file_name(path).starts_with(prefix))?;
         Some(FileOp::Remove(oldest.into()))
-    }
-
-    pub(crate) fn boxed(self) -> Box<dyn MutantCase> {
-        Box::new(self)
     }
 }

@@ -20,8 +20,8 @@ impl Model {
         let (result, mut memory) = Memory::run(origin.files.clone(), failing, || {
             self.execute(origin, task, &mut reported_after)
         });
-        if let Some(mutant) = self.mutant {
-            let extra = mutant.extra_operation(self, task, &memory.files);
+        if let Some(case) = self.mutant {
+            let extra = case.mutant.extra_operation(self, task, &memory.files);
             memory.operations.extend(extra);
         }
         let mut state = origin.clone();
@@ -134,7 +134,7 @@ impl Model {
 
     /// Returns whether the mutant omits an operation.
     pub(crate) fn omits(&self, operation: &FileOp) -> bool {
-        self.mutant.is_some_and(|mutant| mutant.omits(operation))
+        self.mutant.is_some_and(|case| case.mutant.omits(operation))
     }
 
     /// Updates the phase and the ghost state at the end of a task.

@@ -11,6 +11,7 @@ mod error;
 pub mod exact;
 pub mod exploration;
 pub mod explorer;
+pub mod mutant;
 pub mod output;
 pub mod progress;
 pub mod properties;

@@ -1,7 +1,7 @@
 //! The wrong decisions that a mutant of the mixed model can make.
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Bug {
+pub enum Bug {
     /// The server takes NEWLEADER for the commit of everything before it.
     CommitsEarly,
     SnapshotsAreCommitted,

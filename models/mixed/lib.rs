@@ -48,5 +48,5 @@ pub const BOUNDS: &[Bounds] = &[
 
 /// Builds the model of the unmodified code.
 pub fn unmodified(bounds: Bounds) -> Box<dyn Exploration> {
-    open(bounds, None, None)
+    open(bounds, None, &invariants::ALL.map(|ids| ids.id))
 }

@@ -6,11 +6,11 @@
 use crate::bounds::{ANY_ORDER, Bounds};
 use crate::bug::Bug;
 use crate::invariants;
-use crate::mutants::Mutant;
 use crate::world::{Internal, Run, Server, Setup, World};
 use crate::zookeeper::{Disk, Role, Step, ZooKeeper};
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
+use explore::mutant::{Case, Mutation};
 use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
 use stateright::Property;
@@ -22,7 +22,7 @@ pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 /// Three servers, within bounds.
 pub struct Model {
     pub bounds: Bounds,
-    pub mutant: Option<Mutant>,
+    pub mutant: Option<Case<Bug>>,
     /// The indices of the invariants to check.
     pub invariants: Vec<usize>,
     setup: Setup,
@@ -59,24 +59,20 @@ pub enum Action {
     Restart(ServerId, bool),
 }
 
-/// Builds the model, optionally with a mutant. It checks only `invariant` if that is given.
-pub fn open(
-    bounds: Bounds,
-    mutant: Option<Mutant>,
-    invariant: Option<&str>,
-) -> Box<dyn Exploration> {
+/// Builds the model, optionally with a mutant. It checks the invariants `ids`.
+pub fn open(bounds: Bounds, mutant: Option<Case<Bug>>, ids: &[&str]) -> Box<dyn Exploration> {
     let zookeeper = ZooKeeper {
         voters: SERVERS.into_iter().collect(),
         elects: false,
         snap: bounds.options.snap,
         epoch_first: bounds.options.epoch_first,
     };
-    let is_chosen = |index: &usize| invariant.is_none_or(|id| id == invariants::ALL[*index].id);
+    let is_chosen = |index: &usize| ids.contains(&invariants::ALL[*index].id);
     let model = Model {
         bounds,
         mutant,
         invariants: (0..invariants::ALL.len()).filter(is_chosen).collect(),
-        setup: Setup::new(zookeeper, mutant.map(|mutant| mutant.bug)),
+        setup: Setup::new(zookeeper, mutant.map(|case| case.mutant)),
     };
     AnyModel::of(model).into()
 }
@@ -233,6 +229,20 @@ impl IndexedProperties for Model {
 
     fn is_witness(&self, index: usize, state: &State) -> bool {
         state.world.is_witness(index)
+    }
+}
+
+impl Mutation for Bug {
+    const MODEL: &'static str = crate::NAME;
+    type Bounds = Bounds;
+    type Model = Box<dyn Exploration>;
+
+    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
+        open(case.bounds, Some(case), ids)
+    }
+
+    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
+        bounds.smaller()
     }
 }
 

@@ -7,88 +7,70 @@
 use crate::bounds::Bounds;
 use crate::bug::Bug;
 use crate::keepright::Zxids;
-use crate::model::open;
 use crate::world::{Server, is_start};
-use explore::exploration::{Exploration, MutantCase};
+use explore::mutant::Case;
 use migration::{Event, Link, Packet};
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
 use zab::{Commit, Message};
 
-/// A deliberate bug, the invariant that it violates, and the smallest bounds that show this.
-#[derive(Clone, Copy)]
-pub struct Mutant {
-    /// The name on the command line.
-    pub name: &'static str,
-    /// The id of the invariant.
-    pub invariant: &'static str,
-    /// The bounds of the search.
-    pub bounds: Bounds,
-    pub(crate) bug: Bug,
-}
-
 /// All mutants.
-pub const ALL: &[Mutant] = &[
-    Mutant {
+pub const ALL: &[Case<Bug>] = &[
+    Case {
         name: "commit_before_uptodate",
         invariant: "mixed_committed_survives",
         bounds: Bounds::new(1, 1, 0, 0),
-        bug: Bug::CommitsEarly,
+        mutant: Bug::CommitsEarly,
     },
-    Mutant {
+    Case {
         name: "snap_counts_as_committed",
         invariant: "mixed_learner_keeps_up",
         bounds: Bounds::new(2, 2, 1, 0).joins(1).snap(),
-        bug: Bug::SnapshotsAreCommitted,
+        mutant: Bug::SnapshotsAreCommitted,
     },
-    Mutant {
+    Case {
         name: "fuzzy_snapshot_kept",
         invariant: "mixed_snapshot_is_exact",
         bounds: Bounds::new(1, 1, 1, 0).joins(1).snap(),
-        bug: Bug::KeepsFuzzySnapshots,
+        mutant: Bug::KeepsFuzzySnapshots,
     },
-    Mutant {
+    Case {
         name: "gateway_skips_acks",
         invariant: "mixed_learner_keeps_up",
         bounds: Bounds::new(1, 1, 2, 0),
-        bug: Bug::AcksAreCumulative,
+        mutant: Bug::AcksAreCumulative,
     },
-    Mutant {
+    Case {
         name: "newer_follower_ignored",
         invariant: "mixed_committed_survives",
         bounds: Bounds::new(1, 1, 0, 0),
-        bug: Bug::IgnoresNewerFollower,
+        mutant: Bug::IgnoresNewerFollower,
     },
-    Mutant {
+    Case {
         name: "last_zxid_understated",
         invariant: "mixed_committed_survives",
         bounds: Bounds::new(1, 1, 0, 0),
-        bug: Bug::UnderstatesLastZxid,
+        mutant: Bug::UnderstatesLastZxid,
     },
-    Mutant {
+    Case {
         name: "gateway_acks_before_save",
         invariant: "mixed_durable_before_sent",
         bounds: Bounds::new(1, 1, 0, 0),
-        bug: Bug::SavesAreInstant,
+        mutant: Bug::SavesAreInstant,
     },
-    Mutant {
+    Case {
         name: "other_voters_ignored",
         invariant: "mixed_one_leader_per_epoch",
         bounds: Bounds::new(1, 2, 0, 0),
-        bug: Bug::HasOtherVoters,
+        mutant: Bug::HasOtherVoters,
     },
-    Mutant {
+    Case {
         name: "follower_crash_after_epoch",
         invariant: "mixed_committed_survives",
         bounds: Bounds::new(1, 1, 0, 1).epoch_first(),
-        bug: Bug::CrashAfterEpoch,
+        mutant: Bug::CrashAfterEpoch,
     },
 ];
-
-/// Returns the name and the case of each mutant.
-pub fn cases() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
-    ALL.iter().map(|mutant| (mutant.name, mutant.boxed()))
-}
 
 impl Bug {
     pub(crate) fn configure(self, config: &mut zab::Config) {
@@ -145,30 +127,5 @@ impl Bug {
             _ => {}
         }
         Some(packet)
-    }
-}
-
-impl Mutant {
-    fn boxed(self) -> Box<dyn MutantCase> {
-        Box::new(self)
-    }
-}
-
-impl MutantCase for Mutant {
-    fn configuration(&self) -> String {
-        format!("{} {}", crate::NAME, self.bounds)
-    }
-
-    fn invariant(&self) -> &'static str {
-        self.invariant
-    }
-
-    fn exploration(&self) -> Box<dyn Exploration> {
-        open(self.bounds, Some(*self), Some(self.invariant))
-    }
-
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let within = |bounds| Self { bounds, ..*self }.boxed();
-        self.bounds.smaller().map(within).collect()
     }
 }

@@ -37,7 +37,7 @@ pub fn everywhere() -> impl Iterator<Item = Named> {
 pub fn of_other_models() -> impl Iterator<Item = Named> {
     let others = protocols::ALL.iter().flat_map(|kind| kind.mutants());
     unbounded::of_reductions()
-        .chain(service::mutants::all())
+        .chain(explore::mutant::named(service::mutants::ALL))
         .chain(others)
 }
 

@@ -10,7 +10,7 @@ use crate::actor::Output;
 use crate::scenario::Bounds;
 use crate::scenario::Fault::{self, *};
 use crate::{Model, NAME, catalogue};
-use explore::exploration::{Exploration, MutantCase};
+use explore::mutant::{Case, Mutation};
 use models::service::Mutant as ServiceMutant;
 use service::replica::read_index::{RoundId, RoundStep::Index};
 use service::replica::{State, Timer};
@@ -47,47 +47,37 @@ pub enum Mutant {
     EveryPingAnswered,
 }
 
-/// A mutant, an invariant that it must violate, and bounds that are large enough to show that.
-#[derive(Clone, Copy)]
-pub struct Case {
-    /// The name of the mutant on the command line and in the specification.
-    pub name: &'static str,
-    /// The injected bug.
-    pub mutant: Mutant,
-    /// The invariant that must be violated.
-    pub invariant: &'static str,
-    /// The bounds of the search.
-    pub bounds: Bounds,
+/// The name, the mutant and the bounds of a case that has no invariant yet.
+struct Row(&'static str, Mutant, Bounds);
+
+/// Starts a row of [`ALL`]. [`Row::within`] and [`Row::violates`] complete it.
+const fn case(name: &'static str, mutant: Mutant) -> Row {
+    Row(name, mutant, Bounds::with_only(&catalogue::ALL[0], &[]))
 }
 
-/// Starts a row of [`ALL`]. [`Case::within`] and [`Case::violates`] complete it.
-const fn case(name: &'static str, mutant: Mutant) -> Case {
-    let (invariant, bounds) = ("", Bounds::with_only(&catalogue::ALL[0], &[]));
-    Case {
-        name,
-        mutant,
-        invariant,
-        bounds,
-    }
-}
-
-impl Case {
+impl Row {
     const fn within(self, scenario: &str, faults: &[Fault]) -> Self {
         let mut index = 0;
         while !catalogue::ALL[index].name.eq_ignore_ascii_case(scenario) {
             index += 1;
         }
         let bounds = Bounds::with_only(&catalogue::ALL[index], faults);
-        Self { bounds, ..self }
+        Self(self.0, self.1, bounds)
     }
 
-    const fn violates(self, invariant: &'static str) -> Self {
-        Self { invariant, ..self }
+    const fn violates(self, invariant: &'static str) -> Case<Mutant> {
+        let Self(name, mutant, bounds) = self;
+        Case {
+            name,
+            mutant,
+            invariant,
+            bounds,
+        }
     }
 }
 
 /// The cases of all mutants. Each invariant appears in at least one.
-pub const ALL: &[Case] = &[
+pub const ALL: &[Case<Mutant>] = &[
     case("saves_reported_early", Mutant::SavesReportedEarly)
         .within("recovery", &[])
         .violates("zab_invariants_hold"),
@@ -161,11 +151,6 @@ pub const ALL: &[Case] = &[
         .within("streams", &[])
         .violates("replicas_recover"),
 ];
-
-/// Returns the name and the case of every mutant.
-pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
-    ALL.iter().map(|case| (case.name, Box::new(*case) as _))
-}
 
 impl Mutant {
     pub(crate) fn name(self) -> &'static str {
@@ -245,21 +230,16 @@ impl Mutant {
     }
 }
 
-impl MutantCase for Case {
-    fn configuration(&self) -> String {
-        format!("{NAME} {}", self.bounds)
+impl Mutation for Mutant {
+    const MODEL: &'static str = NAME;
+    type Bounds = Bounds;
+    type Model = Model;
+
+    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
+        Model::new(case.bounds, Some(case.mutant), ids)
     }
 
-    fn invariant(&self) -> &'static str {
-        self.invariant
-    }
-
-    fn exploration(&self) -> Box<dyn Exploration> {
-        Model::new(self.bounds, Some(self.mutant), &[self.invariant]).into()
-    }
-
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let within = |bounds| Box::new(Self { bounds, ..*self }) as _;
-        self.bounds.smaller().map(within).collect()
+    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
+        bounds.smaller()
     }
 }

@@ -9,39 +9,24 @@ use super::bounds::Bounds;
 use super::bounds::Fault::{self, Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
 use super::hooks::Mutant::{self, *};
 use super::{Model, NAME};
-use explore::exploration::{Exploration, MutantCase};
+use explore::mutant::{Case, Mutation};
 use service::hooks::Hooks;
 
-/// A mutant, an invariant that it must violate, and bounds that are large enough to show that.
-#[derive(Clone, Copy)]
-pub struct Case {
-    /// The id of the mutant on the command line and in the spec.
-    pub name: &'static str,
-    /// The injected bug.
-    pub mutant: Mutant,
-    /// The bounds of the search.
-    pub bounds: Bounds,
-    /// The invariant that must be violated.
-    pub invariant: &'static str,
-}
+/// The name, the mutant and the bounds of a case that has no invariant yet.
+struct Row(&'static str, Mutant, Bounds);
 
 /// A mutant with its name.
 struct Named(&'static str, Mutant);
 
 impl Named {
-    /// Returns a case for a scenario and faults. [`Case::violates`] adds the invariant.
-    const fn within(self, scenario: &str, faults: &[Fault]) -> Case {
-        Case {
-            name: self.0,
-            mutant: self.1,
-            bounds: Bounds::of(scenario, faults),
-            invariant: "",
-        }
+    /// Adds a scenario and faults. [`Row::violates`] completes the case.
+    const fn within(self, scenario: &str, faults: &[Fault]) -> Row {
+        Row(self.0, self.1, Bounds::of(scenario, faults))
     }
 }
 
 /// All mutants of the service. Each invariant appears in at least one row.
-pub const ALL: &[Case] = &[
+pub const ALL: &[Case<Mutant>] = &[
     Named("validate_against_committed", ValidateAgainstCommitted)
         .within("conditional", &[])
         .violates("writes_linearizable"),
@@ -205,11 +190,6 @@ pub const ALL: &[Case] = &[
         .violates("handshakes_checked"),
 ];
 
-/// Returns the name and the case of every mutant.
-pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
-    ALL.iter().map(|case| (case.name, case.boxed()))
-}
-
 /// Returns the mutant whose enum variant is called `name`, as in a trace file.
 pub fn find(name: &str) -> Option<Mutant> {
     let mut all = ALL.iter().map(|case| case.mutant).chain([Unmodified]);
@@ -222,46 +202,36 @@ pub(super) fn hooks(mutant: Mutant) -> Option<&'static dyn Hooks> {
     Some(&case.mutant)
 }
 
-impl Case {
-    const fn on(mut self, servers: u8) -> Self {
-        self.bounds = self.bounds.on(servers);
-        self
+impl Row {
+    const fn on(self, servers: u8) -> Self {
+        Self(self.0, self.1, self.2.on(servers))
     }
 
-    const fn sending(mut self, operations: u8) -> Self {
-        self.bounds = self.bounds.sending(operations);
-        self
+    const fn sending(self, operations: u8) -> Self {
+        Self(self.0, self.1, self.2.sending(operations))
     }
 
-    const fn violates(self, invariant: &'static str) -> Self {
-        Self { invariant, ..self }
-    }
-
-    /// Returns a model with the mutant injected that checks only this invariant.
-    pub fn model(&self) -> Model {
-        Model::new(self.bounds, self.mutant, &[self.invariant], false)
-    }
-
-    fn boxed(self) -> Box<dyn MutantCase> {
-        Box::new(self)
+    const fn violates(self, invariant: &'static str) -> Case<Mutant> {
+        let Self(name, mutant, bounds) = self;
+        Case {
+            name,
+            mutant,
+            invariant,
+            bounds,
+        }
     }
 }
 
-impl MutantCase for Case {
-    fn configuration(&self) -> String {
-        format!("{NAME} {}", self.bounds)
+impl Mutation for Mutant {
+    const MODEL: &'static str = NAME;
+    type Bounds = Bounds;
+    type Model = Model;
+
+    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
+        Model::new(case.bounds, case.mutant, ids, false)
     }
 
-    fn invariant(&self) -> &'static str {
-        self.invariant
-    }
-
-    fn exploration(&self) -> Box<dyn Exploration> {
-        Box::new(self.model())
-    }
-
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let within = |bounds| Self { bounds, ..*self }.boxed();
-        self.bounds.smaller().map(within).collect()
+    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
+        bounds.smaller()
     }
 }

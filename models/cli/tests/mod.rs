@@ -65,7 +65,8 @@ fn printed_command_opens_the_same_model_of_the_service() {
         else {
             panic!("{}: not the service", case.name);
         };
-        let again = select::open_service(name.as_deref(), bounds).expect(case.name);
+        let name = name.expect(case.name);
+        let again = select::open_mutant(service::mutants::ALL, &name, bounds).expect(case.name);
         let found = (again.bounds, again.mutant);
         assert_eq!(found, (case.bounds, case.mutant), "{}", case.name);
         let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;

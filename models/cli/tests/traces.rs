@@ -13,6 +13,7 @@ use display::style::{Palette, columns};
 use explore::checked::Checked;
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
+use explore::mutant::named;
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
 use explore::trace::{Trace, TraceReport};
@@ -38,9 +39,9 @@ fn of_zab() -> impl Iterator<Item = Named> {
 fn of_others() -> impl Iterator<Item = Named> {
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claimed| (claimed.property.id, claimed.case));
-    let others = mutants::of_other_models().chain(disk::mutants::cases());
-    let others = others.chain(mixed::mutants::cases());
-    let others = others.chain(replica::mutants::all());
+    let others = mutants::of_other_models().chain(named(disk::mutants::ALL));
+    let others = others.chain(named(mixed::mutants::ALL));
+    let others = others.chain(named(replica::mutants::ALL));
     others.chain(claims)
 }
 
