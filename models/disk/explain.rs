@@ -161,24 +161,14 @@ fn describe_corruption(Corruption { path, kind, .. }: &Corruption) -> String {
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
         let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
-        let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
-        let info = info
+        ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags())
             .with_invariants(invariants)
-            .with_sampling(self.bounds.options.start == crate::bounds::Start::Sampled);
-        match self.mutant {
-            Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
-            None => info,
-        }
+            .with_sampling(self.bounds.options.start == crate::bounds::Start::Sampled)
+            .with_optional_mutant(self.mutant.map(|case| case.name))
     }
 
     fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
-        let lines = self.describe(state).into_iter();
-        let lines = lines.zip(self.describe(before.unwrap_or(state)));
-        let line = |(text, before)| StateLine {
-            changed: text != before,
-            text,
-        };
-        lines.map(line).collect()
+        StateLine::compare(before.map(|it| self.describe(it)), self.describe(state))
     }
 
     fn sent(&self, _: &State, _: &State) -> Vec<String> {
@@ -187,12 +177,6 @@ impl Checked for Model {
 
     fn action_to_json(&self, action: &Action) -> Value {
         self.describe_action(action).into()
-    }
-
-    fn violated(&self, state: &State) -> Vec<&'static str> {
-        let indices = self.invariants.iter();
-        let violated = indices.filter(|index| state.findings.violation(**index).is_some());
-        violated.map(|index| invariants::ALL[*index].id).collect()
     }
 
     fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {

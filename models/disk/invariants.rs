@@ -3,7 +3,7 @@
 //! Spec: `spec/18-disk-model.md`, `spec/invariants.toml`.
 
 use crate::bounds::Bounds;
-use explore::checked::InvariantIds;
+use explore::checked::{InvariantIds, ids};
 
 /// All invariants, with the ids of their witnesses.
 pub const ALL: [InvariantIds; 8] = [
@@ -25,10 +25,6 @@ pub(crate) const IDEMPOTENT: usize = 4;
 pub(crate) const SNAPSHOTS: usize = 5;
 pub(crate) const DETECTED: usize = 6;
 pub(crate) const REPAIRED: usize = 7;
-
-pub(crate) const fn ids(id: &'static str, witness_id: &'static str) -> InvariantIds {
-    InvariantIds { id, witness_id }
-}
 
 /// Returns the indices of the invariants that apply within `bounds`.
 pub(crate) fn within(bounds: Bounds) -> Vec<usize> {

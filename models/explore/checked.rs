@@ -8,7 +8,7 @@ use display::svg::Diagram;
 use search::engine::Expand;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use stateright::Model;
+use stateright::{Expectation, Model};
 use std::fmt::Debug;
 use std::hash::Hash;
 
@@ -39,7 +39,11 @@ pub trait Checked:
     fn action_to_json(&self, action: &Self::Action) -> Value;
 
     /// Returns the ids of the checked invariants that `state` violates.
-    fn violated(&self, state: &Self::State) -> Vec<&'static str>;
+    fn violated(&self, state: &Self::State) -> Vec<&'static str> {
+        let mut all = self.properties();
+        all.retain(|it| it.expectation == Expectation::Always && !(it.condition)(self, state));
+        all.iter().map(|property| property.name).collect()
+    }
 
     /// Explains which servers and values violate `property`, or returns `None` if it holds.
     ///
@@ -145,6 +149,14 @@ impl ModelInfo {
         }
     }
 
+    /// Sets the mutant, if there is one. It has the same name in a trace file.
+    pub fn with_optional_mutant(self, mutant: Option<&str>) -> Self {
+        match mutant {
+            Some(name) => self.with_mutant(name, name.to_owned()),
+            None => self,
+        }
+    }
+
     /// Returns the name and bounds, followed by the mutant if there is one.
     pub fn heading(&self) -> String {
         let Self { name, bounds, .. } = self;
@@ -175,6 +187,11 @@ pub struct InvariantIds {
     pub witness_id: &'static str,
 }
 
+/// Pairs the id of an invariant with the id of its witness.
+pub const fn ids(id: &'static str, witness_id: &'static str) -> InvariantIds {
+    InvariantIds { id, witness_id }
+}
+
 /// A one-line description of a server, client or log in a state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -183,6 +200,18 @@ pub struct StateLine {
     pub text: String,
     /// Whether the last step changed this component.
     pub changed: bool,
+}
+
+impl StateLine {
+    /// Returns one line for each of `texts`, and marks those that differ from `before`.
+    pub fn compare<T: IntoIterator<Item = String>>(before: Option<T>, texts: T) -> Vec<Self> {
+        let mut before = before.into_iter().flatten();
+        let line = |text| Self {
+            changed: before.next().is_some_and(|old| old != text),
+            text,
+        };
+        texts.into_iter().map(line).collect()
+    }
 }
 
 #[cfg(test)]

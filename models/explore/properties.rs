@@ -3,6 +3,7 @@
 //! Stateright takes a condition as a function pointer, which cannot capture the index of an
 //! invariant. This module instantiates one function per index with a const generic.
 
+use super::checked::InvariantIds;
 use stateright::{Model, Property};
 
 /// The maximum number of invariants in one model.
@@ -24,6 +25,18 @@ macro_rules! indexed {
         indexed!($f: 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30)
     };
     ($f:ident: $($index:literal)*) => { [$($f::<M, $index>),*] };
+}
+
+/// Returns the properties of `invariants`, each given with its index. If `with_witnesses` is set,
+/// their witnesses follow in the same order.
+pub fn all<M: IndexedProperties>(
+    invariants: impl Iterator<Item = (usize, InvariantIds)> + Clone,
+    with_witnesses: bool,
+) -> Vec<Property<M>> {
+    let witnesses = invariants.clone().filter(|_| with_witnesses);
+    let always = invariants.map(|(index, ids)| invariant(ids.id, index));
+    let sometimes = witnesses.map(|(index, ids)| witness(ids.witness_id, index));
+    always.chain(sometimes).collect()
 }
 
 /// Returns the property that the invariant at `index` holds in every state.

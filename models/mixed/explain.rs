@@ -104,21 +104,14 @@ impl Server {
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
         let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
-        let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
-        let info = info.with_invariants(invariants);
-        match self.mutant {
-            Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
-            None => info,
-        }
+        ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_invariants(invariants)
+            .with_optional_mutant(self.mutant.map(|case| case.name))
     }
 
     fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
-        let line = |id| {
-            let text = state.world.servers[&id].describe(id);
-            let changed = before.is_some_and(|it| it.world.servers[&id].describe(id) != text);
-            StateLine { text, changed }
-        };
-        SERVERS.map(line).into()
+        let texts = |state: &State| SERVERS.map(|id| state.world.servers[&id].describe(id));
+        StateLine::compare(before.map(texts), texts(state))
     }
 
     fn sent(&self, before: &State, after: &State) -> Vec<String> {
@@ -143,12 +136,6 @@ impl Checked for Model {
 
     fn action_to_json(&self, action: &Action) -> Value {
         action.to_string().into()
-    }
-
-    fn violated(&self, state: &State) -> Vec<&'static str> {
-        let indices = self.invariants.iter();
-        let violated = indices.filter(|index| state.world.violation(**index).is_some());
-        violated.map(|index| invariants::ALL[*index].id).collect()
     }
 
     fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {

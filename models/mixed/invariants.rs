@@ -5,14 +5,10 @@
 use crate::keepright::{Zxids, transactions};
 use crate::world::{Server, World, is_start};
 use crate::zookeeper::{Disk, Learner, Role};
-use explore::checked::InvariantIds;
+use explore::checked::{InvariantIds, ids};
 use migration::Packet;
 use std::collections::BTreeMap;
 use types::{Epoch, ServerId, Zxid};
-
-const fn ids(id: &'static str, witness_id: &'static str) -> InvariantIds {
-    InvariantIds { id, witness_id }
-}
 
 /// All invariants, each with its witness.
 pub const ALL: [InvariantIds; 5] = [

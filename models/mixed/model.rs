@@ -206,15 +206,8 @@ impl stateright::Model for Model {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut all = Vec::new();
-        for &index in &self.invariants {
-            let ids = invariants::ALL[index];
-            all.push(properties::invariant(ids.id, index));
-            if self.mutant.is_none() {
-                all.push(properties::witness(ids.witness_id, index));
-            }
-        }
-        all
+        let checked = self.invariants.iter().map(|&it| (it, invariants::ALL[it]));
+        properties::all(checked, self.mutant.is_none())
     }
 
     fn format_action(&self, action: &Action) -> String {

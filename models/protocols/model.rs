@@ -102,10 +102,8 @@ impl<P: Protocol> Expand for Ensemble<P> {
 impl<P: Protocol> Checked for Ensemble<P> {
     fn info(&self) -> ModelInfo {
         let (name, bounds) = (P::INFO.name, self.bounds);
-        let mut info = ModelInfo::unmodified(name, bounds.to_string(), bounds.flags());
-        if let Some(mutant) = self.mutant {
-            info = info.with_mutant(mutant, mutant.to_owned());
-        }
+        let mut info = ModelInfo::unmodified(name, bounds.to_string(), bounds.flags())
+            .with_optional_mutant(self.mutant);
         for &id in &self.ids {
             match P::INVARIANTS.iter().find(|invariant| invariant.id == id) {
                 Some(&Invariant { witness_id, .. }) => {
@@ -127,12 +125,6 @@ impl<P: Protocol> Checked for Ensemble<P> {
 
     fn action_to_json(&self, action: &Action<P>) -> Value {
         explain::saved(action)
-    }
-
-    fn violated(&self, world: &World<P>) -> Vec<&'static str> {
-        let mut ids = self.ids.clone();
-        ids.retain(|id| self.explain(id, None, world).is_some());
-        ids
     }
 
     fn explain(

@@ -145,12 +145,7 @@ pub fn lines(model: &Model, before: Option<&World>, world: &World) -> Vec<StateL
         let clients = clients.map(|client| client_line(model, world, client));
         Vec::from_iter(servers.chain(clients).chain([log_line(world)]))
     };
-    let old = before.map(texts);
-    let line = |(position, text)| StateLine {
-        changed: old.as_ref().is_some_and(|old| old[position] != text),
-        text,
-    };
-    texts(world).into_iter().enumerate().map(line).collect()
+    StateLine::compare(before.map(texts), texts(world))
 }
 
 fn in_flight(world: &World) -> impl Iterator<Item = Interned<Envelope>> {

@@ -6,7 +6,7 @@ use crate::violation::{RECOVERS, ZAB};
 use crate::{Model, NAME, explain};
 use display::style::wrapped;
 use display::svg::Diagram;
-use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
+use explore::checked::{Checked, ModelInfo, StateLine, ids};
 use explore::exploration::Exploration;
 use explore::properties::{self, IndexedProperties};
 use search::engine::{Expand, Successor, fingerprint};
@@ -103,15 +103,8 @@ impl stateright::Model for Model {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let all = self.checked.iter().enumerate();
-        let witnesses = all.clone().filter(|_| self.has_witnesses);
-        let always = all.map(|(index, it)| properties::invariant(it.id, index));
-        let sometimes = witnesses.map(|(index, it)| properties::witness(it.witness_id, index));
-        always.chain(sometimes).collect()
-    }
-
-    fn format_action(&self, action: &Action) -> String {
-        format!("{action:?}")
+        let checked = self.checked.iter().map(|it| ids(it.id, it.witness_id));
+        properties::all(checked.enumerate(), self.has_witnesses)
     }
 }
 
@@ -160,17 +153,11 @@ impl Expand for Model {
 
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
-        let ids = self.checked.iter().map(|invariant| InvariantIds {
-            id: invariant.id,
-            witness_id: invariant.witness_id,
-        });
-        let info = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags());
-        match self.mutant {
-            Some(mutant) => info.with_mutant(mutant.name(), mutant.name().to_owned()),
-            None => info,
-        }
-        .with_invariants(ids)
-        .with_sampling(self.bounds.scenario.walks > 0 || self.bounds.scenario.generated.is_some())
+        let scenario = self.scenario();
+        ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_optional_mutant(self.mutant.map(|mutant| mutant.name()))
+            .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)))
+            .with_sampling(scenario.walks > 0 || scenario.generated.is_some())
     }
 
     fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {
@@ -183,12 +170,6 @@ impl Checked for Model {
 
     fn action_to_json(&self, action: &Action) -> Value {
         explain::to_json(action)
-    }
-
-    fn violated(&self, world: &World) -> Vec<&'static str> {
-        let all = self.checked.iter().enumerate();
-        let violated = all.filter(|(index, _)| !self.holds(*index, world));
-        violated.map(|(_, invariant)| invariant.id).collect()
     }
 
     fn explain(&self, id: &str, _: Option<(&World, &Action)>, world: &World) -> Option<String> {

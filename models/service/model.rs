@@ -5,7 +5,7 @@ use super::state::{World, chain};
 use super::{Action, Model, NAME, convergence, diagram, explain, hash_of_sessions, mutants};
 use display::svg::Diagram;
 use explore::checked::StateLine;
-use explore::checked::{Checked, InvariantIds, ModelInfo};
+use explore::checked::{Checked, ModelInfo, ids};
 use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
 use search::intern::{fingerprint, mix};
@@ -140,16 +140,8 @@ impl stateright::Model for Model {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let checked = self.checked.iter().enumerate();
-        let witnesses = checked.clone().filter(|_| self.witnesses);
-        let always = checked.map(|(i, invariant)| properties::invariant(invariant.id, i));
-        let sometimes =
-            witnesses.map(|(i, invariant)| properties::witness(invariant.witness_id, i));
-        always.chain(sometimes).collect()
-    }
-
-    fn format_action(&self, action: &Action) -> String {
-        format!("{action:?}")
+        let checked = self.checked.iter().map(|it| ids(it.id, it.witness_id));
+        properties::all(checked.enumerate(), self.witnesses)
     }
 }
 
@@ -169,12 +161,8 @@ impl Expand for Model {
 
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
-        let named = |invariant: &&Invariant| InvariantIds {
-            id: invariant.id,
-            witness_id: invariant.witness_id,
-        };
         let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
-            .with_invariants(self.checked.iter().map(named))
+            .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)))
             .with_sampling(self.bounds.scenario.tests_tables);
         // A mutant can have several rows, which all have the same name.
         match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
@@ -193,16 +181,6 @@ impl Checked for Model {
 
     fn action_to_json(&self, action: &Action) -> Value {
         saved(action)
-    }
-
-    fn violated(&self, world: &World) -> Vec<&'static str> {
-        let found = self.discover(world, (1 << self.checked.len()) - 1);
-        let violated = self
-            .checked
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| found >> index & 1 == 1);
-        violated.map(|(_, invariant)| invariant.id).collect()
     }
 
     fn explain(
