@@ -4,7 +4,7 @@ use crate::changes::Change;
 use crate::invariants;
 use crate::model::{Model, file_name};
 use crate::state::{Action, Corruption, Kind, Phase, State, Task, View};
-use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::trace;
 use serde_json::Value;
@@ -185,35 +185,18 @@ impl Checked for Model {
     }
 
     fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
-        let (mut rows, mut taken) = (Vec::new(), None);
-        for (number, (state, next)) in (0..).zip(path) {
-            let lane = match state.phase {
+        let lanes = vec!["server 1".to_owned()];
+        trace::diagram(self, path, lanes, |row, state, taken| {
+            row.states.push(match state.phase {
                 Phase::Down | Phase::Rejected => LaneState::new(LaneRole::Down, "down"),
                 Phase::Up(_) | Phase::Busy(..) => LaneState::new(LaneRole::Idle, "running"),
-            };
-            let mark = |action: &Action| match action {
+            });
+            row.marks.extend(taken.map(|(_, action)| match action {
                 Action::Fail(_) | Action::Kill | Action::PowerLoss(..) | Action::Corruption(_) => {
                     (0, Mark::Fault)
                 }
                 _ => (0, Mark::Step),
-            };
-            rows.push(Row {
-                number,
-                text: taken.map_or("initial state".to_owned(), |step| {
-                    self.describe_action(step)
-                }),
-                states: vec![lane],
-                marks: Vec::from_iter(taken.map(mark)),
-                ..Row::default()
-            });
-            taken = next.as_ref();
-        }
-        Diagram {
-            title: self.info().heading(),
-            lanes: vec!["server 1".to_owned()],
-            rows,
-            violation: trace::violation(self, path),
-            ..Diagram::default()
-        }
+            }));
+        })
     }
 }

@@ -5,6 +5,7 @@
 use super::checked::{Checked, StateLine};
 use super::explorer::step;
 use display::style::{self, Palette, wrapped};
+use display::svg::{Diagram, Row};
 use search::engine::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -209,6 +210,37 @@ pub fn violation<M: Checked>(model: &M, path: &[(M::State, Option<M::Action>)]) 
     let invariant = *model.violated(&last.0).first()?;
     let why = model.explain(invariant, step, &last.0)?;
     Some(format!("{invariant}: {why}"))
+}
+
+/// Builds a sequence diagram with one numbered and described row for each state of `path`.
+///
+/// `fill` adds the lane states, the marks and the arrow to each row. It receives the state of the
+/// row, and the earlier state and the action that led to it.
+pub fn diagram<M: Checked>(
+    model: &M,
+    path: &[(M::State, Option<M::Action>)],
+    lanes: Vec<String>,
+    mut fill: impl FnMut(&mut Row, &M::State, Option<(&M::State, &M::Action)>),
+) -> Diagram {
+    let (mut rows, mut taken) = (Vec::new(), None);
+    for (number, (state, next)) in (0..).zip(path) {
+        let text = taken.map(|(_, action)| model.format_action(action));
+        let mut row = Row {
+            number,
+            text: text.unwrap_or_else(|| "initial state".to_owned()),
+            ..Row::default()
+        };
+        fill(&mut row, state, taken);
+        rows.push(row);
+        taken = next.as_ref().map(|action| (state, action));
+    }
+    Diagram {
+        title: model.info().heading(),
+        lanes,
+        rows,
+        violation: violation(model, path),
+        ..Diagram::default()
+    }
 }
 
 /// Formats the effect of a step as a diff of the two states, for stateright's explorer.

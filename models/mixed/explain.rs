@@ -5,7 +5,7 @@ use crate::keepright::Zxids;
 use crate::model::{Action, Model, SERVERS, State};
 use crate::world::{Internal, Item, Lane, Server};
 use crate::zookeeper::{Disk, Role};
-use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::trace;
 use migration::Packet;
@@ -144,21 +144,11 @@ impl Checked for Model {
     }
 
     fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
-        let taken = [None].into_iter().chain(path.iter().map(|it| it.1));
-        let row = |(number, ((state, _), taken)): (u64, (&(State, _), Option<Action>))| Row {
-            number,
-            text: taken.map_or("initial state".to_owned(), |it| it.to_string()),
-            states: state.world.servers.values().map(|it| it.lane()).collect(),
-            marks: Vec::from_iter(taken.map(Action::mark)),
-            ..Row::default()
-        };
-        Diagram {
-            title: self.info().heading(),
-            lanes: SERVERS.map(|id| format!("server {id}")).into(),
-            rows: (0..).zip(path.iter().zip(taken)).map(row).collect(),
-            violation: trace::violation(self, path),
-            ..Diagram::default()
-        }
+        let lanes = SERVERS.map(|id| format!("server {id}")).into();
+        trace::diagram(self, path, lanes, |row, state, taken| {
+            row.states = state.world.servers.values().map(|it| it.lane()).collect();
+            row.marks.extend(taken.map(|(_, action)| action.mark()));
+        })
     }
 }
 

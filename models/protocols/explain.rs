@@ -1,10 +1,11 @@
 //! Describes the states and steps of a protocol as text and as a sequence diagram.
 
-use super::environment::{Action, Envelope, World, client, insert_sorted};
+use super::environment::{Action, Ensemble, Envelope, World, client, insert_sorted};
 use super::protocol::{Protocol, number};
 use display::messages::Messages;
-use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::checked::StateLine;
+use explore::trace;
 use search::engine::fingerprint;
 use serde_json::{Value, json};
 use stateright::actor::Id;
@@ -106,25 +107,19 @@ pub fn sent<P: Protocol>(protocol: &P, before: &World<P>, after: &World<P>) -> V
 }
 
 /// Builds the sequence diagram of a path, with one lane per server and one for the client.
-pub fn diagram<P: Protocol>(protocol: &P, path: &[(World<P>, Option<Action<P>>)]) -> Diagram {
-    let (mut diagram, mut messages) = (Diagram::default(), Messages::default());
-    for id in path[0].0.ids() {
-        diagram.lanes.push(protocol.name_of(id));
-    }
-    diagram.lanes.push("client".to_owned());
+pub fn diagram<P: Protocol>(
+    model: &Ensemble<P>,
+    path: &[(World<P>, Option<Action<P>>)],
+) -> Diagram {
+    let mut lanes = Vec::from_iter(path[0].0.ids().map(|id| model.protocol.name_of(id)));
+    lanes.push("client".to_owned());
     let lane = |id: Id| usize::from(id).min(path[0].0.nodes.len());
-    let mut taken: Option<&Action<P>> = None;
-    for (number, (world, next)) in path.iter().enumerate() {
-        let mut row = Row {
-            number: number as u64,
-            text: "initial state".to_owned(),
-            ..Row::default()
-        };
-        if let Some(action) = taken {
-            row.text = describe_action(protocol, action);
+    let mut messages = Messages::default();
+    let mut diagram = trace::diagram(model, path, lanes, |row, world, taken| {
+        if let Some((_, action)) = taken {
             row.marks.push((lane(action.server()), mark(action)));
         }
-        if let Some(Action::Deliver(envelope)) = taken {
+        if let Some((_, Action::Deliver(envelope))) = taken {
             row.arrow = messages.arrive(&fingerprint(envelope));
         }
         for id in world.ids() {
@@ -134,14 +129,12 @@ pub fn diagram<P: Protocol>(protocol: &P, path: &[(World<P>, Option<Action<P>>)]
             });
         }
         row.states.push(LaneState::new(LaneRole::Idle, ""));
-        diagram.rows.push(row);
         for envelope in &world.network {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
             let label = || P::message(&envelope.message);
-            messages.record_in_flight(fingerprint(envelope), number, from, to, label);
+            messages.record_in_flight(fingerprint(envelope), row.number as usize, from, to, label);
         }
-        taken = next.as_ref();
-    }
+    });
     diagram.undelivered = messages.undelivered(&[], "");
     diagram
 }

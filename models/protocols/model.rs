@@ -7,7 +7,6 @@ use super::protocol::{Invariant, Protocol};
 use display::svg::Diagram;
 use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::properties::{self, IndexedProperties};
-use explore::trace;
 use search::engine::Expand;
 use search::memo::Memo;
 use serde_json::Value;
@@ -137,10 +136,6 @@ impl<P: Protocol> Checked for Ensemble<P> {
     }
 
     fn diagram(&self, path: &[(World<P>, Option<Action<P>>)]) -> Diagram {
-        Diagram {
-            title: self.info().heading(),
-            violation: trace::violation(self, path),
-            ..explain::diagram(&self.protocol, path)
-        }
+        explain::diagram(self, path)
     }
 }

@@ -6,8 +6,8 @@ use crate::observer::{Request, last_zxid};
 use crate::scenario::Fault;
 use crate::state::{Envelope, Event, Server, World, index};
 use display::messages::{Messages, short};
-use display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark, Row};
-use explore::checked::{Checked as _, StateLine};
+use display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark};
+use explore::checked::StateLine;
 use explore::trace;
 use models::service::scripted::{describe_message, describe_op};
 use search::intern::Interned;
@@ -177,25 +177,21 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
         usize::from(scenario.servers),
         scenario.workload.clients.len(),
     );
-    let (mut rows, mut messages) = (Vec::new(), Messages::default());
+    let mut lanes = Vec::from_iter(scenario.ids().map(|id| format!("server {id}")));
+    lanes.extend((1..=clients).map(|it| format!("client {it}")));
+    let mut messages = Messages::default();
     // A timely message can be sent several times, so its key includes the number of its deliveries.
     let mut delivered: Vec<Interned<Envelope>> = Vec::new();
     let key = |delivered: &[_], envelope: Interned<Envelope>| {
         let count = delivered.iter().filter(|other| **other == envelope).count();
         (envelope.address(), count)
     };
-    for (number, (world, _)) in path.iter().enumerate() {
+    let mut diagram = trace::diagram(model, path, lanes, |row, world, taken| {
+        let number = row.number as usize;
         let states = world.servers.iter().map(|server| server_lane(server));
         let states = states.chain((0..clients).map(|client| client_lane(world, client)));
-        let mut row = Row {
-            number: number as u64,
-            text: "initial state".to_owned(),
-            states: states.collect(),
-            ..Row::default()
-        };
-        let action = number.checked_sub(1).and_then(|before| path[before].1);
-        action.inspect(|action| row.text = format!("{action:?}"));
-        match action {
+        row.states = states.collect();
+        match taken.map(|(_, action)| *action) {
             Some(action @ (Action::Timely(envelope) | Action::At(envelope, _))) => {
                 let mark = match action {
                     Action::At(_, Some(Fault::Crash)) => Mark::Fault,
@@ -229,24 +225,15 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             Some(Action::Isolate(id)) => row.marks.push((index(id), Mark::Fault)),
             Some(Action::Heal | Action::Seed(_)) | None => {}
         }
-        rows.push(row);
         for envelope in in_flight(world) {
             if let Some((from, message)) = envelope.message() {
                 let (key, label) = (key(&delivered, envelope), || describe_message(message));
                 messages.record_in_flight(key, number, index(from), index(envelope.to), label);
             }
         }
-    }
-    let lanes = scenario.ids().map(|id| format!("server {id}"));
-    Diagram {
-        title: model.info().heading(),
-        lanes: lanes
-            .chain((1..=clients).map(|it| format!("client {it}")))
-            .collect(),
-        rows,
-        undelivered: messages.undelivered(&[], ""),
-        violation: trace::violation(model, path),
-    }
+    });
+    diagram.undelivered = messages.undelivered(&[], "");
+    diagram
 }
 
 fn server_lane(server: &Server) -> LaneState {

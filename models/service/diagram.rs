@@ -6,49 +6,36 @@ use super::oracle::BelievedRole;
 use super::state::{Client, Server, World};
 use super::{Action, Model};
 use display::messages::{Messages, short};
-use display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark, Row};
-use explore::checked::Checked as _;
+use display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark};
 use explore::trace;
 use types::ServerId;
 
 /// Returns the diagram of a trace.
 pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
-    let mut rows = Vec::new();
+    let servers = (1..=model.bounds.servers).map(|id| format!("server {id}"));
+    let clients = (0..model.bounds.clients()).map(name);
+    let lanes = servers.chain(clients).collect();
     let mut messages = Messages::default();
-    for (row, (world, _)) in path.iter().enumerate() {
-        let before = row.checked_sub(1).map(|before| &path[before]);
-        let taken = before.and_then(|(world, action)| Some((world, (*action)?)));
+    let mut diagram = trace::diagram(model, path, lanes, |row, world, taken| {
+        let number = row.number as usize;
         let servers = world.ids().map(|id| of_server(world.server(id).get()));
         let clients = world.clients.iter().map(|client| of_client(client.get()));
-        rows.push(Row {
-            number: row as u64,
-            clock: None,
-            text: match &taken {
-                None => "initial state".to_owned(),
-                Some((_, action)) => format!("{action:?}"),
-            },
-            states: servers.chain(clients).collect(),
-            marks: Vec::from_iter(taken.and_then(|(world, action)| mark(world, action))),
-            arrow: taken.and_then(|(world, action)| match action {
+        row.states = servers.chain(clients).collect();
+        if let Some((before, &action)) = taken {
+            row.marks.extend(mark(before, action));
+            row.arrow = match action {
                 Action::Deliver(envelope) => messages.arrive(&envelope.address()),
-                action => arrow(world, action, row),
-            }),
-        });
+                action => arrow(before, action, number),
+            };
+        }
         for envelope in &world.network {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
             let label = || describe_message(&envelope.message);
-            messages.record_in_flight(envelope.address(), row, from, to, label);
+            messages.record_in_flight(envelope.address(), number, from, to, label);
         }
-    }
-    let servers = (1..=model.bounds.servers).map(|id| format!("server {id}"));
-    let clients = (0..model.bounds.clients()).map(name);
-    Diagram {
-        title: model.info().heading(),
-        lanes: servers.chain(clients).collect(),
-        rows,
-        undelivered: messages.undelivered(&[], ""),
-        violation: trace::violation(model, path),
-    }
+    });
+    diagram.undelivered = messages.undelivered(&[], "");
+    diagram
 }
 
 fn lane(id: ServerId) -> usize {
