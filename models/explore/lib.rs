@@ -15,6 +15,7 @@ pub mod mutant;
 pub mod output;
 pub mod progress;
 pub mod properties;
+pub mod random;
 mod replay;
 pub mod run;
 pub mod summary;

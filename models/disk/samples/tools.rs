@@ -1,7 +1,7 @@
 //! Runs the code that needs real files in a temporary directory: locks, `backup`, `restore`,
 //! `force-new-cluster` and `reset-data`.
 
-use super::random::{Random, Verdict};
+use super::random::{COMPRESSIONS, Random, Verdict};
 use super::trees::{EPOCH, Step, generate};
 use service::ZooKeeper;
 use service::sessions::secret;
@@ -28,7 +28,7 @@ pub fn check(random: &mut Random) -> Verdict {
         &root.join("data"),
         &root.join(random.pick(&["data", "logs"])),
     );
-    (layout.compression, layout.purge) = (random.compression(), Purge::Never);
+    (layout.compression, layout.purge) = (random.pick(COMPRESSIONS), Purge::Never);
     write(random, &layout, &steps)?;
     let (file, last) = (root.join("backup"), &steps[steps.len() - 1]);
     let range = backup(&layout, &file)?;

@@ -1,7 +1,7 @@
 //! Stores generated znode trees in ZooKeeper's formats, with large records, compressed, deferred
 //! and corrupt snapshots, and wrong digests.
 
-use super::random::{Random, Verdict};
+use super::random::{COMPRESSIONS, Random, Verdict};
 use crate::bounds::{Bounds, Start};
 use crate::changes::epoch_record;
 use crate::model::Model;
@@ -79,7 +79,7 @@ pub fn generate(
 
 pub fn check(random: &mut Random) -> Verdict {
     let mut model = Model::new(Bounds::new(Start::Empty, 1, 0, 0), None);
-    (model.layout.compression, model.layout.purge) = (random.compression(), Purge::Never);
+    (model.layout.compression, model.layout.purge) = (random.pick(COMPRESSIONS), Purge::Never);
     let (count, max_bytes) = match random.below(100) {
         0 => (3, 2 << 20),
         1..4 => (12, 300_000),

@@ -2,7 +2,7 @@
 
 use super::directories::generate;
 use super::encoding::checksummed;
-use super::random::{Random, Verdict};
+use super::random::{COMPRESSIONS, Random, Verdict};
 use super::rules::LogFile;
 use crate::bounds::{Bounds, Start};
 use crate::changes::Change;
@@ -29,7 +29,7 @@ pub fn check(random: &mut Random) -> Verdict {
             let (usual, periodic) = (Purge::WithSnapshots, Purge::Every(Duration::MAX));
             model.layout.purge = random.pick(&[usual, usual, usual, periodic, Purge::Never]);
             model.layout.retain = random.pick(&[2, 3, 4]);
-            model.layout.compression = random.compression();
+            model.layout.compression = random.pick(COMPRESSIONS);
             model.limits = random.pick(&[SMALL_LIMITS, Limits::default()]);
         }
         // Without a budget for crashes, a task ends in the step that starts it.

@@ -1,7 +1,7 @@
 //! A grammar of member lists. It generates each text together with its meaning, so the
 //! specification needs no parser.
 
-use crate::random::Random;
+use crate::random::{Random, some_servers};
 use jute::Reconfiguration;
 use std::collections::{BTreeMap, BTreeSet};
 use types::ServerId;
@@ -114,7 +114,7 @@ impl List {
     /// Generates a complete list, which is often valid.
     pub fn generate(random: &mut Random) -> (String, Self) {
         let (mut list, mut items) = (Self::default(), Vec::new());
-        let mut ids = Vec::from_iter(random.servers(55).iter().map(|id| i128::from(id.0)));
+        let mut ids = Vec::from_iter(some_servers(random, 55).iter().map(|id| i128::from(id.0)));
         ids.sort_by_cached_key(|_| random.below(8));
         for id in &mut ids {
             *id = random.mostly(*id, 20, RARE_IDS);
@@ -175,7 +175,7 @@ impl List {
     pub fn request(&self, random: &mut Random) -> (Reconfiguration, Self) {
         let (mut next, mut leaving, mut joining) = (self.clone(), Vec::new(), Vec::new());
         next.require(self.groups.is_empty());
-        for id in random.servers(15).iter() {
+        for id in some_servers(random, 15).iter() {
             let id = random.mostly(id.0.into(), 15, RARE_IDS);
             let server = next.id(id);
             next.require_support(next.has_small_ids());
@@ -183,7 +183,7 @@ impl List {
             leaving.push(id.to_string());
         }
         leaving.push(next.nonsense(random, &["x", "server.1", "1 2"]));
-        for id in random.servers(20).iter() {
+        for id in some_servers(random, 20).iter() {
             let id = random.mostly(id.0.into(), 10, RARE_IDS);
             let (text, server, line) = next.server(random, id);
             next.require_support(next.has_small_ids());

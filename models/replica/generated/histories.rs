@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, ME, Outcome, set_data};
 use super::grammar::List;
-use crate::random::Random;
+use crate::random::{Random, some_servers};
 use service::replica::State;
 use service::replication::skip_to_recovered;
 use service::{Env, PeerMsg, Service, ZooKeeper, reconfig};
@@ -66,7 +66,11 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
             (state.zab().with_history(log.history.clone()), Zxid::ZERO);
         for &(zxid, now, next) in &positions {
             let found = log.history.voter_config_at(configured.membership(), zxid);
-            let (old, new, set) = (&lists[now], &lists[next.unwrap_or(now)], random.servers(70));
+            let (old, new, set) = (
+                &lists[now],
+                &lists[next.unwrap_or(now)],
+                some_servers(random, 70),
+            );
             let voters = old.voters().union(&new.voters());
             let observers = old.observers().union(&new.observers()).difference(&voters);
             let expected = (voters, observers, old.is_quorum(set) && new.is_quorum(set));
@@ -109,7 +113,7 @@ pub fn check_digests(random: &mut Random) -> Outcome {
             bench.log.append(NOOP, None);
         } else if leader == ME {
             let (from, is_old) = (ServerId(2 + random.below(4) as u8), random.one_in(5));
-            let all = random.servers(50).union(&ServerSet::of(ME));
+            let all = some_servers(random, 50).union(&ServerSet::of(ME));
             bench.log.status.synchronized = all;
             if !is_old {
                 reporters.insert(from);

@@ -2,7 +2,7 @@
 
 use super::bench::{Log, Outcome};
 use crate::actor::{Actor, NOW, Output, run};
-use crate::random::Random;
+use crate::random::{Random, some_servers};
 use models::service::script::Op;
 use service::clock::Time;
 use service::quorum::Migration;
@@ -134,7 +134,7 @@ fn check_proposal(
     ready: ServerSet,
 ) -> Outcome {
     let all = ServerSet::from_iter((1..=5).map(ServerId));
-    let other = random.servers(60).union(&ServerSet::of(ServerId(1)));
+    let other = some_servers(random, 60).union(&ServerSet::of(ServerId(1)));
     let voters = random.mostly(other, 5, &[all]);
     let quorums = |set: ServerSet| {
         [set, set.difference(&ServerSet::of(LEADER))].map(|it| it.is_majority_of(&voters))

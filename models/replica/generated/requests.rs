@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, ME, Outcome};
 use super::grammar::{self, Flaw, List};
-use crate::random::Random;
+use crate::random::{Random, some_servers};
 use jute::{Request, Response};
 use members::{Draft, Members};
 use service::{PeerMsg, Service};
@@ -246,9 +246,9 @@ fn leader(random: &mut Random) -> (Bench, List, bool) {
 }
 
 fn change_status(random: &mut Random, Bench { log, .. }: &mut Bench) {
-    log.status.synchronized = random.servers(75).union(&ServerSet::of(ME));
-    log.status.catching_up = random.servers(10);
-    log.behind = random.servers(10).intersection(&log.status.synchronized);
+    log.status.synchronized = some_servers(random, 75).union(&ServerSet::of(ME));
+    log.status.catching_up = some_servers(random, 10);
+    log.behind = some_servers(random, 10).intersection(&log.status.synchronized);
 }
 
 fn first_error(rules: &[(bool, ErrorCode)]) -> Option<ErrorCode> {
