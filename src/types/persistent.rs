@@ -44,16 +44,6 @@ pub struct OrdMap<K: Ord, V>(im::OrdMap<K, V>);
 pub struct OrdSet<T: Ord>(im::OrdSet<T>);
 
 impl<T: Clone> Vector<T> {
-    /// Creates a list with one element.
-    pub fn unit(element: T) -> Self {
-        Self(im::Vector::unit(element))
-    }
-
-    /// Splits the list at `index` and returns the elements from `index` on.
-    pub fn split_off(&mut self, index: usize) -> Self {
-        Self(self.0.split_off(index))
-    }
-
     /// Keeps the first `count` elements.
     pub fn truncate(&mut self, count: usize) {
         self.0.truncate(count);
@@ -62,20 +52,6 @@ impl<T: Clone> Vector<T> {
     /// Returns the list without its first `count` elements.
     pub fn skip(&self, count: usize) -> Self {
         Self(self.0.skip(count))
-    }
-}
-
-impl<K: Ord + Clone, V: Clone> OrdMap<K, V> {
-    /// Creates a map with one entry.
-    pub fn unit(key: K, value: V) -> Self {
-        Self(im::OrdMap::unit(key, value))
-    }
-}
-
-impl<T: Ord + Clone> OrdSet<T> {
-    /// Creates a set with one element.
-    pub fn unit(element: T) -> Self {
-        Self(im::OrdSet::unit(element))
     }
 }
 
@@ -215,7 +191,7 @@ mod tests {
                 [list(one), list(two)].into_iter().collect::<Vector<Vector<u8>>>()
             };
             let mut hashes: Vec<u64> = (0..=all.len()).map(|at| fingerprint(&nested(at))).collect();
-            hashes.push(fingerprint(&Vector::unit(all.iter().copied().collect::<Vector<u8>>())));
+            hashes.push(fingerprint(&Vector::from([all.iter().copied().collect::<Vector<u8>>()])));
             prop_assert!(all_differ(hashes));
         }
     }
@@ -225,7 +201,7 @@ mod tests {
         let nothing: Vector<Vector<u8>> = Vector::new();
         assert_ne!(
             fingerprint(&nothing),
-            fingerprint(&Vector::unit(Vector::<u8>::new()))
+            fingerprint(&Vector::from([Vector::<u8>::new()]))
         );
     }
 

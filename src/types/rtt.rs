@@ -4,8 +4,6 @@
 
 use std::time::Duration;
 
-/// The default lower bound of the timeout.
-pub const MIN_TIMEOUT: Duration = Duration::from_millis(20);
 const MAX_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout before the first sample.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
@@ -43,23 +41,8 @@ impl RttEstimator {
         self.backoff = (self.backoff + 1).min(6);
     }
 
-    /// Returns the number of consecutive timeouts, up to the limit of the backoff.
-    pub fn backoff(&self) -> u32 {
-        self.backoff
-    }
-
-    /// Returns the time after which the acknowledgement of an overtaken message is late.
-    pub fn late(&self) -> Duration {
-        self.smooth.unwrap_or_default() * 5 / 4
-    }
-
-    /// Returns the current retransmission timeout.
-    pub fn timeout(&self) -> Duration {
-        self.timeout_from(MIN_TIMEOUT)
-    }
-
-    /// Like [`Self::timeout`], with a different lower bound.
-    pub fn timeout_from(&self, least: Duration) -> Duration {
+    /// Returns the current retransmission timeout. `least` is its lower bound.
+    pub fn timeout(&self, least: Duration) -> Duration {
         let base = self
             .smooth
             .map_or(FIRST_TIMEOUT, |smooth| smooth + 4 * self.variation);
@@ -71,22 +54,24 @@ impl RttEstimator {
 mod tests {
     use super::*;
 
+    const MIN_TIMEOUT: Duration = Duration::from_millis(20);
+
     #[test]
     fn timeout_follows_the_round_trip_time_and_backs_off() {
         let mut rtt = RttEstimator::default();
-        let mut waits = vec![rtt.timeout()];
+        let mut waits = vec![rtt.timeout(MIN_TIMEOUT)];
         for sample in [80, 160] {
             rtt.on_sample(Duration::from_millis(sample));
-            waits.push(rtt.timeout());
+            waits.push(rtt.timeout(MIN_TIMEOUT));
         }
         for timeouts in [1, 1, 40] {
             (0..timeouts).for_each(|_| rtt.on_timeout());
-            waits.push(rtt.timeout());
+            waits.push(rtt.timeout(MIN_TIMEOUT));
         }
         rtt.on_progress();
-        waits.push(rtt.timeout());
+        waits.push(rtt.timeout(MIN_TIMEOUT));
         (0..99).for_each(|_| rtt.on_sample(Duration::ZERO));
-        waits.push(rtt.timeout());
+        waits.push(rtt.timeout(MIN_TIMEOUT));
         let waits: Vec<_> = waits.iter().map(Duration::as_millis).collect();
         assert_eq!(waits, [200, 240, 290, 580, 1000, 1000, 290, 20]);
     }

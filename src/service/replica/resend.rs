@@ -90,7 +90,7 @@ impl Resend {
             // The acknowledgement of a retransmitted write is not a valid round-trip sample.
             self.sample_start = (pending.first >= self.lost_before).then_some(at);
         }
-        self.rtt.timeout_from(MIN_TIMEOUT)
+        self.rtt.timeout(MIN_TIMEOUT)
     }
 
     /// Handles the expiry of the timer. Returns `true` if it should fire, because the leader has

@@ -152,11 +152,11 @@ mod tests {
         expiry.insert(SessionId(1), 2);
         assert!(expiry.tick().is_empty());
         expiry.insert(SessionId(2), 5);
-        assert_eq!(expiry.tick(), OrdSet::unit(SessionId(1)));
+        assert_eq!(expiry.tick(), OrdSet::from_iter([SessionId(1)]));
         for _ in 0..3 {
             assert!(expiry.tick().is_empty());
         }
-        assert_eq!(expiry.tick(), OrdSet::unit(SessionId(2)));
+        assert_eq!(expiry.tick(), OrdSet::from_iter([SessionId(2)]));
         for _ in 0..20 {
             assert!(expiry.tick().is_empty());
         }
