@@ -8,7 +8,7 @@
 
 pub mod cases;
 #[cfg(test)]
-mod refinement;
+mod tests;
 pub mod unbounded;
 
 use crate::bugs;
