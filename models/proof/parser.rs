@@ -4,27 +4,19 @@
 
 use crate::syntax::{Action, Change, Effect, Expr, Guard, Kind, Proof, Role, Sort, SortId, Spec};
 use crate::syntax::{Statement, Symbol, SymbolId, VariableId};
-use std::fmt;
 
 /// The deepest nesting of formulas. The limit prevents a stack overflow.
 const MAX_DEPTH: usize = 64;
 
 /// An error in the text of a specification.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {problem}")]
 pub struct SyntaxError {
     /// The number of the line within its text, counted from 1.
     pub line: usize,
     /// The description of the error.
     pub problem: String,
 }
-
-impl fmt::Display for SyntaxError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.problem)
-    }
-}
-
-impl std::error::Error for SyntaxError {}
 
 type Result<T> = std::result::Result<T, SyntaxError>;
 

@@ -20,21 +20,13 @@ pub use disks::check_replacement;
 pub use step::{Step, check_initial_message, check_write};
 
 use std::collections::VecDeque;
-use std::fmt;
 use types::{ServerId, Zxid};
 use zab::{Message, Payload, State, Storage, Zab};
 
 /// The description of a step that the specification does not allow.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Violation(pub String);
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Violation {}
 
 /// The result of a check.
 pub type Verdict = Result<(), Violation>;
