@@ -20,6 +20,26 @@ impl FileError {
     }
 }
 
+/// The reason why the content of a keytab cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeytabError {
+    /// The file does not start like a keytab of version 2.
+    #[error("the file is not a keytab")]
+    NotKeytab,
+    /// An entry cannot be decoded.
+    #[error("the keytab is truncated or corrupt")]
+    Corrupt,
+    /// The keytab lacks this principal. The list names some of the principals that it has.
+    #[error(
+        "the keytab has no key of {0}; its principals include [{others}]",
+        others = .1.join(", ")
+    )]
+    NoKey(Principal, Vec<String>),
+    /// All keys of this principal have unsupported encryption types.
+    #[error("the keytab has no AES key of {0}, and DES and RC4 are not supported")]
+    NoAesKey(Principal),
+}
+
 /// The reason for rejecting a token. The server logs it, but never sends it to the client.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginError {

@@ -7,7 +7,7 @@
 
 use crate::messages::aes_key;
 use crate::reader::{Reader, read_file, text};
-use crate::{FileError, LoginError, Principal};
+use crate::{FileError, KeytabError, LoginError, Principal};
 use kerbcore::KerberosKey;
 use kerbcore::acceptor::KU_TICKET;
 use kerbcore::types::EncryptedData;
@@ -41,21 +41,18 @@ impl Keytab {
     /// Extracts the keys of `principal` from the content of a keytab.
     ///
     /// # Errors
-    /// Returns a description if the content is malformed, or has no AES key of `principal`.
-    pub fn parse(bytes: &[u8], principal: &Principal) -> Result<Self, String> {
+    /// Fails if the content is malformed, or has no AES key of `principal`.
+    pub fn parse(bytes: &[u8], principal: &Principal) -> Result<Self, KeytabError> {
         let body = bytes.strip_prefix(&MAGIC);
-        let entries = entries(Reader(body.ok_or("the file is not a keytab")?));
-        let entries = entries.ok_or("the keytab is truncated or corrupt")?;
+        let entries = entries(Reader(body.ok_or(KeytabError::NotKeytab)?));
+        let entries = entries.ok_or(KeytabError::Corrupt)?;
         let (own, others): (Vec<_>, Vec<_>) = entries
             .into_iter()
             .partition(|entry| entry.principal.is_same_service(principal));
         if own.is_empty() {
             let others = BTreeSet::from_iter(others.iter().map(|it| it.principal.to_string()));
             let others = Vec::from_iter(others.into_iter().take(MAX_LISTED_PRINCIPALS));
-            return Err(format!(
-                "the keytab has no key of {principal}; its principals include [{}]",
-                others.join(", ")
-            ));
+            return Err(KeytabError::NoKey(principal.clone(), others));
         }
         let keys = own.iter().filter_map(|entry| {
             let key = aes_key(entry.encryption_type.into(), entry.key);
@@ -63,9 +60,7 @@ impl Keytab {
         });
         let keys = Vec::from_iter(keys);
         if keys.is_empty() {
-            return Err(format!(
-                "the keytab has no AES key of {principal}, and DES and RC4 are not supported"
-            ));
+            return Err(KeytabError::NoAesKey(principal.clone()));
         }
         Ok(Self(keys))
     }

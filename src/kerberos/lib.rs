@@ -27,7 +27,7 @@ mod wrap;
 
 pub use acceptor::{Acceptor, Exchange, Settings, Step};
 pub use ccache::TicketCache;
-pub use error::{FileError, LoginError};
+pub use error::{FileError, KeytabError, LoginError};
 pub use initiator::{Initiator, InitiatorError, Login};
 pub use keytab::Keytab;
 pub use names::{NameMapping, RuleError, Rules};

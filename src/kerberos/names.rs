@@ -34,7 +34,19 @@ pub struct Rules {
 #[error("the rule at `{rule}` is invalid: {problem}")]
 pub struct RuleError {
     rule: String,
-    problem: String,
+    problem: Problem,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Problem {
+    #[error("a rule starts with DEFAULT or RULE:[")]
+    UnknownKind,
+    #[error("the number of components is missing")]
+    NoComponents,
+    #[error("`{0}` is missing")]
+    Missing(char),
+    #[error(transparent)]
+    Regex(#[from] regex_lite::Error),
 }
 
 #[derive(Clone, Debug)]
@@ -108,25 +120,24 @@ impl Eq for Rules {}
 
 impl Rule {
     /// Parses the rule at the start of `rest`, and removes it.
-    fn parse(rest: &mut &str) -> Result<Self, String> {
+    fn parse(rest: &mut &str) -> Result<Self, Problem> {
         if skip(rest, "DEFAULT") {
             return Ok(Self::Default);
         }
         if !skip(rest, "RULE:[") {
-            return Err("a rule starts with DEFAULT or RULE:[".to_owned());
+            return Err(Problem::UnknownKind);
         }
         let components = until(rest, ':')?.parse();
-        let components = components.map_err(|_| "the number of components is missing")?;
+        let components = components.map_err(|_| Problem::NoComponents)?;
         let format = until(rest, ']')?.to_owned();
-        let regex = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
         let (mut filter, mut substitution) = (None, None);
         if skip(rest, "(") {
             // The filter must match the whole name.
-            filter = Some(regex(&format!("^(?:{})$", until(rest, ')')?))?);
+            filter = Some(Regex::new(&format!("^(?:{})$", until(rest, ')')?))?);
         }
         if skip(rest, "s/") {
             substitution = Some(Substitution {
-                pattern: regex(until(rest, '/')?)?,
+                pattern: Regex::new(until(rest, '/')?)?,
                 replacement: until(rest, '/')?.to_owned(),
                 is_global: skip(rest, "g"),
             });
@@ -196,8 +207,8 @@ fn skip(rest: &mut &str, prefix: &str) -> bool {
 }
 
 /// Removes everything up to and including `end` from `rest`, and returns the text before `end`.
-fn until<'a>(rest: &mut &'a str, end: char) -> Result<&'a str, String> {
-    let (text, after) = rest.split_once(end).ok_or(format!("`{end}` is missing"))?;
+fn until<'a>(rest: &mut &'a str, end: char) -> Result<&'a str, Problem> {
+    let (text, after) = rest.split_once(end).ok_or(Problem::Missing(end))?;
     *rest = after;
     Ok(text)
 }

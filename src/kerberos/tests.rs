@@ -293,7 +293,8 @@ fn keytab_errors_name_the_cause() {
         (&keytab(&[("web/a", 1, 18)]), "[web/a@EXAMPLE.ORG]"),
         (&keytab(&[(SERVICE, 1, 23)]), "no AES key"),
     ] {
-        assert!(parse(bytes).unwrap_err().contains(problem), "{problem}");
+        let error = parse(bytes).unwrap_err().to_string();
+        assert!(error.contains(problem), "{problem}");
     }
     let hole = [&valid[..2], &(-3_i32).to_be_bytes(), &[9; 3], &valid[2..]].concat();
     assert_eq!(parse(&hole).unwrap().versions(), [1].into());

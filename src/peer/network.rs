@@ -12,6 +12,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use crate::status::Problem;
 use crate::transport::{Datagrams, HEARTBEAT_INTERVAL, Socket, Transport};
 use crate::{encoding::Wire, identity::Identity, link_layer::LinkLayer};
 use config::Config;
@@ -357,8 +358,9 @@ impl Network {
         }
         if id != self.me {
             let found = problem.take().filter(|_| addresses.is_empty());
+            let found = found.map_or(Ok(addresses), |it| Err(Problem::Unresolved(it)));
             let mut transport = self.transport.lock();
-            transport.set_addresses(Instant::now(), id, found.map_or(Ok(addresses), Err));
+            transport.set_addresses(Instant::now(), id, found);
             self.wake.notify_one();
         } else if problem.is_none() {
             // The previous sockets stay open until all new ones work.

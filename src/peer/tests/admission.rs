@@ -210,7 +210,7 @@ fn attempts_at_an_outdated_address_do_not_hide_an_unresolved_name() {
     let mut net = Net::empty();
     net.start(1, 1, keys(&[1]));
     net.run(3000);
-    let error = Err("no such host".to_owned());
+    let error = Err(Problem::Unresolved("no such host".to_owned()));
     net.transport(1).set_addresses(net.now, ServerId(2), error);
     let mut label_after = |millis| {
         net.run(millis);

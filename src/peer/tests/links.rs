@@ -180,7 +180,7 @@ fn one_correct_address_in_one_direction_is_enough() {
     net.start(1, 1, keys(&[1]));
     net.start(9, 2, keys(&[1]));
     let (unknown, several) = (
-        Err("no such name".to_owned()),
+        Err(Problem::Unresolved("no such name".to_owned())),
         Ok([7, 8, 1].map(address).into()),
     );
     net.transport(1)

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use types::{ServerId, quorum::ServerSet};
 
 /// The addresses of a member, or its name and the resolver's error.
-pub type Resolved = Result<Vec<SocketAddr>, String>;
+pub type Resolved = Result<Vec<SocketAddr>, Problem>;
 
 /// The interval between connection attempts, and the time that each one has to be admitted. The
 /// attempts overlap, so that neither a long round trip nor a dead address delays a link.
@@ -52,7 +52,7 @@ impl Transport {
     pub fn set_addresses(&mut self, now: Instant, id: ServerId, found: Resolved) {
         let addresses = match found {
             Ok(addresses) => addresses,
-            Err(error) => return self.report(Some(id), None, Problem::Unresolved(error)),
+            Err(problem) => return self.report(Some(id), None, problem),
         };
         self.outdate(|it| {
             it.is_dialed() && it.peer == Some(id) && !addresses.contains(&it.quic.remote_address())
