@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::reopen::model_of;
 use clap::Args;
 use console::outln;
+use display::table::counted;
 use explore::exploration::Exploration;
 use explore::output::OutputFiles;
 use explore::trace::TraceReport;
@@ -60,10 +61,10 @@ pub fn run(paths: &[PathBuf], port: Option<u16>, output: &OutputFiles) -> Result
     for path in paths {
         let (exploration, report) = file(path)?;
         report.print();
-        let (path, steps) = (path.display(), report.trace.steps.len());
+        let (path, steps) = (path.display(), counted(report.trace.steps.len(), "step"));
         match &report.trace.invariant {
-            Some(id) => outln!("{path}: {id} is violated after {steps} steps, as recorded"),
-            None => outln!("{path}: {steps} steps, as recorded"),
+            Some(id) => outln!("{path}: {id} is violated after {steps}, as recorded"),
+            None => outln!("{path}: {steps}, as recorded"),
         }
         holds &= report.trace.invariant.is_none();
         last = Some((exploration, report));

@@ -5,7 +5,7 @@ use super::run::Run;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::table::{
-    StreamingTable, grouped, number_column, rate, seconds, table_of, text_column,
+    StreamingTable, counted, grouped, number_column, rate, seconds, table_of, text_column,
 };
 use search::engine::End;
 use search::workers::Failure;
@@ -43,9 +43,10 @@ pub fn line(run: &Run) -> String {
         End::OutOfMemory => "stopped at the memory limit (--max-memory)".to_owned(),
         End::Failed => "stopped by an error".to_owned(),
     };
-    let (distinct, time) = (grouped(outcome.distinct), seconds(outcome.elapsed));
+    let distinct = counted(outcome.distinct, "distinct state");
+    let time = seconds(outcome.elapsed);
     format!(
-        "{} {}: {result}, {distinct} distinct states in {time}",
+        "{} {}: {result}, {distinct} in {time}",
         run.name, run.bounds
     )
 }
@@ -302,8 +303,8 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
     let distinct: usize = runs.iter().map(|run| run.outcome.distinct).sum();
     let elapsed: Duration = runs.iter().map(|run| run.outcome.elapsed).sum();
     let totals = format!(
-        "{} distinct states in {}",
-        grouped(distinct),
+        "{} in {}",
+        counted(distinct, "distinct state"),
         seconds(elapsed)
     );
     Conclusion::new(verdict, reason).with_totals(totals)

@@ -6,6 +6,7 @@ use super::checked::{Checked, StateLine};
 use super::explorer::step;
 use display::style::{self, Palette, wrapped};
 use display::svg::{Diagram, Row};
+use display::table::counted;
 use search::engine::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -97,10 +98,10 @@ impl Trace {
 
     /// Returns a one-line summary.
     pub fn title(&self) -> String {
-        let steps = self.steps.len();
+        let steps = counted(self.steps.len(), "step");
         match &self.invariant {
-            Some(invariant) => format!("{invariant} is violated after {steps} steps"),
-            None => format!("{steps} steps of {}", self.model),
+            Some(invariant) => format!("{invariant} is violated after {steps}"),
+            None => format!("{steps} of {}", self.model),
         }
     }
 
