@@ -4,7 +4,7 @@ use crate::changes::Change;
 use crate::invariants;
 use crate::model::{Model, file_name};
 use crate::state::{Action, Corruption, Kind, Phase, State, Task, View};
-use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::trace;
 use serde_json::Value;
@@ -161,24 +161,14 @@ fn describe_corruption(Corruption { path, kind, .. }: &Corruption) -> String {
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
         let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
-        let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
-        let info = info
+        ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags())
             .with_invariants(invariants)
-            .with_sampling(self.bounds.options.start == crate::bounds::Start::Sampled);
-        match self.mutant {
-            Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
-            None => info,
-        }
+            .with_sampling(self.bounds.options.start == crate::bounds::Start::Sampled)
+            .with_optional_mutant(self.mutant.map(|case| case.name))
     }
 
     fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
-        let lines = self.describe(state).into_iter();
-        let lines = lines.zip(self.describe(before.unwrap_or(state)));
-        let line = |(text, before)| StateLine {
-            changed: text != before,
-            text,
-        };
-        lines.map(line).collect()
+        StateLine::compare(before.map(|it| self.describe(it)), self.describe(state))
     }
 
     fn sent(&self, _: &State, _: &State) -> Vec<String> {
@@ -189,47 +179,24 @@ impl Checked for Model {
         self.describe_action(action).into()
     }
 
-    fn violated(&self, state: &State) -> Vec<&'static str> {
-        let indices = self.invariants.iter();
-        let violated = indices.filter(|index| state.findings.violation(**index).is_some());
-        violated.map(|index| invariants::ALL[*index].id).collect()
-    }
-
     fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {
         let index = invariants::ALL.iter().position(|ids| ids.id == id)?;
         state.findings.violation(index).cloned()
     }
 
     fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
-        let (mut rows, mut taken) = (Vec::new(), None);
-        for (number, (state, next)) in (0..).zip(path) {
-            let lane = match state.phase {
+        let lanes = vec!["server 1".to_owned()];
+        trace::diagram(self, path, lanes, |row, state, taken| {
+            row.states.push(match state.phase {
                 Phase::Down | Phase::Rejected => LaneState::new(LaneRole::Down, "down"),
                 Phase::Up(_) | Phase::Busy(..) => LaneState::new(LaneRole::Idle, "running"),
-            };
-            let mark = |action: &Action| match action {
+            });
+            row.marks.extend(taken.map(|(_, action)| match action {
                 Action::Fail(_) | Action::Kill | Action::PowerLoss(..) | Action::Corruption(_) => {
                     (0, Mark::Fault)
                 }
                 _ => (0, Mark::Step),
-            };
-            rows.push(Row {
-                number,
-                text: taken.map_or("initial state".to_owned(), |step| {
-                    self.describe_action(step)
-                }),
-                states: vec![lane],
-                marks: Vec::from_iter(taken.map(mark)),
-                ..Row::default()
-            });
-            taken = next.as_ref();
-        }
-        Diagram {
-            title: self.info().heading(),
-            lanes: vec!["server 1".to_owned()],
-            rows,
-            violation: trace::violation(self, path),
-            ..Diagram::default()
-        }
+            }));
+        })
     }
 }

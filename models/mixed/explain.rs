@@ -5,7 +5,7 @@ use crate::keepright::Zxids;
 use crate::model::{Action, Model, SERVERS, State};
 use crate::world::{Internal, Item, Lane, Server};
 use crate::zookeeper::{Disk, Role};
-use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::trace;
 use migration::Packet;
@@ -104,21 +104,14 @@ impl Server {
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
         let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
-        let info = ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags());
-        let info = info.with_invariants(invariants);
-        match self.mutant {
-            Some(mutant) => info.with_mutant(mutant.name, mutant.name.to_owned()),
-            None => info,
-        }
+        ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_invariants(invariants)
+            .with_optional_mutant(self.mutant.map(|case| case.name))
     }
 
     fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
-        let line = |id| {
-            let text = state.world.servers[&id].describe(id);
-            let changed = before.is_some_and(|it| it.world.servers[&id].describe(id) != text);
-            StateLine { text, changed }
-        };
-        SERVERS.map(line).into()
+        let texts = |state: &State| SERVERS.map(|id| state.world.servers[&id].describe(id));
+        StateLine::compare(before.map(texts), texts(state))
     }
 
     fn sent(&self, before: &State, after: &State) -> Vec<String> {
@@ -145,33 +138,17 @@ impl Checked for Model {
         action.to_string().into()
     }
 
-    fn violated(&self, state: &State) -> Vec<&'static str> {
-        let indices = self.invariants.iter();
-        let violated = indices.filter(|index| state.world.violation(**index).is_some());
-        violated.map(|index| invariants::ALL[*index].id).collect()
-    }
-
     fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {
         let index = invariants::ALL.iter().position(|ids| ids.id == id)?;
         state.world.violation(index)
     }
 
     fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
-        let taken = [None].into_iter().chain(path.iter().map(|it| it.1));
-        let row = |(number, ((state, _), taken)): (u64, (&(State, _), Option<Action>))| Row {
-            number,
-            text: taken.map_or("initial state".to_owned(), |it| it.to_string()),
-            states: state.world.servers.values().map(|it| it.lane()).collect(),
-            marks: Vec::from_iter(taken.map(Action::mark)),
-            ..Row::default()
-        };
-        Diagram {
-            title: self.info().heading(),
-            lanes: SERVERS.map(|id| format!("server {id}")).into(),
-            rows: (0..).zip(path.iter().zip(taken)).map(row).collect(),
-            violation: trace::violation(self, path),
-            ..Diagram::default()
-        }
+        let lanes = SERVERS.map(|id| format!("server {id}")).into();
+        trace::diagram(self, path, lanes, |row, state, taken| {
+            row.states = state.world.servers.values().map(|it| it.lane()).collect();
+            row.marks.extend(taken.map(|(_, action)| action.mark()));
+        })
     }
 }
 

@@ -7,7 +7,6 @@ use super::protocol::{Invariant, Protocol};
 use display::svg::Diagram;
 use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::properties::{self, IndexedProperties};
-use explore::trace;
 use search::engine::Expand;
 use search::memo::Memo;
 use serde_json::Value;
@@ -102,10 +101,8 @@ impl<P: Protocol> Expand for Ensemble<P> {
 impl<P: Protocol> Checked for Ensemble<P> {
     fn info(&self) -> ModelInfo {
         let (name, bounds) = (P::INFO.name, self.bounds);
-        let mut info = ModelInfo::unmodified(name, bounds.to_string(), bounds.flags());
-        if let Some(mutant) = self.mutant {
-            info = info.with_mutant(mutant, mutant.to_owned());
-        }
+        let mut info = ModelInfo::unmodified(name, bounds.to_string(), bounds.flags())
+            .with_optional_mutant(self.mutant);
         for &id in &self.ids {
             match P::INVARIANTS.iter().find(|invariant| invariant.id == id) {
                 Some(&Invariant { witness_id, .. }) => {
@@ -129,12 +126,6 @@ impl<P: Protocol> Checked for Ensemble<P> {
         explain::saved(action)
     }
 
-    fn violated(&self, world: &World<P>) -> Vec<&'static str> {
-        let mut ids = self.ids.clone();
-        ids.retain(|id| self.explain(id, None, world).is_some());
-        ids
-    }
-
     fn explain(
         &self,
         property: &str,
@@ -145,10 +136,6 @@ impl<P: Protocol> Checked for Ensemble<P> {
     }
 
     fn diagram(&self, path: &[(World<P>, Option<Action<P>>)]) -> Diagram {
-        Diagram {
-            title: self.info().heading(),
-            violation: trace::violation(self, path),
-            ..explain::diagram(&self.protocol, path)
-        }
+        explain::diagram(self, path)
     }
 }
