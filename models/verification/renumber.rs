@@ -14,7 +14,7 @@ use std::sync::Arc;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Zxid};
-use zab::lineage::Reason;
+use zab::lineage::{EnsembleId, Reason};
 use zab::{
     Difference, Divergence, Entry, EpochRecord, History, Leader, Lineage, Message, PeerState, Role,
     Snapshot, Stage, State, StateSummary, Storage, Vote,
@@ -338,7 +338,9 @@ impl Erased<'_> {
                 }
             }
         }
-        *lineage = Lineage::of(renumbered);
+        if renumbered != records || lineage.ensemble() != EnsembleId::NONE {
+            *lineage = Lineage::of(renumbered);
+        }
     }
 
     /// Renumbers the lineage that a server reports for a history that ends at `last`. That zxid

@@ -211,6 +211,9 @@ impl Lineage {
 
     /// Returns the records of the epochs that have transactions in a history that ends at `last`.
     pub fn up_to(&self, last: Zxid) -> Self {
+        if self.spans(last).count() == self.records().len() {
+            return self.clone();
+        }
         let spans = self.spans(last).map(|(record, _)| *record);
         self.with_records(spans.collect())
     }

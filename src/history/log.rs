@@ -108,7 +108,7 @@ pub struct History<P: Payload> {
     /// The snapshot is shared, because each pending save holds a copy of the history.
     snapshot: Arc<Snapshot<P::Snapshot>>,
     /// An index of the memberships in the snapshot and the entries. `None` if there are none.
-    pub(crate) membership_log: Option<Box<MembershipLog>>,
+    pub(crate) membership_log: Option<Arc<MembershipLog>>,
 }
 
 /// Returns the number of transactions to retain from before a snapshot: at most `limit`, with at
@@ -216,9 +216,13 @@ impl<P: Payload> History<P> {
     /// Returns the transactions after `zxid`, in order. Finding the first one takes no linear scan.
     pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Entry<P::Txn>> {
         // A caller that is up to date asks this in every step, so the empty case must be cheap.
-        let later = self.last_zxid() > zxid;
-        let later = later.then(|| self.entries.focus().narrow(self.index_after(zxid)..));
-        later.into_iter().flatten()
+        let is_behind = self.last_zxid() > zxid;
+        let first = if is_behind {
+            self.index_after(zxid)
+        } else {
+            self.entries.len()
+        };
+        self.entries.iter_from(first)
     }
 
     /// Returns the transactions up to `zxid`, newest first.

@@ -7,6 +7,7 @@
 
 use crate::log::{Entry, History, Payload};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
 
@@ -91,7 +92,7 @@ impl MembershipLog {
     pub(crate) fn of<'a, P: Payload>(
         snapshot: &P::Snapshot,
         later: impl Iterator<Item = &'a Entry<P::Txn>>,
-    ) -> Option<Box<Self>>
+    ) -> Option<Arc<Self>>
     where
         P::Txn: 'a,
     {
@@ -100,18 +101,18 @@ impl MembershipLog {
             base: P::membership(snapshot),
             changes: changes.collect(),
         };
-        (log != Self::default()).then(|| Box::new(log))
+        (log != Self::default()).then(|| Arc::new(log))
     }
 
-    pub(crate) fn push(log: &mut Option<Box<Self>>, zxid: Zxid, change: Change) {
-        let log = log.get_or_insert_default();
+    pub(crate) fn push(log: &mut Option<Arc<Self>>, zxid: Zxid, change: Change) {
+        let log = Arc::make_mut(log.get_or_insert_default());
         log.changes.push((zxid, change));
     }
 
     /// Removes the changes after `zxid`.
-    pub(crate) fn truncate(log: &mut Option<Box<Self>>, zxid: Zxid) {
+    pub(crate) fn truncate(log: &mut Option<Arc<Self>>, zxid: Zxid) {
         if let Some(known) = log {
-            known.changes.retain(|(at, _)| *at <= zxid);
+            Arc::make_mut(known).changes.retain(|(at, _)| *at <= zxid);
             if **known == Self::default() {
                 *log = None;
             }

@@ -14,10 +14,10 @@
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 
 /// A persistent list.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent, bound(deserialize = "T: Deserialize<'de> + Clone"))]
 pub struct Vector<T>(im::Vector<T>);
 
@@ -42,6 +42,62 @@ pub struct OrdMap<K: Ord, V>(im::OrdMap<K, V>);
     )
 )]
 pub struct OrdSet<T: Ord>(im::OrdSet<T>);
+
+impl<T> Vector<T> {
+    /// Iterates over the elements. Each step takes logarithmic time.
+    pub fn iter(&self) -> Iter<'_, T> {
+        self.iter_from(0)
+    }
+
+    /// Iterates over the elements from `index` on.
+    pub fn iter_from(&self, index: usize) -> Iter<'_, T> {
+        Iter {
+            list: &self.0,
+            indexes: index..self.0.len(),
+        }
+    }
+}
+
+/// An iterator over a [`Vector`]. The iterator of `im` is large and slow to create, and most lists
+/// that we read have only a few elements.
+#[derive(Clone)]
+pub struct Iter<'a, T> {
+    list: &'a im::Vector<T>,
+    indexes: Range<usize>,
+}
+
+impl<'a, T> Iterator for Iter<'a, T> {
+    type Item = &'a T;
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a T> {
+        self.list.get(self.indexes.next()?)
+    }
+
+    fn nth(&mut self, skipped: usize) -> Option<&'a T> {
+        self.list.get(self.indexes.nth(skipped)?)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.indexes.size_hint()
+    }
+}
+
+impl<T> DoubleEndedIterator for Iter<'_, T> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.list.get(self.indexes.next_back()?)
+    }
+}
+
+impl<T> ExactSizeIterator for Iter<'_, T> {}
+
+impl<T: PartialEq> PartialEq for Vector<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && (self.0.ptr_eq(&other.0) || self.iter().eq(other))
+    }
+}
+
+impl<T: Eq> Eq for Vector<T> {}
 
 impl<T: Clone> Vector<T> {
     /// Keeps the first `count` elements.
@@ -69,7 +125,7 @@ impl<T: Clone, const N: usize> From<[T; N]> for Vector<T> {
 
 /// Implements the traits that the three wrappers share. All but `Hash` delegate to `im`.
 macro_rules! like_im {
-    ($name:ident<$($of:ident $(: $order:ident)?),+>, $item:ty, $borrowed:ty) => {
+    ($name:ident<$($of:ident $(: $order:ident)?),+>, $item:ty, $borrowed:ty, $iter:ty) => {
         impl<$($of $(: $order)?),+> $name<$($of),+> {
             /// Creates an empty collection.
             pub fn new() -> Self {
@@ -86,7 +142,7 @@ macro_rules! like_im {
         impl<$($of: Hash $(+ $order)?),+> Hash for $name<$($of),+> {
             fn hash<H: Hasher>(&self, state: &mut H) {
                 state.write_usize(self.0.len());
-                self.0.hash(state);
+                self.iter().for_each(|element| element.hash(state));
             }
         }
 
@@ -131,17 +187,17 @@ macro_rules! like_im {
 
         impl<'a, $($of $(: $order)?),+> IntoIterator for &'a $name<$($of),+> {
             type Item = $borrowed;
-            type IntoIter = <&'a im::$name<$($of),+> as IntoIterator>::IntoIter;
+            type IntoIter = $iter;
             fn into_iter(self) -> Self::IntoIter {
-                (&self.0).into_iter()
+                self.iter()
             }
         }
     };
 }
 
-like_im!(Vector<T>, T, &'a T);
-like_im!(OrdMap<K: Ord, V>, (K, V), (&'a K, &'a V));
-like_im!(OrdSet<T: Ord>, T, &'a T);
+like_im!(Vector<T>, T, &'a T, Iter<'a, T>);
+like_im!(OrdMap<K: Ord, V>, (K, V), (&'a K, &'a V), <&'a im::OrdMap<K, V> as IntoIterator>::IntoIter);
+like_im!(OrdSet<T: Ord>, T, &'a T, <&'a im::OrdSet<T> as IntoIterator>::IntoIter);
 
 #[cfg(test)]
 mod tests {
@@ -173,6 +229,20 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_list_iterates_and_compares_like_a_slice(all in vec(0u8..3, 1..400), at in 0usize..400) {
+            let (list, at) = (Vector::from(all.clone()), at % all.len());
+            prop_assert!(list.iter().rev().eq(all.iter().rev()));
+            prop_assert!(list.iter().skip(at).eq(&all[at..]));
+            prop_assert!(list.iter_from(at).eq(&all[at..]));
+            let mut copy = list.clone();
+            prop_assert_eq!(&copy, &list);
+            copy[at] += 1;
+            prop_assert_ne!(&copy, &list);
+            copy[at] -= 1;
+            prop_assert_eq!(&copy, &list);
+        }
+
         #[test]
         fn collections_that_differ_only_in_where_one_ends_hash_differently(all in vec(0u8..3, 0..12)) {
             prop_assert!(all_differ(split::<Vector<u8>, u8>(&all)));
