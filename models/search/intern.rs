@@ -17,13 +17,15 @@ pub type Images = SmallVec<[u64; 6]>;
 /// A reference to an interned value. Equal values have equal addresses.
 pub struct Interned<T: 'static>(&'static Slot<T>);
 
+/// The order is fixed, so that the start of the value shares a cache line with its number.
+#[repr(C)]
 struct Slot<T> {
     hash: u64,
     /// The number of values that were interned before this one.
     number: u32,
+    value: T,
     /// The hashes under each permutation of the server ids.
     images: Images,
-    value: T,
 }
 
 impl<T> Interned<T> {
@@ -128,6 +130,13 @@ pub fn mix(hash: u64, index: u64) -> u64 {
     x ^ (x >> 31)
 }
 
+/// Selects one of `count` hash tables. A table indexes by the low bits of a hash and filters by the
+/// high bits, so this function must use neither.
+#[inline]
+pub(crate) fn shard_index(hash: u64, count: usize) -> usize {
+    (hash >> 40) as usize % count
+}
+
 /// A thread-safe store of interned values of one type.
 pub struct Interner<T: 'static> {
     shards: Vec<Mutex<Shard<T>>>,
@@ -153,7 +162,7 @@ impl<T: Hash + Eq> Interner<T> {
     /// Interns `value`. If it is new, `images` computes its hashes under each permutation.
     pub fn intern(&self, value: T, images: impl FnOnce(&T) -> Images) -> Interned<T> {
         let hash = fingerprint(&value);
-        let shard = &self.shards[(hash >> 58) as usize];
+        let shard = &self.shards[shard_index(hash, SHARDS)];
         let mut table = shard
             .lock()
             .expect("no thread panics while it holds this lock");

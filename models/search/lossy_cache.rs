@@ -76,11 +76,15 @@ impl<V: Word> Cache<V> {
     /// results must have different keys.
     #[inline]
     pub fn get(&self, key: u64, compute: impl FnOnce() -> V) -> V {
-        self.find(key).unwrap_or_else(|| {
-            let value = compute();
-            self.insert(key, value);
-            value
-        })
+        self.find(key).unwrap_or_else(|| self.miss(key, compute))
+    }
+
+    /// Handles a miss outside the caller, which keeps the code for a hit small.
+    #[inline(never)]
+    fn miss(&self, key: u64, compute: impl FnOnce() -> V) -> V {
+        let value = compute();
+        self.insert(key, value);
+        value
     }
 
     /// Prefetches the line for `key`. Pass the result to [`crate::engine::touch`]; it has no

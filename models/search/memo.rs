@@ -1,6 +1,6 @@
 //! A memoization table that the threads of the checker share.
 
-use super::intern::fingerprint;
+use super::intern::{fingerprint, shard_index};
 use hashbrown::HashTable;
 use std::sync::RwLock;
 
@@ -12,12 +12,12 @@ pub struct Memo<V> {
     shards: Vec<RwLock<HashTable<(Key, V)>>>,
 }
 
-const SHARD_BITS: u32 = 8;
+const SHARDS: usize = 256;
 
 impl<V> Default for Memo<V> {
     fn default() -> Self {
         Self {
-            shards: (0..1 << SHARD_BITS).map(|_| RwLock::default()).collect(),
+            shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
         }
     }
 }
@@ -50,7 +50,7 @@ impl<V: Copy> Memo<V> {
     }
 
     fn shard(&self, hash: u64) -> &RwLock<HashTable<(Key, V)>> {
-        &self.shards[(hash >> (64 - SHARD_BITS)) as usize]
+        &self.shards[shard_index(hash, SHARDS)]
     }
 }
 

@@ -30,8 +30,8 @@ impl<V, const SLOTS: usize> Default for Line<V, SLOTS> {
 }
 
 #[inline]
-fn mark_of<V: Word>(key: u64, value: V) -> u64 {
-    key ^ value.word().wrapping_mul(0xd6e8_feb8_6659_fd93)
+fn mark_of<V: Word>(key: u64, value: Option<V>) -> u64 {
+    key ^ value.map_or(0, V::word).wrapping_mul(0xd6e8_feb8_6659_fd93)
 }
 
 impl<V: Word> Slot<V> {
@@ -45,11 +45,14 @@ impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
     /// Returns the result for `key`, if this line has it.
     #[inline]
     pub fn find(&self, key: u64) -> Option<V> {
-        self.0.iter().find_map(|slot| {
-            let mark = slot.mark.load(Relaxed);
-            let value = slot.value.load()?;
-            (mark == mark_of(key, value)).then_some(value)
-        })
+        // The processor cannot predict which slot matches, so the loop has no branch.
+        let mut found = None;
+        for slot in self.0.iter().rev() {
+            let (mark, value) = (slot.mark.load(Relaxed), slot.value.load());
+            let matches = mark == mark_of(key, value);
+            found = std::hint::select_unpredictable(matches, value, found);
+        }
+        found
     }
 
     /// Inserts a result and evicts the oldest one. Returns whether the line had a free slot.
@@ -60,7 +63,7 @@ impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
             let from = &slots[to - 1];
             slots[to].set(from.mark.load(Relaxed), from.value.load());
         }
-        slots[0].set(mark_of(key, value), Some(value));
+        slots[0].set(mark_of(key, Some(value)), Some(value));
         was_free
     }
 
@@ -74,13 +77,13 @@ impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
     pub fn results(&self) -> impl Iterator<Item = (u64, V)> {
         self.0.iter().rev().filter_map(|slot| {
             let value = slot.value.load()?;
-            Some((slot.mark.load(Relaxed) ^ mark_of(0, value), value))
+            Some((slot.mark.load(Relaxed) ^ mark_of(0, Some(value)), value))
         })
     }
 
     /// Writes a torn slot, as two racing threads could.
     #[cfg(test)]
     pub fn tear(&self, key: u64, marked: V, value: V) {
-        self.0[0].set(mark_of(key, marked), Some(value));
+        self.0[0].set(mark_of(key, Some(marked)), Some(value));
     }
 }
