@@ -189,15 +189,15 @@ impl Assumptions {
         }
     }
 
-    /// Checks `canonical_steps_match` for one step. `epochs` returns the epochs that the step can
-    /// read, as a bit mask.
+    /// Checks `canonical_steps_match` for one step. `after` is the server after the step, or `None`
+    /// if the action has no effect. `epochs` returns the epochs that the step can read, as a bit mask.
     pub fn check_step(
         &self,
         environment: &Environment,
         process: Interned<CachedProcess>,
         budget: &Budget,
         action: Action,
-        has_effect: bool,
+        after: Option<Interned<CachedProcess>>,
         epochs: &dyn Fn() -> u64,
     ) -> Option<&'static Broken> {
         let repeater = self.repeater.as_ref()?;
@@ -222,7 +222,7 @@ impl Assumptions {
                 process,
                 budget,
                 action,
-                has_effect,
+                after,
             };
             self.compare(&step, epochs())
         })
@@ -309,25 +309,28 @@ impl Assumptions {
             action,
             ..
         } = *step;
-        let actual = step.has_effect.then(|| step.run(&process, action));
-        let actual = actual.flatten();
+        let actual = step.after.and_then(|_| step.run(&process, action));
         let same = |epoch| epoch;
         let to = Renumbering {
             cut: Zxid::ZERO,
             epoch: same,
             promised: same,
         };
-        let canonical = actual.as_ref().map(|it| Outcome::of(&process, it, &to));
+        let canonical = actual.as_ref().map(|it| Outcome::of(it, &to));
         let epoch = prefix_epoch(process.mark, epochs);
         let prefix = |shift: Shift| epoch.map(|epoch| shift.prefix(epoch));
         let key = |number: u32| (number.into(), epoch.map_or(u64::MAX, |it| it.0.into()));
-        let variants = self.variants.get(key(process.number()), || {
-            let shifted = |shift: Shift| shift.forward().extended_process(&process, prefix(shift));
-            Box::leak(Box::new(Variants {
-                shifted: SHIFTS.map(shifted),
-                filled: Some(process.with_dead_fields()).filter(|it| *it != process.process),
-            }))
-        });
+        let variants_of = |process: Interned<CachedProcess>| {
+            self.variants.get(key(process.number()), || {
+                let shifted =
+                    |shift: Shift| shift.forward().extended_process(&process, prefix(shift));
+                Box::leak(Box::new(Variants {
+                    shifted: SHIFTS.map(shifted),
+                    filled: Some(process.with_dead_fields()).filter(|it| *it != process.process),
+                }))
+            })
+        };
+        let (variants, expected) = (variants_of(process), step.after.map(variants_of));
         let inputs = match action {
             Action::Deliver(small) => {
                 let shifted = |shift: Shift| {
@@ -349,21 +352,32 @@ impl Assumptions {
             let (large, input) = (&variants.shifted[index], inputs[index]);
             let cut = prefix(shift).map_or(Zxid::ZERO, |prefix| prefix.last);
             let repeated = step.run(large, input);
-            let outcome = |outcome| Outcome::of(large, outcome, &shift.back(cut));
-            if repeated.as_ref().map(outcome) != canonical {
+            let back = shift.back(cut);
+            let is_expected = |(repeated, actual): (&Step, &Step)| {
+                // The result is usually the shifted result of the canonical server. It differs if,
+                // for example, a leader proposes an epoch that lies in a gap.
+                expected.is_some_and(|all| all.shifted[index] == repeated.process)
+                    || changed(large, repeated).map(|it| comparable(back.process(it)))
+                        == changed(&process, actual).map(|it| comparable(to.process(it)))
+            };
+            if repeated.as_ref().map(|it| Outcome::of(it, &back)) != canonical
+                || !repeated
+                    .as_ref()
+                    .zip(actual.as_ref())
+                    .is_none_or(is_expected)
+            {
                 let cause = "its step depends on the absolute value of an epoch or a counter";
                 return Err(step.describe(cause, actual, (large, input, repeated)));
             }
         }
         if let Some(filled) = &variants.filled {
             let repeated = step.run(filled, action);
-            let outcome = repeated
-                .as_ref()
-                .map(|outcome| Outcome::of_filled(filled, outcome));
-            if outcome
-                != actual
-                    .as_ref()
-                    .map(|outcome| Outcome::of_filled(&process, outcome))
+            let result = |before: &Process, step| {
+                let after = changed(before, step).cloned().map(comparable);
+                (after, Outcome::of_filled(before, step))
+            };
+            if repeated.as_ref().map(|it| result(filled, it))
+                != actual.as_ref().map(|it| result(&process, it))
             {
                 let cause = "its step depends on a field that the model clears as dead";
                 return Err(step.describe(cause, actual, (filled, action, repeated)));
@@ -379,15 +393,15 @@ struct Repeated<'a> {
     process: Interned<CachedProcess>,
     budget: &'a Budget,
     action: Action,
-    /// Whether the action has an effect on the canonical server.
-    has_effect: bool,
+    /// The canonical server after the step, or `None` if the action has no effect on it.
+    after: Option<Interned<CachedProcess>>,
 }
 
 impl Repeated<'_> {
     /// Runs the handlers. Returns `None` if they have no effect.
     fn run(&self, process: &Process, action: Action) -> Option<Step> {
         // Most messages are ignored, and detecting that does not need a copy of the server.
-        if !self.has_effect
+        if self.after.is_none()
             && let (Action::Deliver(envelope), Some(state)) = (action, &process.state)
             && handle(self.repeater, state, &envelope) == (None, false, false)
         {
@@ -412,34 +426,29 @@ impl Repeated<'_> {
     }
 }
 
-/// The result of a step in a form that is equal for servers with the same canonical form.
+/// The output of a step in a form that is equal for servers with the same canonical form.
 #[derive(PartialEq)]
 struct Outcome<'a> {
-    /// The server after the step, or `None` if it has not changed.
-    process: Option<Process>,
     sent: Vec<(ServerId, Option<Message<Writes>>)>,
     timers: &'a [(zab::Timer, Option<std::time::Duration>)],
     flags: [bool; 2],
 }
 
 impl<'a> Outcome<'a> {
-    /// Renumbers the result of a step of the server `before`.
+    /// Renumbers the output of a step.
     fn of(
-        before: &Process,
         step: &'a Step,
         to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
     ) -> Self {
-        let canonical = |process| comparable(to.process(process));
         let sent = step.sent.iter().map(|e| (e.dst, to.message(&e.message)));
         Self {
-            process: (step.process != *before).then(|| canonical(&step.process)),
             sent: sent.collect(),
             timers: &step.timers,
             flags: [step.sent_before_durable, step.left_behind],
         }
     }
 
-    /// Returns the result of a step without the dead fields. A leader copies its dead fields into
+    /// Returns the output of a step without the dead fields. A leader copies its dead fields into
     /// NewEpoch, so they are removed there too. The specification lists that assumption.
     fn of_filled(before: &Process, step: &'a Step) -> Self {
         let has_started = before.state.as_ref().and_then(State::broadcast).is_some();
@@ -453,7 +462,6 @@ impl<'a> Outcome<'a> {
             message => message.clone(),
         };
         Self {
-            process: (step.process != *before).then(|| comparable(step.process.clone())),
             sent: step
                 .sent
                 .iter()
@@ -463,6 +471,11 @@ impl<'a> Outcome<'a> {
             flags: [step.sent_before_durable, step.left_behind],
         }
     }
+}
+
+/// Returns the server after a step, or `None` if it equals `before`.
+fn changed<'a>(before: &Process, step: &'a Step) -> Option<&'a Process> {
+    (step.process != *before).then_some(&step.process)
 }
 
 /// Returns a server without its dead fields.

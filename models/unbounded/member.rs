@@ -14,23 +14,25 @@ use std::sync::OnceLock;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, StateSummary};
 
-/// A server and the messages in flight to it. The first three fields determine the others.
+/// A server and the messages in flight to it. `id`, `process` and `inbox` determine the other
+/// fields. The fields that every transition reads come first.
+#[repr(C)]
 pub struct Member {
     pub id: ServerId,
-    pub process: Interned<CachedProcess>,
-    /// The messages in their canonical order.
-    pub inbox: Interned<Inbox>,
     /// The senders of the messages. Bit `id - 1` represents server `id`.
     pub senders: u8,
-    /// See [`CachedProcess::sender_hash`].
-    pub sender_hash: u64,
-    pub plain: &'static Plain,
     /// Whether a synchronization or broadcast message from its leader is in flight to a learner.
     pub has_leader_message: bool,
+    pub process: Interned<CachedProcess>,
+    pub plain: &'static Plain,
+    /// See [`CachedProcess::sender_hash`].
+    pub sender_hash: u64,
     pub responses: OnceLock<&'static Responses>,
     pub numbers: OnceLock<&'static Numbers>,
-    pub actions: OnceLock<&'static NodeActions>,
     pub node: OnceLock<Interned<Node>>,
+    pub actions: OnceLock<&'static NodeActions>,
+    /// The messages in their canonical order.
+    pub inbox: Interned<Inbox>,
 }
 
 impl Member {

@@ -145,7 +145,7 @@ impl Quotient<'_> {
                 process,
                 budget,
                 action,
-                step.is_some(),
+                step.map(|step| step.after),
                 &epochs,
             );
             match (step, broken) {
