@@ -190,7 +190,8 @@ impl Assumptions {
     }
 
     /// Checks `canonical_steps_match` for one step. `after` is the server after the step, or `None`
-    /// if the action has no effect. `epochs` returns the epochs that the step can read, as a bit mask.
+    /// if the action has no effect. `epochs` returns the epochs that the step can read, as a bit
+    /// mask.
     pub fn check_step(
         &self,
         environment: &Environment,

@@ -215,6 +215,7 @@ pub enum Change {
     Pruning,
     Renaming,
     Renumbering,
+    Steps,
 }
 
 impl Change {

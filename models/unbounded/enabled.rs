@@ -9,7 +9,7 @@ use super::action::{Action, RoleLoss, RoleLosses, discovers};
 use super::cache::{Quotient, leak};
 use super::draft::{Draft, MAX_SERVERS, id_at, index_of, key};
 use super::election;
-use super::member::{Member, NodeActions, OwnActions, RoleSummary};
+use super::member::{Member, MemberActions, OwnActions, RoleSummary};
 use crate::zab::model;
 use crate::zab::state::{Budget, CachedProcess};
 use search::intern::Interned;
@@ -33,12 +33,12 @@ impl Quotient<'_> {
         if draft.is_between_epochs() {
             return self.epoch_starts(draft, actions);
         }
-        let nodes = draft.members();
-        let mut all = [self.node_actions(&nodes[0]); MAX_SERVERS];
-        for index in 1..nodes.len() {
-            all[index] = self.node_actions(&nodes[index]);
+        let members = draft.members();
+        let mut all = [self.member_actions(&members[0]); MAX_SERVERS];
+        for index in 1..members.len() {
+            all[index] = self.member_actions(&members[index]);
         }
-        let all = &all[..nodes.len()];
+        let all = &all[..members.len()];
         let active_epochs = self.active_epochs(draft);
         if !self.bounds.election {
             // The model omits epochs that never start, so a proposed epoch collects its promises
@@ -50,16 +50,16 @@ impl Quotient<'_> {
                 return;
             }
         }
-        for (node, of_node) in nodes.iter().zip(all) {
+        for (member, of_member) in members.iter().zip(all) {
             if deliveries == Deliveries::Effective || self.bounds.election {
-                actions.extend_from_slice(&of_node.deliveries);
-            } else if node.process.state.is_some() {
-                let steps = node.inbox.iter().copied().map(model::Action::Deliver);
+                actions.extend_from_slice(&of_member.deliveries);
+            } else if member.process.state.is_some() {
+                let steps = member.inbox.iter().copied().map(model::Action::Deliver);
                 actions.extend(steps.map(Action::Step));
             }
         }
-        for of_node in all {
-            for action in of_node.own.steps.as_slice() {
+        for of_member in all {
+            for action in of_member.own.steps.as_slice() {
                 match action {
                     Action::Step(model::Action::Write(server)) | Action::Reconfigure(server)
                         if !active_epochs.has_leader(*server) => {}
@@ -69,16 +69,16 @@ impl Quotient<'_> {
         }
     }
 
-    fn node_actions(&self, node: &Member) -> &'static NodeActions {
-        node.actions.get_or_init(|| {
-            let inbox = || node.inbox.iter().copied();
+    fn member_actions(&self, member: &Member) -> &'static MemberActions {
+        member.actions.get_or_init(|| {
+            let inbox = || member.inbox.iter().copied();
             let steps = inbox().map(model::Action::Deliver).collect();
-            leak(NodeActions {
-                own: self.own_actions(node.id, node.process),
+            leak(MemberActions {
+                own: self.own_actions(member.id, member.process),
                 proposals: inbox()
                     .filter(|by| matches!(by.message, Message::NewEpoch(_)))
                     .collect(),
-                deliveries: self.effective(node.process, steps),
+                deliveries: self.effective(member.process, steps),
             })
         })
     }
@@ -154,7 +154,7 @@ impl Quotient<'_> {
     fn other_roles(
         &self,
         draft: &Draft,
-        all: &[&NodeActions],
+        all: &[&MemberActions],
         waiting: Option<ServerId>,
         actions: &mut Vec<Action>,
     ) {
@@ -162,8 +162,8 @@ impl Quotient<'_> {
         // sends no AckEpoch while it has pending saves.
         let is_saving = |id| self.is_sorted && draft.member(id).plain.has_pending_saves;
         let may_end = waiting.is_none() && !draft.ids().any(is_saving);
-        for (index, node) in all.iter().enumerate() {
-            let (server, losses) = (id_at(index), node.own.losses.as_slice());
+        for (index, member) in all.iter().enumerate() {
+            let (server, losses) = (id_at(index), member.own.losses.as_slice());
             let separate_crash = |lost: RoleLoss| {
                 lost.filter(|lost| matches!(lost, model::Action::Crash { .. }) && is_saving(server))
             };
@@ -172,7 +172,7 @@ impl Quotient<'_> {
                     actions.push(Action::Restart(crash));
                 }
             }
-            for &by in node.proposals.as_slice() {
+            for &by in member.proposals.as_slice() {
                 for &(lost, _) in losses {
                     let is_open = waiting.is_none_or(|leader| leader == by.src);
                     if is_open && separate_crash(lost).is_none() {

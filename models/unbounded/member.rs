@@ -30,7 +30,7 @@ pub struct Member {
     pub responses: OnceLock<&'static Responses>,
     pub numbers: OnceLock<&'static Numbers>,
     pub node: OnceLock<Interned<Node>>,
-    pub actions: OnceLock<&'static NodeActions>,
+    pub actions: OnceLock<&'static MemberActions>,
     /// The messages in their canonical order.
     pub inbox: Interned<Inbox>,
 }
@@ -58,7 +58,7 @@ impl Hash for Member {
 }
 
 /// The actions of one server with its inbox.
-pub struct NodeActions {
+pub struct MemberActions {
     pub own: &'static OwnActions,
     /// The NewEpoch messages in the inbox.
     pub proposals: Vec<Interned<Envelope>>,

@@ -150,7 +150,7 @@ impl Quotient<'_> {
         }
         self.cache
             .records
-            .get(key(draft.record, sequence.word()), find)
+            .get(key(draft.record, Change::Steps.with(sequence.word())), find)
     }
 
     /// Returns a member after its own steps, without the messages that have become obsolete.
@@ -161,7 +161,7 @@ impl Quotient<'_> {
         after: Interned<CachedProcess>,
         sequence: &'static Sequence,
     ) -> Interned<Member> {
-        let mut by = sequence.word();
+        let mut by = Change::Steps.with(sequence.word());
         for other in 0..draft.size {
             if member.has_sender(other) {
                 by = mix(draft.members[other].sender_hash, by);

@@ -115,7 +115,7 @@ impl Environment {
             }
         }
         if step.updates_record {
-            next.record = self.record_after(memory, world.record, &|id| world.server(id), step);
+            next.record = self.record_after(memory, world, step);
         }
         next.budget = budget;
         (next != *world).then_some(next)
@@ -148,15 +148,15 @@ impl Environment {
         sums.seal(next.budget)
     }
 
-    /// Returns the ghost record after a step. `server` returns a server before the step.
+    /// Returns the ghost record after a step, from the cache if possible.
     fn record_after(
         &self,
         memory: &SuccessorCache,
-        old: Interned<Record<u8>>,
-        server: &dyn Fn(ServerId) -> Interned<CachedProcess>,
+        world: &World,
         step: &LocalStep,
     ) -> Interned<Record<u8>> {
-        let find = || self.recorded(old, server, step);
+        let old = world.record;
+        let find = || self.recorded(old, &|id| world.server(id), step);
         if step.is_elected {
             return find(); // The result also depends on the other servers, so it is not cached.
         }
