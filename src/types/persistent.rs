@@ -196,7 +196,12 @@ macro_rules! like_im {
 }
 
 like_im!(Vector<T>, T, &'a T, Iter<'a, T>);
-like_im!(OrdMap<K: Ord, V>, (K, V), (&'a K, &'a V), <&'a im::OrdMap<K, V> as IntoIterator>::IntoIter);
+like_im!(
+    OrdMap<K: Ord, V>,
+    (K, V),
+    (&'a K, &'a V),
+    <&'a im::OrdMap<K, V> as IntoIterator>::IntoIter
+);
 like_im!(OrdSet<T: Ord>, T, &'a T, <&'a im::OrdSet<T> as IntoIterator>::IntoIter);
 
 #[cfg(test)]
@@ -230,7 +235,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_list_iterates_and_compares_like_a_slice(all in vec(0u8..3, 1..400), at in 0usize..400) {
+        fn a_list_behaves_like_a_slice(all in vec(0u8..3, 1..400), at in 0usize..400) {
             let (list, at) = (Vector::from(all.clone()), at % all.len());
             prop_assert!(list.iter().rev().eq(all.iter().rev()));
             prop_assert!(list.iter().skip(at).eq(&all[at..]));
