@@ -216,13 +216,9 @@ impl<P: Payload> History<P> {
     /// Returns the transactions after `zxid`, in order. Finding the first one takes no linear scan.
     pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Entry<P::Txn>> {
         // A caller that is up to date asks this in every step, so the empty case must be cheap.
-        let is_behind = self.last_zxid() > zxid;
-        let first = if is_behind {
-            self.index_after(zxid)
-        } else {
-            self.entries.len()
-        };
-        self.entries.iter_from(first)
+        let later = self.last_zxid() > zxid;
+        let later = later.then(|| self.entries.focus().narrow(self.index_after(zxid)..));
+        later.into_iter().flatten()
     }
 
     /// Returns the transactions up to `zxid`, newest first.

@@ -44,16 +44,12 @@ pub struct OrdMap<K: Ord, V>(im::OrdMap<K, V>);
 pub struct OrdSet<T: Ord>(im::OrdSet<T>);
 
 impl<T> Vector<T> {
-    /// Iterates over the elements. Each step takes logarithmic time.
+    /// Iterates over the elements. Each step takes logarithmic time, so `focus` is faster for
+    /// reading a large part of a long list.
     pub fn iter(&self) -> Iter<'_, T> {
-        self.iter_from(0)
-    }
-
-    /// Iterates over the elements from `index` on.
-    pub fn iter_from(&self, index: usize) -> Iter<'_, T> {
         Iter {
             list: &self.0,
-            indexes: index..self.0.len(),
+            indexes: 0..self.0.len(),
         }
     }
 }
@@ -123,7 +119,7 @@ impl<T: Clone, const N: usize> From<[T; N]> for Vector<T> {
     }
 }
 
-/// Implements the traits that the three wrappers share. All but `Hash` delegate to `im`.
+/// Implements the traits that the three wrappers share. `$iter` is the iterator over references.
 macro_rules! like_im {
     ($name:ident<$($of:ident $(: $order:ident)?),+>, $item:ty, $borrowed:ty, $iter:ty) => {
         impl<$($of $(: $order)?),+> $name<$($of),+> {
@@ -239,7 +235,6 @@ mod tests {
             let (list, at) = (Vector::from(all.clone()), at % all.len());
             prop_assert!(list.iter().rev().eq(all.iter().rev()));
             prop_assert!(list.iter().skip(at).eq(&all[at..]));
-            prop_assert!(list.iter_from(at).eq(&all[at..]));
             let mut copy = list.clone();
             prop_assert_eq!(&copy, &list);
             copy[at] += 1;
