@@ -13,6 +13,10 @@ ROOT = Path(__file__).resolve().parent.parent
 MAX_CYCLE_FILES = 3
 MAX_CRATE_LINES = 7000
 MAX_PROTOCOL_CODE_LINES = 4500
+KEYWORDS = set(
+    "Self const else enum fn for if impl in let loop match mod mut pub return self struct use "
+    "while".split()
+)
 
 
 def read_modules():
@@ -68,6 +72,25 @@ def cycles(modules):
     return {frozenset(it for it in seen if key in reached[it]) for key, seen in reached.items()}
 
 
+def repeated_lines(modules, normalize):
+    """Counts the lines of code in later copies of six consecutive lines, after `normalize`."""
+    seen, count = set(), 0
+    for text in modules.values():
+        lines, repeated = [normalize(it) for it in re.findall(r"(?m)^ *(?!//)(\S.*)", text)], set()
+        for start in range(len(lines) - 5):
+            run = tuple(lines[start : start + 6])
+            if run in seen:
+                repeated.update(range(start, start + 6))
+            seen.add(run)
+        count += len(repeated)
+    return count
+
+
+def without_names(line):
+    """Replaces each name and literal in a line with the same placeholder."""
+    return re.sub(r'"[^"]*"|\w+', lambda word: word[0] if word[0] in KEYWORDS else "x", line)
+
+
 def main():
     modules, lines, code = read_modules(), Counter(), Counter()
     for (crate, *_), text in modules.items():
@@ -76,6 +99,8 @@ def main():
     for crate, count in code.most_common():
         print(f"{count:7} lines of code, {lines[crate]:6} with comments  {crate}")
     print(f"{code.total():7} lines of code in total")
+    print(f"{repeated_lines(modules, str):7} of them are in repeated runs of six lines")
+    print(f"{repeated_lines(modules, without_names):7} if names and literals are ignored")
     problems = [
         "import cycle: " + ", ".join(sorted("/".join(key) for key in cycle))
         for cycle in cycles(modules)
