@@ -17,7 +17,8 @@ pub type Images = SmallVec<[u64; 6]>;
 /// A reference to an interned value. Equal values have equal addresses.
 pub struct Interned<T: 'static>(&'static Slot<T>);
 
-/// The order is fixed, so that the start of the value shares a cache line with its number.
+/// An interned value with its hashes. The order of the fields is fixed, so that the start of the
+/// value is close to its number.
 #[repr(C)]
 struct Slot<T> {
     hash: u64,

@@ -568,3 +568,50 @@ fn describe_step(before: &Process, action: Action, step: Option<Step>) -> String
         describe_action(&action)
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::unbounded::{bounds::Bounds, cache::SearchCache, unmodified};
+    use crate::zab::{features::SNAPSHOT, state::World};
+    use search::engine::{self, Limits, Progress};
+    use std::{collections::HashSet, sync::Mutex};
+
+    /// [`Assumptions::compare`] accepts a shifted server without converting it back.
+    #[test]
+    fn a_shifted_server_has_the_same_canonical_form() {
+        for bounds in [
+            Bounds::new(3, 2),
+            Bounds::new(2, 1).with_members(1, 1).with(SNAPSHOT),
+        ] {
+            let (model, cache) = (unmodified(bounds), SearchCache::default());
+            let servers = Mutex::new(HashSet::new());
+            let visit = |world: &World, _| {
+                servers
+                    .lock()
+                    .unwrap()
+                    .extend(world.nodes.iter().map(|node| node.process.number()));
+            };
+            let limits = Limits {
+                max_states: Some(10_000),
+                ..Limits::none(1)
+            };
+            engine::search_and_visit(&model, limits, &Progress::default(), &visit);
+            for number in servers.into_inner().unwrap() {
+                let small = model.environment.processes.numbered(number);
+                let epochs = model
+                    .quotient(&cache)
+                    .epochs_of_step(small, Action::Timeout(ServerId(1)));
+                for shift in SHIFTS {
+                    let prefix = prefix_epoch(small.mark, epochs).map(|epoch| shift.prefix(epoch));
+                    let large = shift.forward().extended_process(&small, prefix);
+                    let back = shift.back(prefix.map_or(Zxid::ZERO, |prefix| prefix.last));
+                    assert_eq!(
+                        comparable(back.process(&large)),
+                        comparable(small.process.clone())
+                    );
+                }
+            }
+        }
+    }
+}

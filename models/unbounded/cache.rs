@@ -63,9 +63,9 @@ caches! {
     sequences: &'static Sequence,
     /// A server without its dead fields.
     plain: &'static Plain,
-    /// Responses by their hash, so that members share them.
+    /// One shared copy of each [`Responses`] value, keyed by its hash.
     responses: &'static Responses,
-    /// Numbers by their hash, so that members share them.
+    /// One shared copy of each [`Numbers`] value, keyed by its hash.
     numbers: &'static Numbers,
     /// The epochs of a server, a member or a message, for a given trimmed prefix.
     epochs: &'static EpochUse,

@@ -208,7 +208,7 @@ impl Quotient<'_> {
         };
         let looks = |id: &ServerId| draft.member(*id).plain.role == RoleSummary::Looking;
         let looking = || draft.ids().filter(looks).filter(|id| !self.observes(*id));
-        let accepted = |id| draft.member(id).plain.promised_epoch.0;
+        let accepted = |id| draft.member(id).plain.accepted_in_memory.0;
         for server in looking() {
             let is_alone = self.starts_alone(&draft.member(server));
             for epoch in accepted(server).max(earliest)..=latest {

@@ -1,8 +1,8 @@
-//! A server with its inbox, and the facts that transitions read about them.
+//! A server with its inbox, and the values that transitions derive from them.
 //!
-//! A search spends most of its time waiting for memory. A member therefore holds its own facts, so
-//! that a transition rarely reads the server or its messages. This module declares the facts; the
-//! other modules compute them.
+//! Reading a server or its messages usually misses the processor's caches. A member therefore
+//! stores the derived values that transitions need. This module declares them; the other modules
+//! compute them.
 
 use super::action::{Action, RoleLoss};
 use super::assumptions::Broken;
@@ -87,9 +87,10 @@ pub struct CheckedStep {
 /// A server without its dead fields, and the facts about it that normalization reads.
 pub struct Plain {
     pub process: Interned<CachedProcess>,
+    /// The accepted epoch on the disk.
     pub accepted_epoch: Epoch,
     /// The accepted epoch in memory, which may not be durable yet.
-    pub promised_epoch: Epoch,
+    pub accepted_in_memory: Epoch,
     pub role: RoleSummary,
     pub progress: Progress,
     pub has_pending_saves: bool,

@@ -166,7 +166,7 @@ impl Quotient<'_> {
             leak(Plain {
                 process,
                 accepted_epoch: mark.accepted_epoch,
-                promised_epoch: state.map_or(Epoch(0), |state| state.storage().accepted_epoch),
+                accepted_in_memory: state.map_or(Epoch(0), |state| state.storage().accepted_epoch),
                 role: match process.role() {
                     None => RoleSummary::Down,
                     Some(Role::Looking(_)) => RoleSummary::Looking,

@@ -34,8 +34,8 @@ pub enum Plan {
     Promise(Interned<Envelope>),
     /// A LOOKING server proposes the epoch after this one, and flushes its own promise.
     Propose(Epoch),
-    /// The server proposes in the same way, receives no promise, and steps down. Nothing happens if
-    /// only its own promise changes, which is always true for the unmodified protocol.
+    /// The server proposes in the same way, receives no promise, and steps down. The plan is
+    /// enabled only if it changes more than the server's own promise, which requires a mutant.
     FailProposal(Epoch),
 }
 
