@@ -1,16 +1,20 @@
 //! Pseudo-random numbers for sampled checks. They are the same in every run and on every platform.
 
-use search::intern::mix;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
-/// The SplitMix64 generator. The field is its state, which starts as the seed.
-#[derive(Clone, Copy)]
-pub struct Random(pub u64);
+/// A generator that is cheap to create, because a random walk creates several for each step.
+pub struct Random(SplitMix64);
 
 impl Random {
+    /// Creates the generator for a seed.
+    pub fn new(seed: u64) -> Self {
+        Self(SplitMix64::seed_from_u64(seed))
+    }
+
     /// Returns a number in `0..end`. `end` must not be 0.
     pub fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        (mix(self.0, 0) % end as u64) as usize
+        (self.0.next_u64() % end as u64) as usize
     }
 
     /// Returns `true` with probability 1/`times`.
@@ -45,7 +49,7 @@ mod tests {
     /// A change here changes every sample, and the recorded state counts of the random walks.
     #[test]
     fn seed_gives_the_numbers_of_splitmix64() {
-        let mut random = Random(0);
+        let mut random = Random::new(0);
         let numbers = [(); 3].map(|()| random.below(1 << 16));
         assert_eq!(numbers, [0xcdaf, 0x65f4, 0x454f]);
     }

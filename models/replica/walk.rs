@@ -32,7 +32,9 @@ impl Model {
         } else if walk.steps < STEPS && !enabled.is_empty() {
             let copies = |action| std::iter::repeat_n(action, weight(action, walk.seed));
             let weighted = Vec::from_iter(enabled.into_iter().flat_map(copies));
-            all.push(Random(u64::from(walk.seed) << 16 | u64::from(walk.steps)).pick(&weighted));
+            all.push(
+                Random::new(u64::from(walk.seed) << 16 | u64::from(walk.steps)).pick(&weighted),
+            );
         }
     }
 }
@@ -51,5 +53,5 @@ fn weight(action: Action, seed: u16) -> usize {
         Action::Client(..) => (14, 3),
         Action::Isolate(_) | Action::Timely(_) | Action::Seed(_) => (15, 1),
     };
-    weight * Random(kind << 32 | u64::from(seed)).pick(&[1, 1, 3])
+    weight * Random::new(kind << 32 | u64::from(seed)).pick(&[1, 1, 3])
 }

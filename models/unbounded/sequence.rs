@@ -64,7 +64,7 @@ impl Quotient<'_> {
         self.apply(draft, server, sequence).then_some(())
     }
 
-    /// Returns the steps of a plan. There are none if the plan is not enabled.
+    /// Returns the steps of a plan. The sequence is empty if the plan is not enabled.
     pub(super) fn sequence(
         &self,
         draft: &Draft,

@@ -35,7 +35,7 @@ pub(crate) fn check(generator: Generator) -> Findings {
         Generator::Tools => (tools::check, 10),
     };
     let mut findings = Findings::default();
-    let failure = |seed| Some((seed, check(&mut Random(seed)).err()?));
+    let failure = |seed| Some((seed, check(&mut Random::new(seed)).err()?));
     if let Some((seed, error)) = (0..count).find_map(failure) {
         findings.ensure(SAVES_SURVIVE, false, &|| {
             format!("server 1 fails the sample with seed {seed}: {error}")

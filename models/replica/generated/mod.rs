@@ -64,7 +64,8 @@ fn sample(
     check: impl Fn(&mut Random) -> Outcome,
 ) -> Result<(), Violation> {
     (0..seeds).try_for_each(|seed| {
-        let outcome = check(&mut Random(seed)).map_err(|why| format!("with seed {seed}, {why}"));
+        let outcome =
+            check(&mut Random::new(seed)).map_err(|why| format!("with seed {seed}, {why}"));
         outcome.map_err(|why| Violation { id, why })
     })
 }
