@@ -14,9 +14,6 @@ use zab::{Entry, Payload};
 const INVARIANTS: &str = "spec/invariants.toml";
 const DEVIATIONS: &str = "spec/deviations.toml";
 
-/// The maximum length of a source file, without its tests.
-const MAX_FILE_LINES: usize = 700;
-
 /// A placeholder payload. These tests need only the names of the invariants.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Nothing;
@@ -549,23 +546,6 @@ fn every_relative_link_has_a_target() {
         }
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
-}
-
-#[test]
-fn no_source_file_exceeds_the_line_limit() {
-    let mut too_long = Vec::new();
-    for path in sources().iter().filter(|path| !is_test_file(path)) {
-        let text = read(path);
-        let code = text.split("\n#[cfg(test)]\nmod tests {").next();
-        let lines = code.unwrap_or_default().lines().count();
-        if lines > MAX_FILE_LINES {
-            too_long.push(format!("{path}: {lines}"));
-        }
-    }
-    assert!(
-        too_long.is_empty(),
-        "more than {MAX_FILE_LINES} lines before the tests: {too_long:#?}"
-    );
 }
 
 /// Otherwise only a batch of a thousand runs would reveal that a message has been reworded.

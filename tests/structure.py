@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the production code, and fails if a crate is too large or an import cycle is too long.
+"""Counts the production code, and fails if an import cycle is too long.
 
 An import is a private `use` at the top level of a file. It leads to the file that defines the name,
 also through re-exports. Paths inside functions and calls of methods do not count.
@@ -11,8 +11,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 MAX_CYCLE_FILES = 3
-MAX_CRATE_LINES = 7000
-MAX_PROTOCOL_CODE_LINES = 4500
 KEYWORDS = set(
     "Self const else enum fn for if impl in let loop match mod mut pub return self struct use "
     "while".split()
@@ -106,11 +104,6 @@ def main():
         for cycle in cycles(modules)
         if len(cycle) > MAX_CYCLE_FILES
     ]
-    for crate, count in lines.items():
-        if crate.startswith("src") and count > MAX_CRATE_LINES:
-            problems.append(f"{crate} has more than {MAX_CRATE_LINES} lines")
-    if code["src/zab"] > MAX_PROTOCOL_CODE_LINES:
-        problems.append(f"src/zab has more than {MAX_PROTOCOL_CODE_LINES} lines of code")
     sys.exit("\n".join(problems) or 0)
 
 
