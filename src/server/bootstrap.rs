@@ -1,5 +1,4 @@
-//! Decides whether a server with an empty data directory is new or has lost its data, and
-//! how long it searches for an existing ensemble.
+//! Decides whether a server with an empty data directory is new or has lost its data.
 //!
 //! A server that has lost its data may have forgotten its promises, so it must not count toward a
 //! quorum until a leader has synchronized it. The operator controls the decision with ZooKeeper's
@@ -8,31 +7,12 @@
 //! Spec: `spec/10-lineage.md`, `spec/15-bootstrap.md`.
 
 use config::Config;
-use std::time::Duration;
 use storage::{Codec, DataDir, StorageError};
 use types::Epoch;
-use zab::{Bootstrap, DiskState, Payload};
+use zab::{DiskState, Payload};
 
 /// The marker file, next to `version-2`, with which an operator declares that a server is new.
 const INITIALIZE: &str = "initialize";
-
-/// The minimum time for which an empty server listens. It covers the interval between two
-/// connection attempts of a peer, and a handshake.
-const MIN_LISTEN: Duration = Duration::from_millis(300);
-
-/// Returns the limits of an empty server's search for an existing ensemble, or `None` for a
-/// standalone server, which has no peers.
-pub fn search_limits(config: &Config) -> Option<Bootstrap> {
-    let voters = config.members.as_ref()?.membership().voters;
-    let mut listen = MIN_LISTEN.max(config.tick_time / 2);
-    if voters.len() == 1 {
-        // A sole voter has no peer to ask. The others may first have to resolve its name again.
-        listen *= 3;
-    }
-    let wait = config.bootstrap_wait;
-    let listen = wait.map_or(listen, |wait| wait.min(listen));
-    Some(Bootstrap { listen, wait })
-}
 
 /// Determines the disk state at startup, stores it, and removes the `initialize` file.
 ///

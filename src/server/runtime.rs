@@ -6,7 +6,6 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::bootstrap;
 use crate::clock::Clock;
 use crate::event_loop::{EventLoop, Io};
 use crate::fsync::FsyncMonitor;
@@ -48,11 +47,6 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
 use znode::acl::Schemes;
 
-/// The interval of the protocol's heartbeat. Half a tick is used instead if that is shorter.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
-/// The size at which a leader ends a batch of proposals. A follower can log a batch only when all
-/// of it has arrived.
-const MAX_BATCH_BYTES: usize = 32 << 10;
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The longest time for which a leader that is stopping waits for its successor.
@@ -488,22 +482,16 @@ pub fn actor_configs(
 
 /// Derives the configuration of the protocol from the server's configuration.
 pub fn zab_config(config: &Config) -> zab::Config {
-    zab::Config {
-        heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
-        // A standalone server accepts limits of 0, but a timer needs a positive duration.
-        peer_timeout: config.tick_time * config.sync_limit.max(1),
-        establish_timeout: config.tick_time * config.init_limit.max(1),
-        disk_timeout: config.disk_stall_threshold,
-        // With short ticks, syncLimit would turn every brief stall of all disks into an election.
-        commit_timeout: (config.tick_time * config.sync_limit)
-            .max(10 * config.disk_stall_threshold),
-        flow_control: Some(zab::FlowControl::default()),
-        max_batch_bytes: MAX_BATCH_BYTES,
-        strict_reconfig: true,
-        provisional_snapshots: config.service.is_migrating,
-        bootstrap: bootstrap::search_limits(config),
-        ..zab::Config::new(config.membership())
-    }
+    let settings = zab::Settings {
+        tick: config.tick_time,
+        init_limit: config.init_limit,
+        sync_limit: config.sync_limit,
+        disk_stall_threshold: config.disk_stall_threshold,
+        bootstrap_wait: config.bootstrap_wait,
+        is_standalone: config.members.is_none(),
+        is_migrating: config.service.is_migrating,
+    };
+    zab::Config::production(config.membership(), settings)
 }
 
 /// Creates the transport to the other servers.

@@ -6,6 +6,12 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::quorum::Membership;
 
+/// The interval of the heartbeat, unless half a tick is shorter.
+const MAX_HEARTBEAT: Duration = Duration::from_millis(100);
+/// The minimum time for which an empty server listens. It covers the interval between two
+/// connection attempts of a peer, and a handshake.
+const MIN_LISTEN: Duration = Duration::from_millis(300);
+
 /// The membership, timeouts and limits of a server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
@@ -37,7 +43,7 @@ pub struct Config {
     /// The number of earlier epochs that a [lineage](crate::lineage) remembers in addition to the
     /// current one. It must be at least 1. Older epochs are compared only by their zxids.
     pub remembered_epochs: usize,
-    /// The maximum total size of those transactions, in bytes.
+    /// The maximum total size of the transactions that [`Self::retain`] keeps, in bytes.
     pub retain_bytes: usize,
     /// The maximum size in bytes of the transactions before a snapshot that a leader keeps because
     /// its learners need them. [`Zab::learner_log_limit`](crate::Zab::learner_log_limit) adds
@@ -45,8 +51,9 @@ pub struct Config {
     pub learner_log_bytes: usize,
     /// The maximum number of transactions that a leader resends to one learner per heartbeat.
     pub repeat_window: usize,
-    /// The size in bytes at which a leader ends a [`Batch`](history::Batch). With the default of 1,
-    /// each message has one transaction, as in the paper.
+    /// The size in bytes at which a leader ends a [`Batch`](history::Batch). A follower can log a
+    /// batch only when all of it has arrived. With 1, each message has one transaction, as in the
+    /// paper.
     pub max_batch_bytes: usize,
     /// The limits of flow control, which a server always enables. Without it, a leader treats every
     /// active learner as healthy, and only heartbeats repair a loss. The large models use that
@@ -66,30 +73,98 @@ pub struct Config {
 impl Config {
     /// The default of [`Self::retain_bytes`].
     pub const RETAIN_BYTES: usize = 32 << 20;
-    /// Creates a configuration with ZooKeeper's defaults: a tick of 2 s, an initLimit of 10 ticks
-    /// and a syncLimit of 5 ticks.
-    pub fn new(membership: Membership) -> Self {
+
+    /// Creates the configuration that a server runs. Every model starts from it too, so a feature
+    /// that is enabled here is checked unless a model disables it.
+    pub fn production(membership: Membership, settings: Settings) -> Self {
+        let tick = settings.tick;
         Self {
-            membership,
-            heartbeat: Duration::from_millis(100),
-            peer_timeout: Duration::from_secs(10),
-            establish_timeout: Duration::from_secs(20),
+            heartbeat: MAX_HEARTBEAT.min(tick / 2),
+            // A standalone server accepts limits of 0, but a timer needs a positive duration.
+            peer_timeout: tick * settings.sync_limit.max(1),
+            establish_timeout: tick * settings.init_limit.max(1),
             finalize_wait: Duration::from_millis(200),
-            disk_timeout: Duration::from_millis(500),
-            commit_timeout: Duration::from_secs(10),
+            disk_timeout: settings.disk_stall_threshold,
+            // With short ticks, syncLimit would turn every brief stall of all disks into an
+            // election.
+            commit_timeout: (tick * settings.sync_limit).max(10 * settings.disk_stall_threshold),
             max_counter: u32::MAX,
             retain: 500,
-            bootstrap: None,
+            bootstrap: settings.search_limits(&membership),
             remembered_epochs: 64,
             retain_bytes: Self::RETAIN_BYTES,
             learner_log_bytes: 64 << 20,
             repeat_window: 64,
+            max_batch_bytes: 32 << 10,
+            flow_control: Some(FlowControl::default()),
+            strict_reconfig: true,
+            elections: Elections::Held,
+            provisional_snapshots: settings.is_migrating,
+            membership,
+        }
+    }
+
+    /// Creates a simpler configuration for examples and tests, which no server runs. It is the
+    /// default [production](Self::production) configuration without the bootstrap rule, batches,
+    /// flow control and the readiness rule for new members.
+    pub fn new(membership: Membership) -> Self {
+        Self {
+            bootstrap: None,
             max_batch_bytes: 1,
             flow_control: None,
             strict_reconfig: false,
-            elections: Elections::Held,
-            provisional_snapshots: false,
+            ..Self::production(membership, Settings::default())
         }
+    }
+}
+
+/// The operator's settings, from which [`Config::production`] derives all timeouts and limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The unit of the two limits below (`tickTime`).
+    pub tick: Duration,
+    /// The time limit for discovery and synchronization, in ticks (`initLimit`).
+    pub init_limit: u32,
+    /// The time after which a silent peer is considered failed, in ticks (`syncLimit`).
+    pub sync_limit: u32,
+    /// The time after which a pending save shows that the disk is slow (`diskStallThresholdMs`).
+    pub disk_stall_threshold: Duration,
+    /// The time for which an empty server waits for a voter that does not respond
+    /// (`bootstrapWait`). `None` means forever.
+    pub bootstrap_wait: Option<Duration>,
+    /// Whether the configuration file lists no servers.
+    pub is_standalone: bool,
+    /// Whether the ensemble may include Apache ZooKeeper servers.
+    pub is_migrating: bool,
+}
+
+impl Default for Settings {
+    /// Returns the settings of an ensemble with the limits of ZooKeeper's sample configuration.
+    fn default() -> Self {
+        Self {
+            tick: Duration::from_secs(2),
+            init_limit: 10,
+            sync_limit: 5,
+            disk_stall_threshold: Duration::from_millis(500),
+            bootstrap_wait: Some(Duration::from_secs(10)),
+            is_standalone: false,
+            is_migrating: false,
+        }
+    }
+}
+
+impl Settings {
+    /// Returns the limits of an empty server's search for an existing ensemble, or `None` for a
+    /// standalone server, which has no peers.
+    fn search_limits(self, membership: &Membership) -> Option<Bootstrap> {
+        let mut listen = MIN_LISTEN.max(self.tick / 2);
+        if membership.voters.len() == 1 {
+            // A sole voter has no peer to ask. The others may first have to resolve its name again.
+            listen *= 3;
+        }
+        let wait = self.bootstrap_wait;
+        let listen = wait.map_or(listen, |wait| wait.min(listen));
+        (!self.is_standalone).then_some(Bootstrap { listen, wait })
     }
 }
 

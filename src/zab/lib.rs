@@ -179,7 +179,7 @@ mod vote;
 mod testing;
 
 pub use actor::{Out, Timer, Zab};
-pub use config::{Bootstrap, Config, Elections, FlowControl};
+pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
 pub use history::*;
 pub use inflow::{Early, Inflow};
