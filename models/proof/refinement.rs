@@ -11,6 +11,7 @@ mod claims;
 mod disks;
 mod execution;
 mod origin;
+mod quorums;
 mod step;
 #[cfg(test)]
 mod tests;

@@ -276,7 +276,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let is_next = after == last;
         mutant!(self.hooks, is_next = proposal_is_next());
         if !is_next || self.is_disk_behind() {
-            return self.postpone(after, new, Zxid::ZERO);
+            return self.postpone(Message::Propose(proposal));
         }
         let hooks = self.hooks;
         self.log(new.iter().cloned().map(|Entry { zxid, txn }| {
@@ -285,6 +285,15 @@ impl<P: Payload> Step<'_, '_, P> {
         }));
         mutant!(self.hooks, proposal_logged(self));
         StepOutcome::Handled
+    }
+
+    /// Appends and saves the next transactions from the leader.
+    fn log(&mut self, entries: impl Iterator<Item = Entry<P::Txn>>) {
+        for entry in entries {
+            self.record_received(&entry);
+            self.storage_mut().history.append(entry.zxid, entry.txn);
+        }
+        self.save();
     }
 
     /// Checks that a Propose or an Inform is from this learner's leader and has a new transaction.
@@ -353,7 +362,7 @@ impl<P: Payload> Step<'_, '_, P> {
         // A Commit may overtake the proposals that it covers, or they may have been lost.
         let last = self.state.storage.history.last_zxid();
         if commit.zxid > last {
-            self.on_commit_beyond_history(commit.zxid);
+            self.on_commit_beyond_history(commit);
         }
         let committed = commit.zxid.min(last);
         mutant!(
@@ -387,17 +396,16 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let last = self.state.storage.history.last_zxid();
         let (after, new) = inform.batch.beyond(inform.after, last);
-        let committed = inform.batch.last_zxid();
         if after != last || self.is_disk_behind() {
-            return self.postpone(after, new, committed);
+            return self.postpone(Message::Inform(inform));
         }
-        self.state.to_mut().committed = committed;
+        self.state.to_mut().committed = inform.batch.last_zxid();
         self.begin_serving();
         self.log(new.iter().cloned());
         StepOutcome::Handled
     }
 
-    pub(crate) fn begin_serving(&mut self) {
+    fn begin_serving(&mut self) {
         if !self.follower().serving {
             self.follower_mut().serving = true;
             self.out.cancel_timer(Timer::Establish);

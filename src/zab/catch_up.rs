@@ -1,11 +1,15 @@
 //! The learner's side of flow control: gap repair, and a limit on data that waits for the disk.
 //!
 //! A learner appends only the transaction that directly follows its last one. With
-//! [`FlowControl`], it keeps a transaction that arrives early, and asks the leader for the missing
+//! [`FlowControl`], it keeps a message that arrives early, and asks the leader for the missing
 //! range with [`Fetch`](crate::Fetch). The request names a window in bytes. When the whole window
 //! has arrived, the learner requests one twice as large. After a timeout it halves the window,
 //! which then grows only in small steps. Missing transactions thus arrive as fast as the network
 //! allows.
+//!
+//! This module never changes the history or the commit point. It passes the early messages
+//! unchanged to the handlers of [`broadcast`](crate::broadcast), as if the network had delayed or
+//! duplicated them.
 //!
 //! A learner whose disk is slow or hung accepts and requests nothing more once too much data is not
 //! yet durable. Its memory stays bounded, and it fetches the rest when the disk has caught up.
@@ -17,7 +21,7 @@
 use crate::actor::{Timer, Zab};
 use crate::config::FlowControl;
 use crate::inflow::Gap;
-use crate::message::Message;
+use crate::message::{Commit, Message};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
@@ -38,45 +42,44 @@ impl<P: Payload> Step<'_, '_, P> {
         self.zab.is_disk_behind(self.state)
     }
 
-    /// Handles transactions from the leader that the learner cannot append now. `committed` is the
-    /// commit point that the message implies. `entries` must not be empty.
-    pub(crate) fn postpone(
-        &mut self,
-        mut after: Zxid,
-        entries: &[Entry<P::Txn>],
-        committed: Zxid,
-    ) -> StepOutcome {
-        let Some(flow) = self.zab.config.flow_control else {
+    /// Handles a Propose or an Inform whose transactions the learner cannot append now.
+    pub(crate) fn postpone(&mut self, message: Message<P>) -> StepOutcome {
+        let (Some(flow), Some(proposal)) = (self.zab.config.flow_control, message.proposal())
+        else {
             return StepOutcome::Ignored(Ignored::Gap);
         };
-        if entries[0].zxid <= after {
+        let is_disk_behind = self.is_disk_behind();
+        // A batch that spans the end of the history without continuing it will never fit.
+        let may_fit = is_disk_behind || proposal.after > self.state.storage.history.last_zxid();
+        if !may_fit || proposal.batch[0].zxid <= proposal.after {
             return StepOutcome::Ignored(Ignored::Malformed);
         }
-        let is_disk_behind = self.is_disk_behind();
-        let gap = self.open_gap(flow, entries[entries.len() - 1].zxid, committed);
+        let gap = self.open_gap(flow, proposal.batch.last_zxid());
         if is_disk_behind {
             return StepOutcome::Ignored(Ignored::DiskBehind);
         }
-        for entry in entries {
-            gap.keep::<P>(after, entry.clone(), flow.early_bytes);
-            after = entry.zxid;
-        }
-        self.repair_gap();
+        gap.keep(proposal.after, message, flow.early_bytes);
         StepOutcome::Handled
     }
 
     /// Handles a commit point beyond the end of the history, which reveals a gap.
-    pub(crate) fn on_commit_beyond_history(&mut self, committed: Zxid) {
+    pub(crate) fn on_commit_beyond_history(&mut self, commit: Commit) {
         if let Some(flow) = self.zab.config.flow_control {
-            self.open_gap(flow, committed, committed);
+            let gap = self.open_gap(flow, commit.zxid);
+            if gap.commit.is_none_or(|kept| kept.zxid < commit.zxid) {
+                gap.commit = Some(commit);
+            }
         }
     }
 
-    /// Appends and saves the next transactions from the leader, and then those that arrived early.
-    pub(crate) fn log(&mut self, entries: impl Iterator<Item = Entry<P::Txn>>) {
-        entries.for_each(|entry| self.append(entry));
-        self.save();
-        self.repair_gap();
+    /// Counts a transaction that the learner appends as unsaved, and as a part of the response to
+    /// its request.
+    pub(crate) fn record_received(&mut self, entry: &Entry<P::Txn>) {
+        if let Some(flow) = self.zab.config.flow_control {
+            let bytes = P::weight(&entry.txn);
+            self.record_unsaved(entry.zxid, bytes);
+            self.state.to_mut().inflow.count_response(flow, bytes);
+        }
     }
 
     /// Handles a snapshot that has replaced the history of a synchronized learner.
@@ -89,7 +92,6 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Some(gap) = &mut self.state.to_mut().inflow.gap {
             gap.request = None; // The snapshot is the response.
         }
-        self.repair_gap();
     }
 
     /// Forgets the transactions that have become durable, and resumes the repair of a gap that
@@ -125,9 +127,9 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Records that the leader has the transactions up to `known`, and has committed those up to
-    /// `committed`. The learner must be synchronized.
-    fn open_gap(&mut self, flow: FlowControl, known: Zxid, committed: Zxid) -> &mut Gap<P::Txn> {
+    /// Records that the leader has the transactions up to `known`. The learner must be
+    /// synchronized.
+    fn open_gap(&mut self, flow: FlowControl, known: Zxid) -> &mut Gap<P> {
         self.drop_stale_gap();
         if !self.state.inflow.has_gap() {
             self.set_timer(Timer::Fetch);
@@ -138,7 +140,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 known,
                 known_at_tick: known,
                 overdue: Zxid::ZERO,
-                committed,
+                commit: None,
                 window: flow.min_window_bytes,
                 has_overrun: false,
                 timeout: self.state.inflow.timeout(flow),
@@ -148,25 +150,19 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let gap = self.gap_mut();
         gap.known = gap.known.max(known);
-        gap.committed = gap.committed.max(committed);
         gap
     }
 
-    /// Appends the early transactions that now continue the history, and delivers those that are
-    /// committed. Then closes the gap, or requests the next missing range if that is due.
-    fn repair_gap(&mut self) {
+    /// Handles the messages that are no longer early. Then closes the gap, or requests the next
+    /// missing range if that is due.
+    pub(crate) fn repair_gap(&mut self) {
         self.drop_stale_gap();
         let flow = self.zab.config.flow_control;
         let (Some(flow), true) = (flow, self.state.inflow.has_gap()) else {
             return;
         };
-        self.append_early(flow);
+        self.redeliver(flow);
         let last = self.state.storage.history.last_zxid();
-        let committed = self.gap_mut().committed.min(last);
-        if committed > self.state.committed {
-            self.state.to_mut().committed = committed;
-            self.begin_serving();
-        }
         if last >= self.gap_mut().known {
             self.state.to_mut().inflow.gap = None;
             self.out.cancel_timer(Timer::Fetch);
@@ -177,31 +173,31 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Appends and saves at most one window of early transactions, which bounds the work of a step.
-    /// The next message or tick continues.
-    fn append_early(&mut self, flow: FlowControl) {
-        let before = self.state.storage.history.last_zxid();
-        let (mut last, mut bytes) = (before, 0);
-        while bytes < flow.max_window_bytes
+    /// Passes at most one window of early proposals to their handlers, which bounds the work of a
+    /// step, and then the early Commit. The next message or tick continues.
+    fn redeliver(&mut self, flow: FlowControl) {
+        let leader = self.follower().leader;
+        let mut last = self.state.storage.history.last_zxid();
+        let mut count = 0;
+        let mut total_bytes = 0;
+        while count < self.zab.config.repeat_window
+            && total_bytes < flow.max_window_bytes
             && !self.is_disk_behind()
-            && let Some(entry) = self.gap_mut().take_next::<P>(last)
+            && let Some((message, bytes)) = self.gap_mut().take_next(last)
         {
-            last = entry.zxid;
-            bytes += P::weight(&entry.txn);
-            self.append(entry);
+            if self.on_peer_message(leader, message) == StepOutcome::Handled {
+                count += 1;
+                total_bytes += bytes;
+            }
+            last = self.state.storage.history.last_zxid();
         }
-        if last > before {
-            self.save();
+        // A Commit also shows that the leader is alive. If it were repeated on every tick, the
+        // learner would never detect the leader's failure.
+        if let Some(commit) = self.gap_mut().commit
+            && commit.zxid.min(last) > self.state.committed
+        {
+            let _ = self.on_peer_message(leader, Message::Commit(commit));
         }
-    }
-
-    fn append(&mut self, Entry { zxid, txn }: Entry<P::Txn>) {
-        if let Some(flow) = self.zab.config.flow_control {
-            let bytes = P::weight(&txn);
-            self.record_unsaved(zxid, bytes);
-            self.state.to_mut().inflow.count_response(flow, bytes);
-        }
-        self.storage_mut().history.append(zxid, txn);
     }
 
     fn record_unsaved(&mut self, zxid: Zxid, bytes: usize) {
@@ -220,7 +216,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    fn gap_mut(&mut self) -> &mut Gap<P::Txn> {
+    fn gap_mut(&mut self) -> &mut Gap<P> {
         let gap = self.state.to_mut().inflow.gap.as_mut();
         gap.expect("a gap must be open")
     }

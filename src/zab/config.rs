@@ -49,7 +49,8 @@ pub struct Config {
     /// its learners need them. [`Zab::learner_log_limit`](crate::Zab::learner_log_limit) adds
     /// the size of the snapshot.
     pub learner_log_bytes: usize,
-    /// The maximum number of transactions that a leader resends to one learner per heartbeat.
+    /// The maximum number of transactions that a leader resends to one learner per heartbeat. It
+    /// also limits the early messages that a learner handles in one step.
     pub repeat_window: usize,
     /// The size in bytes at which a leader ends a [`Batch`](history::Batch). A follower can log a
     /// batch only when all of it has arrived. With 1, each message has one transaction, as in the

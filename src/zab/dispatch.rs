@@ -64,7 +64,7 @@ impl<P: Payload> Zab<P> {
         let mut step = Step::new(self, server_id(id), state, out);
         match msg {
             Msg::Peer(message) => match ServerId::from_actor(src) {
-                Some(peer) if peer != step.me => step.on_peer_message(peer, message),
+                Some(peer) if peer != step.me => step.receive(peer, message),
                 Some(_) | None => StepOutcome::Ignored(Ignored::NoPeer),
             },
             Msg::Saved(count) => step.on_saved(count),
@@ -109,7 +109,17 @@ impl<P: Payload> Zab<P> {
 }
 
 impl<P: Payload> Step<'_, '_, P> {
-    fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
+    /// Handles a message from the network, and then the early messages that were waiting for it.
+    fn receive(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
+        let has_data = message.proposal().is_some() || matches!(message, Message::Sync(_));
+        let outcome = self.on_peer_message(peer, message);
+        if has_data && outcome == StepOutcome::Handled {
+            self.repair_gap();
+        }
+        outcome
+    }
+
+    pub(crate) fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
         self.notify_stray_learner(peer, &message);
         match message {
             // Phase 0: election.

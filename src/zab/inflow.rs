@@ -4,8 +4,8 @@
 //! Spec: `spec/4-broadcast.md`.
 
 use crate::config::FlowControl;
-use crate::message::Fetch;
-use history::{Entry, Payload};
+use crate::message::{Commit, Fetch, Message};
+use history::Payload;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use types::{Epoch, ServerId, Zxid};
@@ -24,23 +24,25 @@ const WINDOW_STEPS: usize = 16;
 /// A learner's record of the transactions in flight from the leader to its disk. It stays empty
 /// without [`FlowControl`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Inflow<T> {
+#[serde(bound = "P: history::Serializable")]
+pub struct Inflow<P: Payload> {
     /// The transactions and snapshots that are not durable yet, each with its size in bytes.
     pub(crate) unsaved: VecDeque<(Zxid, usize)>,
     /// The sum of those sizes.
     pub(crate) unsaved_bytes: usize,
     /// The estimated round-trip time of a request, in ticks.
     round_trip: Option<u32>,
-    pub(crate) gap: Option<Box<Gap<T>>>,
+    pub(crate) gap: Option<Box<Gap<P>>>,
 }
 
 /// The transactions that a learner knows about but has not appended yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Gap<T> {
+#[serde(bound = "P: history::Serializable")]
+pub(crate) struct Gap<P: Payload> {
     /// The leader and the epoch from which the transactions come.
     pub(crate) source: (ServerId, Epoch),
-    /// The transactions that arrived early, keyed by the zxid that precedes each.
-    pub(crate) early: BTreeMap<Zxid, Entry<T>>,
+    /// The Propose and Inform messages that arrived early, keyed by the zxid that precedes each.
+    pub(crate) early: BTreeMap<Zxid, Message<P>>,
     pub(crate) early_bytes: usize,
     /// The highest zxid that the leader has mentioned.
     pub(crate) known: Zxid,
@@ -49,8 +51,8 @@ pub(crate) struct Gap<T> {
     /// Transactions up to this zxid have been missing for a whole tick. Later ones may only have
     /// been overtaken, so the learner does not request them yet.
     pub(crate) overdue: Zxid,
-    /// The highest commit point that the leader has reported.
-    pub(crate) committed: Zxid,
+    /// The highest Commit that arrived before its transactions.
+    pub(crate) commit: Option<Commit>,
     /// The size of the next request, in bytes.
     pub(crate) window: usize,
     /// Whether a request has timed out since the gap was opened.
@@ -60,15 +62,13 @@ pub(crate) struct Gap<T> {
     pub(crate) request: Option<Request>,
 }
 
-/// The information that a learner with a gap keeps from the messages of its leader.
+/// The messages of its leader that a learner with a gap keeps, in order to handle them later.
 #[derive(Debug)]
-pub struct Early<'a, T> {
-    /// The leader's epoch.
-    pub epoch: Epoch,
-    /// The transactions that arrived early, keyed by the zxid that precedes each.
-    pub entries: &'a BTreeMap<Zxid, Entry<T>>,
-    /// The highest commit point that the leader has reported.
-    pub committed: Zxid,
+pub struct Early<'a, P: Payload> {
+    /// The Propose and Inform messages that arrived early, keyed by the zxid that precedes each.
+    pub proposals: &'a BTreeMap<Zxid, Message<P>>,
+    /// The highest Commit that arrived before its transactions.
+    pub commit: Option<Commit>,
 }
 
 /// A [`Fetch`] whose response is incomplete.
@@ -84,7 +84,7 @@ pub(crate) struct Request {
     has_response: bool,
 }
 
-impl<T> Default for Inflow<T> {
+impl<P: Payload> Default for Inflow<P> {
     fn default() -> Self {
         Self {
             unsaved: VecDeque::new(),
@@ -95,18 +95,17 @@ impl<T> Default for Inflow<T> {
     }
 }
 
-impl<T> Inflow<T> {
+impl<P: Payload> Inflow<P> {
     /// Returns whether the learner knows of transactions that it has not appended.
     pub fn has_gap(&self) -> bool {
         self.gap.is_some()
     }
 
-    /// Returns the information that waits for the gap to close, or `None` if there is no gap.
-    pub fn early(&self) -> Option<Early<'_, T>> {
+    /// Returns the messages that wait for the gap to close, or `None` if there is no gap.
+    pub fn early(&self) -> Option<Early<'_, P>> {
         self.gap.as_ref().map(|gap| Early {
-            epoch: gap.source.1,
-            entries: &gap.early,
-            committed: gap.committed,
+            proposals: &gap.early,
+            commit: gap.commit,
         })
     }
 
@@ -134,30 +133,30 @@ impl<T> Inflow<T> {
     }
 }
 
-impl<T> Gap<T> {
-    /// Keeps an early transaction. If the buffer is full, drops those with the highest zxids.
-    pub(crate) fn keep<P: Payload<Txn = T>>(&mut self, after: Zxid, entry: Entry<T>, limit: usize) {
-        self.early_bytes += P::weight(&entry.txn);
-        if let Some(duplicate) = self.early.insert(after, entry) {
-            self.early_bytes -= P::weight(&duplicate.txn);
+impl<P: Payload> Gap<P> {
+    /// Keeps a message whose transactions follow `after`, unless a longer one starts there. If the
+    /// buffer is full, drops the messages with the highest zxids.
+    pub(crate) fn keep(&mut self, after: Zxid, message: Message<P>, limit: usize) {
+        let kept_bytes = self.early.get(&after).map_or(0, weight);
+        if let Some(growth) = weight(&message).checked_sub(kept_bytes) {
+            self.early_bytes += growth;
+            self.early.insert(after, message);
         }
         while self.early_bytes > limit
             && let Some((_, dropped)) = self.early.pop_last()
         {
-            self.early_bytes -= P::weight(&dropped.txn);
+            self.early_bytes -= weight(&dropped);
         }
     }
 
-    /// Removes and returns the transaction that follows `last`, and drops all earlier ones.
-    pub(crate) fn take_next<P: Payload<Txn = T>>(&mut self, last: Zxid) -> Option<Entry<T>> {
-        loop {
-            let first = self.early.first_entry().filter(|it| *it.key() <= last)?;
-            let (after, entry) = first.remove_entry();
-            self.early_bytes -= P::weight(&entry.txn);
-            if after == last {
-                return Some(entry);
-            }
-        }
+    /// Removes the first message if it is no longer early for a history that ends at `last`.
+    /// Returns it with its size in bytes.
+    pub(crate) fn take_next(&mut self, last: Zxid) -> Option<(Message<P>, usize)> {
+        let first = self.early.first_entry().filter(|it| *it.key() <= last)?;
+        let message = first.remove();
+        let bytes = weight(&message);
+        self.early_bytes -= bytes;
+        Some((message, bytes))
     }
 
     /// Counts a tick, and abandons a request that has timed out.
@@ -205,4 +204,10 @@ impl<T> Gap<T> {
             window_bytes: self.window,
         })
     }
+}
+
+/// Returns the size of the transactions in a Propose or an Inform, in bytes.
+fn weight<P: Payload>(message: &Message<P>) -> usize {
+    let entries = message.proposal().map_or(&[][..], |it| &it.batch);
+    entries.iter().map(|entry| P::weight(&entry.txn)).sum()
 }

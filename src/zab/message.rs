@@ -273,7 +273,16 @@ pub struct Fetch {
     /// The size in bytes at which the response ends. The last transaction may exceed it.
     pub window_bytes: usize,
 }
+
 impl<P: Payload> Message<P> {
+    /// Returns the content of a Propose or an Inform, or `None` for any other message.
+    pub fn proposal(&self) -> Option<&Proposal<P>> {
+        match self {
+            Self::Propose(proposal) | Self::Inform(proposal) => Some(proposal),
+            _ => None,
+        }
+    }
+
     /// Returns the epoch that the message belongs to, or `None` for the messages that are sent
     /// before an epoch is proposed.
     pub fn epoch(&self) -> Option<Epoch> {

@@ -54,7 +54,7 @@ pub struct State<P: Payload> {
     /// The peers to which the runtime is still sending a large amount of earlier data.
     pub congested: ServerSet,
     /// The transactions in flight from the leader to this server's disk.
-    pub inflow: Inflow<P::Txn>,
+    pub inflow: Inflow<P>,
 }
 
 /// The role of a server.

@@ -6,6 +6,7 @@ use crate::cluster::{Effects, Envelope, Numbers, config, s, z};
 use crate::sim::Sim;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
+use verification::refinement;
 use zab::{Config, Fetch, FlowControl, Ignored, Message, Msg, Role, State, StepOutcome, Timer};
 
 const LEADER: ServerId = ServerId(3);
@@ -86,6 +87,105 @@ fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
     sim.until("the learner has the real writes", |sim| {
         sim.cluster.delivered(s(1)) == [1, 2, 3]
     });
+}
+
+/// Returns a message from the leader with the transactions after `after` and up to `last`. It is a
+/// Propose for a follower, and an Inform for the observer.
+fn batch(dst: ServerId, after: u32, last: u32) -> Envelope {
+    let entries = (after + 1..=last).map(|txn| zab::Entry {
+        zxid: z(1, txn),
+        txn,
+    });
+    let kind = if dst == s(4) {
+        Message::Inform
+    } else {
+        Message::Propose
+    };
+    let message = kind(zab::Proposal {
+        epoch: Epoch(1),
+        after: z(1, after),
+        batch: zab::Batch::new(entries.collect()).expect("the zxids ascend"),
+    });
+    Envelope {
+        src: LEADER,
+        dst,
+        message,
+    }
+}
+
+/// Returns an ensemble whose `learner` has only the first of five committed transactions.
+fn with_lagging(learner: ServerId) -> Sim {
+    let mut sim = ensemble();
+    write(&mut sim, 1);
+    sim.cut_one_way(LEADER, learner);
+    assert!((2..=5).all(|number| sim.write(number)));
+    sim.run_ms(20);
+    sim
+}
+
+fn commit(dst: ServerId, counter: u32) -> Envelope {
+    let message = Message::Commit(zab::Commit {
+        epoch: Epoch(1),
+        zxid: z(1, counter),
+        counts: true,
+    });
+    Envelope {
+        src: LEADER,
+        dst,
+        message,
+    }
+}
+
+#[test]
+fn early_messages_have_the_same_effect_as_delayed_ones() {
+    for id in [s(1), s(4)] {
+        let messages = [
+            batch(id, 1, 3),
+            batch(id, 2, 4),
+            batch(id, 4, 5),
+            commit(id, 4),
+        ];
+        let result = |order: [usize; 4]| {
+            let mut cluster = with_lagging(id).cluster;
+            let saves = order.map(|index| cluster.deliver(&messages[index]).saved);
+            (saves.concat(), cluster.state(id).clone())
+        };
+        assert_eq!(result([3, 2, 1, 0]), result([0, 1, 2, 3]));
+    }
+}
+
+#[test]
+fn early_commit_does_not_keep_a_failed_leader_alive() {
+    let mut cluster = with_lagging(s(1)).cluster;
+    cluster.deliver(&commit(s(1), 5));
+    let timers = cluster.fire(s(1), Timer::Fetch).timers;
+    assert!(
+        matches!(timers[..], [(Timer::Fetch, Some(_))]),
+        "{timers:?}"
+    );
+}
+
+#[test]
+fn refinement_check_accepts_any_prefix_of_a_batch_and_nothing_beyond_it() {
+    for id in [s(1), s(4)] {
+        for (appended, is_correct) in [(2, true), (3, true), (4, true), (5, false)] {
+            let mut cluster = with_lagging(id).cluster;
+            let before = cluster.state(id).clone();
+            let saved = cluster.deliver(&batch(id, 1, appended)).saved;
+            let step = refinement::Step {
+                zab: &cluster.zab,
+                id,
+                disk: &cluster.nodes[&id].disk,
+                before: Some(&before),
+                received: Some((LEADER, &batch(id, 1, 4).message)),
+                after: cluster.state(id),
+                saves: &[&saved[0]],
+                sent: &[],
+            };
+            let verdict = step.check();
+            assert_eq!(verdict.is_ok(), is_correct, "{id} {appended}: {verdict:?}");
+        }
+    }
 }
 
 #[test]

@@ -9,13 +9,14 @@
 use crate::cluster::{
     Cluster, Effects, Envelope, JOINING_WITNESS, Numbers, STANDALONE_WITNESS, config, voters,
 };
-use crate::sim::Random;
+use crate::sim::{Random, one_seed, with_seeds};
 use std::collections::BTreeSet;
 use std::collections::HashSet;
 use types::ServerId;
 use verification::Mutant;
 use verification::obsolete::FaultModel;
-use zab::{Config, DiskHealth, Elections, Msg, Role, State, Timer};
+use verification::refinement;
+use zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, State, Timer};
 
 /// An ensemble and all messages that were ever sent in it.
 pub struct Walk {
@@ -68,24 +69,49 @@ impl Walk {
 
     /// Starts such an ensemble with a mutant of the protocol.
     fn of(seed: u64, elections: Elections, mutant: Mutant) -> Self {
-        Self::with(seed, elections, mutant, seed % 4 > 1)
+        Self::with(seed, elections, mutant, seed % 4 > 1, false)
     }
 
     /// Starts such an ensemble with a fixed membership.
     pub fn with_fixed_voters(seed: u64, elections: Elections) -> Self {
-        Self::with(seed, elections, Mutant::Unmodified, false)
+        Self::with(seed, elections, Mutant::Unmodified, false, false)
     }
 
-    fn with(seed: u64, elections: Elections, mutant: Mutant, reconfigures: bool) -> Self {
+    /// Starts such an ensemble with batches and flow control, whose limits are a few transactions.
+    /// Each step of the walk must pass the refinement check.
+    pub fn with_flow_control(seed: u64, elections: Elections) -> Self {
+        Self::with(seed, elections, Mutant::Unmodified, seed % 4 > 2, true)
+    }
+
+    fn with(
+        seed: u64,
+        elections: Elections,
+        mutant: Mutant,
+        reconfigures: bool,
+        has_flow_control: bool,
+    ) -> Self {
         let mut random = Random(seed);
         let voters = [2, 3, 3, 3, 4, 5][random.below(6)];
         let observers = [0, 0, 1][random.below(3)];
-        let config = Config {
+        let mut config = Config {
             elections,
             max_counter: [u32::MAX, 1, 2, 3][random.below(4)],
             retain: [0, 0, 1, 500][random.below(4)],
             ..config(voters, observers)
         };
+        if has_flow_control {
+            config.max_counter = [u32::MAX, 9][random.below(2)];
+            config.max_batch_bytes = 1 + random.below(3);
+            config.flow_control = Some(FlowControl {
+                stall_timeout: 2 * config.heartbeat,
+                max_fetch_ticks: 2,
+                min_window_bytes: 1,
+                max_window_bytes: 1 + random.below(4),
+                early_bytes: 1 + random.below(8),
+                unsaved_bytes: 1 + random.below(8),
+                ..FlowControl::default()
+            });
+        }
         let joining: &[u8] = if reconfigures { &[9] } else { &[] };
         let mut walk = Self {
             cluster: Cluster::of(mutant.actor(config)).with_non_members(joining),
@@ -128,6 +154,8 @@ impl Walk {
                 }
                 1..20 if unsaved > 0 => return Step::Flush(id),
                 20..22 => return Step::Fire(id, Timer::Heartbeat),
+                22 if self.has_flow_control() => return Step::Fire(id, Timer::Probe),
+                23..28 if state.inflow.has_gap() => return Step::Fire(id, Timer::Fetch),
                 22..30 => {
                     if let Some(step) = self.election(id, &state) {
                         return step;
@@ -170,7 +198,12 @@ impl Walk {
                     } else {
                         self.written
                     };
-                    return Step::Input(id, Msg::Propose(vec![number]));
+                    let mut txns = vec![number];
+                    while self.has_flow_control() && txns.len() < 4 && self.random.chance(60) {
+                        self.written += 1;
+                        txns.push(self.written);
+                    }
+                    return Step::Input(id, Msg::Propose(txns));
                 }
                 40..42 if self.faults.compacts => return Step::Snapshot(id),
                 42.. => {
@@ -181,6 +214,10 @@ impl Walk {
                 _ => {}
             }
         }
+    }
+
+    fn has_flow_control(&self) -> bool {
+        self.cluster.zab.config.flow_control.is_some()
     }
 
     /// Returns a transaction that proposes a random subset of the servers as the voters.
@@ -238,9 +275,30 @@ impl Walk {
         self.random.pick(&to_it)
     }
 
+    fn assert_refinement(&self, step: &Step, before: Option<&State<Numbers>>, effects: &Effects) {
+        let id = step.server();
+        let node = &self.cluster.nodes[&id];
+        let Some(after) = &node.state else { return };
+        let taken = refinement::Step {
+            zab: &self.cluster.zab,
+            id,
+            disk: &node.disk,
+            before,
+            received: match step {
+                Step::Deliver(envelope) => Some((envelope.src, &envelope.message)),
+                _ => None,
+            },
+            after,
+            saves: &Vec::from_iter(&effects.saved),
+            sent: &Vec::from_iter(effects.sent.iter().map(|it| (it.dst, &it.message))),
+        };
+        assert_eq!(taken.check(), Ok(()), "{step:?}");
+    }
+
     /// Takes a step and stores the messages that it sends.
     pub fn take(&mut self, step: &Step) {
         let id = step.server();
+        let before = self.cluster.nodes[&id].state.clone();
         let cluster = &mut self.cluster;
         let mut effects = match step.clone() {
             Step::Deliver(envelope) => cluster.deliver(&envelope),
@@ -254,10 +312,12 @@ impl Walk {
                 Effects::default()
             }
         };
+        if self.has_flow_control() {
+            self.assert_refinement(step, before.as_ref(), &effects);
+        }
         self.keep(std::mem::take(&mut effects.sent));
-        while self.instant_saves && !self.cluster.nodes[&id].unsaved.is_empty() {
-            let effects = self.cluster.flush(id, 1);
-            self.keep(effects.sent);
+        if self.instant_saves && !self.cluster.nodes[&id].unsaved.is_empty() {
+            self.take(&Step::Flush(id));
         }
     }
 
@@ -395,4 +455,30 @@ fn walks_detect_mutants() {
         }
     }
     assert!(missed.is_empty(), "not caught: {missed:?}");
+}
+
+#[test]
+fn steps_that_handle_early_messages_refine_the_specification() {
+    let mut repairs = 0;
+    with_seeds("early_messages", 100, |seed| {
+        let mut walk = Walk::with_flow_control(seed, Elections::Held);
+        walk.faults.steps_down = seed % 3 == 0;
+        walk.faults.crashes = seed % 3 == 0;
+        for _ in 0..1000 {
+            let step = walk.choose();
+            let last = |walk: &Walk| {
+                let state = walk.cluster.nodes[&step.server()].state.as_ref();
+                state.map(|state| state.storage().history.last_zxid())
+            };
+            let before = last(&walk);
+            walk.take(&step);
+            if let Step::Deliver(envelope) = &step
+                && let Some(proposal) = envelope.message.proposal()
+            {
+                repairs += usize::from(last(&walk) > before.max(Some(proposal.batch.last_zxid())));
+            }
+        }
+    });
+    println!("{repairs} steps appended early transactions");
+    assert!(one_seed() || repairs > 50, "the walks rarely repair a gap");
 }

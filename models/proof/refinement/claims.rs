@@ -6,6 +6,7 @@
 //! Spec: `spec/16-proof.md`.
 
 use super::execution::Fact;
+use super::quorums::Deciders;
 use crate::interpreter::Value;
 use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
@@ -42,7 +43,7 @@ impl<P: Payload> Votes<'_, P> {
         if zxid < history.snapshot().zxid {
             return;
         }
-        let votes = || history.voter_config_at(self.configured, zxid).votes(from);
+        let votes = || Deciders::at(history, self.configured, zxid).has_voter(from);
         if history
             .contains(zxid)
             .then(votes)
@@ -87,17 +88,11 @@ pub fn of_message<P: Payload>(
             }
         },
         Message::NewLeader(new_leader) => of_made(e, new_leader.last_zxid, claim),
-        Message::Propose(proposal) => claim(Fact::Line, &[e, proposal.batch.last_zxid().0]),
+        Message::Propose(proposal) | Message::Inform(proposal) => {
+            of_batch(message, proposal.batch.last_zxid(), claim);
+        }
         Message::Ack(ack) => votes.of_ack(from, ack.epoch, ack.zxid, claim),
         Message::Commit(commit) => of_commit(e, commit.zxid, claim),
-        Message::Inform(inform) => {
-            let zxid = inform.batch.last_zxid();
-            claim(Fact::Line, &[e, zxid.0]);
-            // An observer ignores a transaction of an earlier epoch.
-            if zxid.epoch() == inform.epoch {
-                of_commit(e, zxid, claim);
-            }
-        }
         // Safety depends on none of these.
         Message::AckEpoch(_)
         | Message::Notification(_)
@@ -106,6 +101,19 @@ pub fn of_message<P: Payload>(
         | Message::Reject(_)
         | Message::Fetch(_)
         | Message::Notice(_) => {}
+    }
+}
+
+/// Lists the claims of a Propose or an Inform about its transactions up to `zxid`.
+///
+/// The sender establishes them for the last transaction. They follow for each earlier one, because
+/// the batch is a part of the sender's history and has only one epoch.
+pub fn of_batch<P: Payload>(message: &Message<P>, zxid: Zxid, claim: Sink<'_>) {
+    let e = message.epoch().map_or(0, epoch);
+    claim(Fact::Line, &[e, zxid.0]);
+    // An observer ignores a transaction of an earlier epoch.
+    if matches!(message, Message::Inform(_)) && epoch(zxid.epoch()) == e {
+        of_commit(e, zxid, claim);
     }
 }
 
@@ -152,12 +160,8 @@ pub fn of_state<P: Payload>(
     let (me, accepted) = (server(id), disk.accepted_epoch);
     of_storage(&state.storage, claim);
     claim(Fact::Chosen, &[state.committed.0]);
-    if let Some(gap) = state
-        .inflow
-        .early()
-        .filter(|gap| gap.committed > Zxid::ZERO)
-    {
-        of_commit(epoch(gap.epoch), gap.committed, claim);
+    if let Some(commit) = state.inflow.early().and_then(|early| early.commit) {
+        of_commit(epoch(commit.epoch), commit.zxid, claim);
     }
     let stage = match &state.role {
         Role::Following(follower) if follower.promised && follower.epoch == Some(accepted) => {

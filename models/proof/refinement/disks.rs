@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/16-proof.md`, `spec/10-lineage.md`.
 
+use super::quorums::{self, Deciders};
 use super::step::Step;
 use super::{Verdict, ensure};
 use types::ServerId;
@@ -90,12 +91,12 @@ impl<P: Payload> Step<'_, P> {
         let Storage {
             history, lineage, ..
         } = &self.after.storage;
-        let voters = history.voter_config(self.configured());
+        let deciders = Deciders::at(history, self.configured(), history.last_zxid());
         let record = lineage.epoch_of(history.last_zxid());
-        let continues =
-            history.has_membership() || record.is_some_and(|it| it.voters == voters.voters());
-        let mut memberships = voters.memberships();
-        let is_missed = memberships.any(|it| it.is_quorum(&it.voters.difference(&intact)));
+        let continues = history.has_membership()
+            || record.is_some_and(|it| it.voters == deciders.active.voters);
+        let mut memberships = deciders.memberships();
+        let is_missed = memberships.any(|it| quorums::is_quorum(it, |id| !intact.contains(id)));
         ensure(self.id, !continues || !is_missed, || {
             "begins an epoch although a quorum may have had no server with an intact disk"
                 .to_owned()

@@ -7,6 +7,7 @@
 use super::claims::{self, Sink, Votes, epoch, server};
 use super::execution::{Action, Execution, Fact};
 use super::origin::{self, Segment};
+use super::quorums::{self, Deciders};
 use super::tree::Tree;
 use super::{Verdict, ensure};
 use crate::interpreter::Value;
@@ -47,11 +48,15 @@ impl<'a, P: Payload> Step<'a, P> {
         let run = &mut Execution::new(id, self.disk, delivered, tree);
         self.assume_inputs(&mut |fact, arguments| run.assume(fact, arguments));
 
+        if self.before.is_none() {
+            quorums::check_index(id, self.configured(), None, &after.storage.history)?;
+        }
         self.commit(run);
         self.deliver(run, old);
         for new in self.saves {
             run.tree.advance(&new.history);
             self.save(run, old, new)?;
+            quorums::check_index(id, self.configured(), Some(&old.history), &new.history)?;
             self.deliver(run, new);
             old = new;
         }
@@ -293,19 +298,28 @@ impl<'a, P: Payload> Step<'a, P> {
         old: &History<P>,
         new: &History<P>,
     ) -> Verdict {
-        let gap = self.before.and_then(|before| before.inflow.early());
-        let is_early = |previous, entry: &_| {
-            gap.as_ref()
-                .is_some_and(|it| it.entries.get(&previous) == Some(entry))
+        // The messages that arrived early and start before `end`, with the latest start first.
+        let early = |end: Zxid| {
+            let kept = self.before.and_then(|before| before.inflow.early());
+            let all = kept
+                .into_iter()
+                .flat_map(move |it| it.proposals.range(..end).rev());
+            all.map(|(_, message)| message)
         };
         let is_given = |previous, entry: &Entry<P::Txn>| {
-            is_early(previous, entry) || self.segments().any(|it| it.has(previous, entry))
+            let kept = early(entry.zxid).filter_map(Segment::of_message);
+            self.segments()
+                .chain(kept)
+                .any(|it| it.has(previous, entry))
         };
-        // A transaction that arrived early keeps the claim of its message.
-        if let Some(gap) = &gap
-            && let Some((_, entry)) = gap.entries.range(..new.last_zxid()).next_back()
-        {
-            run.assume(Fact::Line, &[epoch(gap.epoch), entry.zxid.0]);
+        // An early message keeps its claims, and the save may end anywhere within a batch.
+        let last = new.last_zxid();
+        let received = self.received.map(|(_, message)| message);
+        for message in early(last).chain(received) {
+            let batch = message.proposal().map_or(&[][..], |it| &it.batch);
+            if batch.binary_search_by_key(&last, |it| it.zxid).is_ok() {
+                claims::of_batch(message, last, &mut |fact, values| run.assume(fact, values));
+            }
         }
         check_origin(self.id, old, new, &is_given)
     }
@@ -320,8 +334,8 @@ impl<'a, P: Payload> Step<'a, P> {
             || if received.peek().is_some() {
                 received.any(|it| origin::is_same(it, snapshot))
             } else {
-                let voters = old.voter_config_at(self.configured(), snapshot.zxid);
-                old.contains(snapshot.zxid) && voters.next.is_none()
+                let deciders = Deciders::at(old, self.configured(), snapshot.zxid);
+                old.contains(snapshot.zxid) && deciders.proposed.is_none()
             };
         ensure(self.id, is_valid, || {
             format!(
@@ -335,17 +349,11 @@ impl<'a, P: Payload> Step<'a, P> {
     fn check_buffers(&self) -> Verdict {
         let message = self.received.map(|(_, message)| message);
         let mut is_received = true;
-        if let Some(gap) = self.after.inflow.early() {
+        if let Some(early) = self.after.inflow.early() {
             let old = self.before.and_then(|it| it.inflow.early());
-            let old = old.filter(|old| old.epoch == gap.epoch);
-            let proposal = message.filter(|it| it.epoch() == Some(gap.epoch));
-            let proposal =
-                proposal.filter(|it| matches!(it, Message::Propose(_) | Message::Inform(_)));
-            let proposal = proposal.and_then(Segment::of_message);
-            is_received &= gap.entries.iter().all(|(previous, entry)| {
-                old.as_ref()
-                    .is_some_and(|old| old.entries.get(previous) == Some(entry))
-                    || proposal.as_ref().is_some_and(|it| it.has(*previous, entry))
+            is_received &= early.proposals.iter().all(|(after, kept)| {
+                let earlier = old.as_ref().and_then(|old| old.proposals.get(after));
+                [earlier, message].contains(&Some(kept))
             });
         }
         if let Some(Stage::NewEpoch { reports, .. }) = self.after.leading().map(|it| &it.stage) {

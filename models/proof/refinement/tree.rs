@@ -6,6 +6,7 @@
 //! Spec: `spec/16-proof.md`.
 
 use super::execution::{Fixed, NAMES};
+use super::quorums::{self, Deciders};
 use crate::interpreter::{Structure, Tuple, Value};
 use crate::syntax::SymbolId;
 use types::quorum::{Membership, ServerSet};
@@ -71,9 +72,9 @@ impl<'a, P: Payload> Tree<'a, P> {
             Some((_, Change::Propose(membership))) => Some(membership),
             _ => self
                 .configured
-                .map(|it| history.voter_config_at(it, Zxid::ZERO).now),
+                .map(|it| Deciders::at(history, it, Zxid::ZERO).active),
         };
-        membership.is_some_and(|membership| membership.is_quorum(&self.quorum))
+        membership.is_some_and(|it| quorums::is_quorum(it, |id| self.quorum.contains(id)))
     }
 }
 
