@@ -115,3 +115,23 @@ fn two_phase_commit_has_agreement_but_can_block() {
     assert_eq!(row["verdicts"]["progress"], "in part");
     assert_eq!(code, Some(0));
 }
+
+#[test]
+#[ignore = "needs the solver cvc5; .ci/run runs it"]
+fn proof_fails_if_an_action_is_unreachable() {
+    // Without a candidate, no epoch begins, so every theorem still holds.
+    let text = proof::SPECIFICATION.replace(", candidate(n, e)", "");
+    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("without_leaders.spec");
+    std::fs::write(&file, text + "action idle(n)").expect("the directory is writable");
+    let output = Command::new(env!("CARGO_BIN_EXE_check"))
+        .args(["prove", "--solver", "cvc5", "--spec"])
+        .arg(file)
+        .output()
+        .expect("check starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    assert!(!text.contains("every action can occur"), "{text}");
+    for problem in ["the action begin in step 3", "the action idle is in no run"] {
+        assert!(last_line(&text).contains(problem), "{text}");
+    }
+}

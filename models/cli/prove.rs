@@ -7,7 +7,7 @@ use clap::Args;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::table::seconds;
-use proof::{Query, Response, Solver, Spec, Weakening};
+use proof::{Example, Query, Response, Solver, Spec, Weakening};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -68,8 +68,10 @@ pub fn run(options: &Options) -> Result<bool> {
         first.without(guard)?
     } else {
         let theorems = spec.theorems().count();
-        let reason =
-            format!("{theorems} theorems hold for any number of servers, epochs and transactions");
+        let reason = format!(
+            "{theorems} theorems hold for any number of servers, epochs and transactions, \
+             if the ensemble starts with an empty history (imported data is not covered)"
+        );
         let mut conclusion = Conclusion::new(Verdict::Passed, reason);
         for (solver, version) in &solvers {
             conclusion = prover(*solver)
@@ -156,14 +158,15 @@ impl Prover<'_> {
         Some(Conclusion::new(verdict, reason))
     }
 
-    /// Checks that the axioms and the guards are satisfiable, and that the proof needs each guard.
+    /// Checks that the axioms are satisfiable, that each action is reachable, and that the proof
+    /// needs each guard.
     fn check_vacuity(&self) -> Conclusion {
         let (started, examples, guards) =
             (Instant::now(), self.spec.examples(), self.spec.weakenings());
-        let impossible = collect(&examples, |it| (!self.has_model(it)).then_some(()));
+        let impossible = collect(&examples, |it| self.impossible_part(it));
         let needless = collect(&guards, |it| self.refuted(it).is_none().then_some(()));
         outln!(
-            "{} finds a model of {} of {} examples and actions, and a counterexample without {} of {} guards, in {}.",
+            "{} finds a model of {} of {} examples, and a counterexample without {} of {} guards, in {}.",
             self.solver.name(),
             examples.len() - impossible.len(),
             examples.len(),
@@ -173,16 +176,29 @@ impl Prover<'_> {
         );
         let impossible = impossible
             .iter()
-            .map(|(it, ())| format!("no model was found for the {}", it.name));
+            .map(|(_, part)| format!("no model was found for {part}"));
+        let unreached = self.spec.actions_without_example().map(|name| {
+            format!("the action {name} is in no run (add it to an example with `after`)")
+        });
         let needless = needless
             .iter()
             .map(|(it, ())| format!("no counterexample was found without {}", it.name));
         let problems = impossible
+            .chain(unreached)
             .chain(needless)
             .map(|it| Conclusion::new(Verdict::Failed, it));
-        let reason =
-            "the axioms have a model, every action can occur, and the proof needs every guard";
+        let reason = "the axioms have a model, every action can occur in a run from the initial \
+            state, and the proof needs every guard";
         problems.fold(Conclusion::new(Verdict::Passed, reason), Conclusion::and)
+    }
+
+    /// If an example has no model, returns the name of its first impossible step or its own name.
+    fn impossible_part(&self, example: &Example) -> Option<String> {
+        if self.has_model(&example.query) {
+            return None;
+        }
+        let step = example.steps.iter().find(|it| !self.has_model(it));
+        Some(step.unwrap_or(&example.query).name.clone())
     }
 
     fn without(&self, guard: &str) -> Result<Conclusion> {

@@ -17,7 +17,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-pub use obligations::{Query, Weakening};
+pub use obligations::{Example, Query, Weakening};
 pub use parser::SyntaxError;
 pub use solver::{Response, Solver};
 pub use syntax::Spec;

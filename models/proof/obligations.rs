@@ -1,7 +1,8 @@
 //! Generates the proof obligations and the vacuity checks of a specification in SMT-LIB.
 //!
 //! A name that ends with `~` belongs to the state after a step. A name that ends with `!` is a
-//! value for which an invariant fails after that step.
+//! value for which an invariant fails after that step. In a run, the number of the step follows
+//! the `~`.
 //!
 //! Spec: `spec/16-proof.md`.
 
@@ -41,6 +42,16 @@ pub struct Weakening {
     pub obligations: Vec<Query>,
 }
 
+/// An example of the specification.
+#[derive(Clone, Debug)]
+pub struct Example {
+    /// The query that must be satisfiable.
+    pub query: Query,
+    /// For each step of the example's run, the query that is satisfiable if the run can continue up
+    /// to that step. They locate the problem if `query` has no model.
+    pub steps: Vec<Query>,
+}
+
 impl Spec {
     /// Returns the obligations that together imply the theorems.
     pub fn obligations(&self) -> Vec<Query> {
@@ -49,22 +60,20 @@ impl Spec {
         of_actions.chain(lemmas).collect()
     }
 
-    /// Returns the queries that must be satisfiable: each example together with the axioms, and the
-    /// guards of each action together with the axioms and the invariants without parameters.
-    pub fn examples(&self) -> Vec<Query> {
-        let examples = self.with_role(Role::Example).map(|example| {
-            let mut query = self.query(format!("example {}", example.name), None, None);
-            self.assume_invariants(&mut query, &[]);
-            assert(&mut query, &self.formula(&example.body, ""));
-            query
-        });
-        let actions = self.actions.iter().filter(|action| action.name != INIT);
-        let actions = actions.map(|action| {
-            let mut query = self.query(format!("action {}", action.name), Some(action), None);
-            self.assume_invariants(&mut query, &[]);
-            query
-        });
-        examples.chain(actions).collect()
+    /// Returns the examples. A model of an example with a run is an execution from the initial
+    /// state, so it shows that each action of the run is reachable.
+    pub fn examples(&self) -> Vec<Example> {
+        self.with_role(Role::Example)
+            .map(|it| self.example(it))
+            .collect()
+    }
+
+    /// Returns the names of the actions that occur in the run of no example.
+    pub fn actions_without_example(&self) -> impl Iterator<Item = &str> {
+        let is_run = |index: &usize| self.statements.iter().any(|it| it.run.contains(index));
+        let others = (0..self.actions.len()).filter(move |index| !is_run(index));
+        let names = others.map(|index| self.actions[index].name.as_str());
+        names.filter(|name| *name != INIT)
     }
 
     /// Returns one weakening for each guard.
@@ -77,6 +86,55 @@ impl Spec {
             }));
         }
         all
+    }
+
+    fn example(&self, example: &Statement) -> Example {
+        let mut query = self.query(format!("the example {}", example.name), None, None);
+        let mut steps = Vec::new();
+        let mut state = String::new();
+        if example.run.is_empty() {
+            self.assume_invariants(&mut query, &[]);
+        } else {
+            self.assume_blank_state(&mut query);
+            if let Some(init) = self.actions.iter().find(|it| it.name == INIT) {
+                state = self.take_step(&mut query, init, &state, 0);
+            }
+        }
+        for (number, index) in (1..).zip(&example.run) {
+            let action = &self.actions[*index];
+            state = self.take_step(&mut query, action, &state, number);
+            let name = format!(
+                "the action {} in step {number} of {}",
+                action.name, query.name
+            );
+            steps.push(Query {
+                name,
+                ..query.clone()
+            });
+        }
+        assert(&mut query, &self.formula(&example.body, &state));
+        Example { query, steps }
+    }
+
+    /// Asserts that `action` is enabled for some arguments in the state whose symbols end with
+    /// `state`. Defines the next state, and returns its suffix.
+    fn take_step(&self, query: &mut Query, action: &Action, state: &str, number: usize) -> String {
+        let next = format!("{NEXT}{number}");
+        let mut bindings = String::new();
+        for parameter in &action.parameters {
+            let name = &self.variables[*parameter].0;
+            let sort = self.sort_name(*parameter);
+            query.script += &format!("(declare-const {name}{next} {sort})\n");
+            bindings += &format!("({name} {name}{next})");
+        }
+        for guard in &action.guards {
+            assert(
+                query,
+                &with_bindings(&bindings, self.formula(&guard.formula, state)),
+            );
+        }
+        self.define_next_state(query, action, [state, &next], &bindings);
+        next
     }
 
     fn of_action(&self, index: usize, without: Option<&str>) -> Vec<Query> {
@@ -116,7 +174,7 @@ impl Spec {
                 self.assume_uses(&mut query, proof);
             }
         }
-        self.define_next_state(&mut query, action);
+        self.define_next_state(&mut query, action, ["", NEXT], "");
         self.deny(&mut query, invariant, Some(action), NEXT);
         query
     }
@@ -243,42 +301,51 @@ impl Spec {
         }
     }
 
-    fn define_next_state(&self, query: &mut Query, action: &Action) {
+    /// Defines the symbols that end with `next` from those that end with `state`. `arguments` binds
+    /// the parameters of the action, unless they are the constants with their own names.
+    fn define_next_state(
+        &self,
+        query: &mut Query,
+        action: &Action,
+        [state, next]: [&str; 2],
+        arguments: &str,
+    ) {
         for (id, symbol) in self.symbols.iter().enumerate() {
             let includes = match &symbol.kind {
                 Kind::Fixed => continue,
                 Kind::State(includes) => includes,
                 Kind::Defined(body) => {
-                    query.script += &self.definition(id, NEXT, &self.formula(body, NEXT));
+                    query.script += &self.definition(id, next, &self.formula(body, next));
                     continue;
                 }
             };
             // The parameters have new names, because the effects refer to those of the action.
             let slots = || (0..symbol.parameters.len()).map(|slot| format!("_{slot}"));
-            let mut value = application(&symbol.name, slots());
+            let mut value = application(&format!("{}{state}", symbol.name), slots());
             for effect in action.effects.iter().filter(|effect| effect.symbol == id) {
-                let equal = |(slot, it)| format!("(= {slot} {})", self.formula(it, ""));
+                let equal = |(slot, it)| format!("(= {slot} {})", self.formula(it, state));
                 let mut tests: Vec<_> = slots().zip(&effect.arguments).map(equal).collect();
                 if let Some((variable, formula)) = includes {
                     let (name, last) = (&self.variables[*variable].0, tests.len() - 1);
-                    let bindings = self.bindings(&symbol.parameters, &effect.arguments);
-                    let formula = self.formula(formula, "");
+                    let bindings = self.bindings(&symbol.parameters, &effect.arguments, state);
+                    let formula = self.formula(formula, state);
                     let is_included = format!("(let ({bindings} ({name} _{last})) {formula})");
                     tests[last] = format!("(or {} {is_included})", tests[last]);
                 }
                 let matches = format!("(and true {})", tests.join(" "));
                 value = match &effect.change {
                     Change::Set(new) => {
-                        format!("(ite {matches} {} {value})", self.formula(new, ""))
+                        format!("(ite {matches} {} {value})", self.formula(new, state))
                     }
                     Change::Add => format!("(or {matches} {value})"),
                     Change::Remove => format!("(and (not {matches}) {value})"),
                 };
             }
+            let value = with_bindings(arguments, value);
             let sorted = |(slot, it): (_, &VariableId)| format!("({slot} {})", self.sort_name(*it));
             let parameters = join(slots().zip(&symbol.parameters).map(sorted));
             let (name, result) = (&symbol.name, self.result(id));
-            query.script += &format!("(define-fun {name}{NEXT} ({parameters}) {result} {value})\n");
+            query.script += &format!("(define-fun {name}{next} ({parameters}) {result} {value})\n");
         }
     }
 
@@ -321,7 +388,7 @@ impl Spec {
         }
         format!(
             "(let ({}) {claim})",
-            self.bindings(&statement.parameters, arguments)
+            self.bindings(&statement.parameters, arguments, "")
         )
     }
 
@@ -374,9 +441,9 @@ impl Spec {
         join(variables.iter().map(binder))
     }
 
-    fn bindings(&self, variables: &[VariableId], values: &[Expr]) -> String {
+    fn bindings(&self, variables: &[VariableId], values: &[Expr], state: &str) -> String {
         let names = variables.iter().map(|it| &self.variables[*it].0);
-        let binding = |(name, value)| format!("({name} {})", self.formula(value, ""));
+        let binding = |(name, value)| format!("({name} {})", self.formula(value, state));
         join(names.zip(values).map(binding))
     }
 
@@ -405,6 +472,13 @@ impl Spec {
 
 fn assert(query: &mut Query, formula: &str) {
     query.script += &format!("(assert {formula})\n");
+}
+
+fn with_bindings(bindings: &str, body: String) -> String {
+    if bindings.is_empty() {
+        return body;
+    }
+    format!("(let ({bindings}) {body})")
 }
 
 pub(crate) fn join(parts: impl Iterator<Item = String>) -> String {

@@ -175,6 +175,7 @@ impl<'a> Parser<'a> {
             name: format!("{name}_is_closed"),
             parameters: Vec::new(),
             action: None,
+            run: Vec::new(),
             condition: None,
             free: body.free(&[]),
             body,
@@ -251,6 +252,12 @@ impl<'a> Parser<'a> {
             Role::Lemma | Role::Theorem => self.in_action()?,
             Role::Axiom | Role::Example | Role::Invariant => None,
         };
+        let has_run = role == Role::Example && self.eat("after");
+        let run = if has_run {
+            self.list(Self::action_name)?
+        } else {
+            Vec::new()
+        };
         let of_action = action.map_or(&[][..], |action| &self.spec.actions[action].parameters);
         let bound = [&parameters, of_action].concat();
         let condition = self.eat("if").then(|| self.closed_formula(&bound));
@@ -262,6 +269,7 @@ impl<'a> Parser<'a> {
             name,
             parameters,
             action,
+            run,
             condition,
             free: body.free(&bound),
             body,
@@ -448,9 +456,11 @@ impl<'a> Parser<'a> {
     }
 
     fn in_action(&mut self) -> Result<Option<usize>> {
-        let action =
-            |it: &mut Self| it.lookup("action", |spec| names(&spec.actions, |it| &it.name));
-        self.eat("in").then(|| action(self)).transpose()
+        self.eat("in").then(|| self.action_name()).transpose()
+    }
+
+    fn action_name(&mut self) -> Result<usize> {
+        self.lookup("action", |spec| names(&spec.actions, |it| &it.name))
     }
 
     fn statement_name(&mut self) -> Result<usize> {

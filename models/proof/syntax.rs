@@ -116,6 +116,9 @@ pub struct Statement {
     pub parameters: Vec<VariableId>,
     /// The index of the action whose parameters and guards the statement assumes.
     pub action: Option<usize>,
+    /// For an example, the indices of the actions that lead to its state from the initial state.
+    /// If the list is empty, that state need not be reachable.
+    pub run: Vec<usize>,
     pub condition: Option<Expr>,
     pub body: Expr,
     pub free: Vec<VariableId>,

@@ -121,3 +121,11 @@ fn only_a_plain_unsat_proves_an_obligation() {
         );
     }
 }
+
+#[test]
+fn every_action_is_in_the_run_of_an_example() {
+    let spec = specification()
+        .with_specification("action idle(n)")
+        .unwrap();
+    assert_eq!(Vec::from_iter(spec.actions_without_example()), ["idle"]);
+}

@@ -75,6 +75,7 @@ state certified(e, z, h, q)
 define made(e, h): line(e, h) and complete(e, h)
 
 # At first, all other relations are empty, and each function has the least value of its sort.
+# Every history is therefore empty: the theorems do not cover an ensemble that starts with data.
 action init()
     add line(no_epoch, empty), complete(no_epoch, empty)
     add position(no_epoch, empty, no_epoch), chosen(empty)
@@ -249,3 +250,16 @@ theorem server_is_up_to_date in serve: committed(e, z) and e < c -> prefix(z, de
 example disjoint_quorums: quorum(q1, active(x)) and quorum(q2, active(h)) and prefix(x, h)
     and not (exists n. member(n, q1) and member(n, q2))
 example diverging_histories: follows(x, h) and follows(y, h) and x < y and epoch(x) < epoch(y)
+
+# Each action must occur in a run from the initial state. The solver chooses the arguments.
+example delivered_write
+    after promise, report, begin, adopt, write_epoch, propose, append, write_log, acknowledge,
+        commit, learn, deliver, serve:
+    delivered(n) != empty
+example discarded_proposal
+    after promise, report, begin, propose, append, crash, promise, report, begin, send_trunc,
+        truncate:
+    saving(c, a, h, z) and z < h
+example replaced_history
+    after promise, report, begin, propose, replace, write_log:
+    log(n) != empty
