@@ -33,6 +33,8 @@ mod migration;
 mod move_leader;
 #[path = "server/operators.rs"]
 mod operators;
+#[path = "server/ownership.rs"]
+mod ownership;
 #[path = "server/peer_auth.rs"]
 mod peer_auth;
 #[path = "server/recovery.rs"]

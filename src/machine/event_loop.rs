@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak, mpsc::Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use storage::{DataDir, Layout, LogEvent, LogWriter, Save, Saves};
+use storage::{ExaminedDir, Layout, LogEvent, LogWriter, Save, Saves};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{LocalSet, spawn_blocking};
 use zab::{Msg, Storage, Timer, Zab};
@@ -110,14 +110,19 @@ impl EventLoop {
         timeout: Duration,
         mut machine: Box<dyn Machine>,
     ) -> Result<Self, BoxError> {
-        let mut dir = DataDir::open(Layout::from(config), Files)?;
+        let examined = ExaminedDir::read(Layout::from(config), Files)?;
+        // Zero would disable epoch ids.
+        let incarnation = u64::from_ne_bytes(random()?).max(1);
+        let link_layer = LinkLayer::new(transport(config, incarnation, random()?)?);
+        let servers = config.members.as_ref().ok_or("no servers")?.servers();
+        let network = Network::open(config, servers.get(&config.my_id), None, &link_layer).await?;
+        let mut dir = examined.open()?;
         for warning in config.warnings.iter().chain(dir.warnings()) {
             tracing::warn!(%warning, "startup warning");
         }
         bootstrap::resolve_disk_state(config, &mut dir)?;
         let storage = Storage {
-            // Zero would disable epoch ids.
-            incarnation: u64::from_ne_bytes(random()?).max(1),
+            incarnation,
             ..dir.storage().clone()
         };
         let replica = Replica {
@@ -125,12 +130,9 @@ impl EventLoop {
             zab: Zab::new(zab_config(config)),
             snap_count: config.snap_count,
         };
-        let link_layer = LinkLayer::new(transport(config, storage.incarnation, random()?)?);
         let mut effects = Vec::new();
         let state = replica.start(storage, &mut *machine, &mut effects)?;
 
-        let servers = config.members.as_ref().ok_or("no servers")?.servers();
-        let network = Network::open(config, servers.get(&replica.me), None, &link_layer).await?;
         let hosts = servers.iter().map(|(id, it)| (*id, it.peer().host.clone()));
         link_layer.transport().set_members(hosts.collect());
         network.watch(servers);

@@ -10,7 +10,7 @@
 pub use crate::recovery::Memory;
 pub use crate::runtime::Sockets;
 
-use crate::recovery::recover;
+use crate::recovery::examine;
 use crate::runtime::{Event, RunError, Server, start};
 use config::{Config, ConfigFile};
 use service::replica::Timer;
@@ -81,16 +81,16 @@ impl EmbeddedServer {
         let thread = thread::Builder::new().name(format!("server-{}", config.my_id));
         let thread = thread.spawn(move || {
             let _span = tracing::error_span!("server", id = config.configured_id).entered();
-            let recovered = match data {
-                Data::Directory(file) => recover(&mut config, file)?,
-                Data::Memory(memory) => memory.recover(&config),
+            let examined = match data {
+                Data::Directory(file) => examine(&mut config, file)?,
+                Data::Memory(memory) => memory.examine(&config),
             };
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?;
             let (sockets, journal) = (Some(sockets), journal.as_deref());
             let result = LocalSet::new().block_on(&runtime, async {
-                let mut running = start(config, recovered, sockets, journal, None, queue).await?;
+                let mut running = start(config, examined, sockets, journal, None, queue).await?;
                 running.join().await
             });
             runtime.shutdown_background();

@@ -152,9 +152,6 @@ impl MemberFiles {
         for (server, address) in addresses(&used) {
             record.remember(server, address);
         }
-        if config.service.reconfig || !used.is_empty() {
-            record.write(&record_path);
-        }
         log_outdated(&listed, &used, &record_path);
         // The stored address of a server that listed itself as 0.0.0.0 may not be a local one. That
         // stays true after the history has been reset.
@@ -182,6 +179,14 @@ impl MemberFiles {
             checked: None,
             writer: None,
         })
+    }
+
+    /// Writes the record, if the ensemble is or can be reconfigured. The server must own the data
+    /// directory.
+    pub(crate) fn write_record(&self, history: &History<ZooKeeper>) {
+        if self.file.is_some() || !reconfig::servers(None, history, self.moves()).is_empty() {
+            self.record.write(&self.record_path);
+        }
     }
 
     /// Returns the edits that the history does not contain yet.

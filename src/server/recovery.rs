@@ -10,9 +10,9 @@ use service::ZooKeeper;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use storage::{DataDir, Layout, LoadStats, LogEvent, LogWriter, StorageError, ZooKeeperCodec};
+use storage::{ExaminedDir, Layout, LoadStats, LogEvent, LogWriter, StorageError, ZooKeeperCodec};
 use tokio::sync::mpsc::UnboundedSender;
-use zab::{DiskState, Snapshot, Storage};
+use zab::{DiskState, History, Snapshot, Storage};
 use znode::Tree;
 
 /// The size of the log at which a deferred snapshot is written. A restart replays about this much,
@@ -35,8 +35,21 @@ pub(crate) struct Recovered {
     pub(crate) spawn_log: Box<dyn FnOnce(LogEvents) -> io::Result<LogWriter<ZooKeeper>>>,
 }
 
-/// Locks and recovers the data directory. Updates the addresses in `config` from the history.
-pub(crate) fn recover(config: &mut Config, file: ConfigFile) -> Result<Recovered, StorageError> {
+/// The data of a server that has not yet changed anything. It determines the ports to bind.
+pub(crate) struct Examined {
+    pub(crate) history: History<ZooKeeper>,
+    pub(crate) files: Option<MemberFiles>,
+    source: Source,
+}
+
+enum Source {
+    /// A data directory, and the time that it took to read.
+    Directory(Box<ExaminedDir<ZooKeeper, ZooKeeperCodec>>, Duration),
+    Memory(Memory),
+}
+
+/// Reads the data directory. Updates the addresses in `config` from the history.
+pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined, StorageError> {
     log_warnings(config);
     let layout = Layout::from(&*config);
     if !config.create_directories {
@@ -44,26 +57,46 @@ pub(crate) fn recover(config: &mut Config, file: ConfigFile) -> Result<Recovered
     }
     let digests = config.service.digests;
     let begin = Instant::now();
-    let mut dir = DataDir::open(layout, ZooKeeperCodec { digests })?;
-    let opened = begin.elapsed();
-    for note in dir.warnings() {
-        tracing::warn!(%note, "recovery warning");
-    }
-    bootstrap::resolve_disk_state(config, &mut dir)?;
-    if config.service.is_migrating {
-        dir.allow_provisional_snapshots();
-    }
-    let loading = dir.loading();
-    if config.snapshots_by_size {
-        dir.defer_snapshots(MAX_REPLAY_BYTES);
-    }
-    Ok(Recovered {
-        storage: dir.storage().clone(),
-        end: dir.take_final_state(),
-        files: MemberFiles::open(config, file, &dir.storage().history),
-        times: StartupTimes { opened, loading },
-        spawn_log: Box::new(|events| LogWriter::spawn(dir, report_to(events))),
+    let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
+    Ok(Examined {
+        history: dir.history().clone(),
+        files: MemberFiles::open(config, file, dir.history()),
+        source: Source::Directory(Box::new(dir), begin.elapsed()),
     })
+}
+
+impl Examined {
+    /// Locks and recovers the data directory. Call this only after all ports are bound.
+    pub(crate) fn recover(self, config: &Config) -> Result<Recovered, StorageError> {
+        drop(self.history);
+        let begin = Instant::now();
+        let (mut dir, reading) = match self.source {
+            Source::Directory(dir, reading) => (dir.open()?, reading),
+            Source::Memory(memory) => return Ok(memory.recover(config)),
+        };
+        let opened = reading + begin.elapsed();
+        if let Some(files) = &self.files {
+            files.write_record(&dir.storage().history);
+        }
+        for note in dir.warnings() {
+            tracing::warn!(%note, "recovery warning");
+        }
+        bootstrap::resolve_disk_state(config, &mut dir)?;
+        if config.service.is_migrating {
+            dir.allow_provisional_snapshots();
+        }
+        let loading = dir.loading();
+        if config.snapshots_by_size {
+            dir.defer_snapshots(MAX_REPLAY_BYTES);
+        }
+        Ok(Recovered {
+            storage: dir.storage().clone(),
+            end: dir.take_final_state(),
+            files: self.files,
+            times: StartupTimes { opened, loading },
+            spawn_log: Box::new(|events| LogWriter::spawn(dir, report_to(events))),
+        })
+    }
 }
 
 /// The replacement for the disk of a test server. Clones share the content, so it survives a restart
@@ -81,9 +114,18 @@ impl Default for Memory {
 }
 
 impl Memory {
-    /// Returns the state that was saved last.
-    pub(crate) fn recover(self, config: &Config) -> Recovered {
+    /// Returns the data that was saved last.
+    pub(crate) fn examine(self, config: &Config) -> Examined {
         log_warnings(config);
+        let saved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Examined {
+            history: saved.history.clone(),
+            files: None,
+            source: Source::Memory(self.clone()),
+        }
+    }
+
+    fn recover(self, config: &Config) -> Recovered {
         let mut saved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if config.is_standalone() {
             saved.disk_state = DiskState::Intact; // No peer could hold more data.

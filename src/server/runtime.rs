@@ -11,7 +11,7 @@ use crate::event_loop::{EventLoop, Io};
 use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
-use crate::recovery::{Recovered, recover};
+use crate::recovery::{Examined, Recovered, examine};
 use crate::signals::{SignalAction, Signals};
 use crate::systemd;
 use crate::zookeeper::{Action, ports::Ports};
@@ -105,12 +105,12 @@ pub fn run(
     journal: Option<&Path>,
     on_hangup: impl Fn(),
 ) -> Result<(), RunError> {
-    let recovered = recover(&mut config, file)?;
+    let examined = examine(&mut config, file)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let traces = Traces::from_environment(config.my_id);
-    let serving = serve(config, recovered, journal, on_hangup, traces.clone());
+    let serving = serve(config, examined, journal, on_hangup, traces.clone());
     let result = LocalSet::new().block_on(&runtime, serving);
     // A pending DNS lookup must not delay the shutdown.
     runtime.shutdown_background();
@@ -124,7 +124,7 @@ pub fn run(
 /// Runs a server that is the whole process: it handles signals and notifies systemd.
 async fn serve(
     config: Config,
-    recovered: Recovered,
+    examined: Examined,
     journal: Option<&Path>,
     on_hangup: impl Fn(),
     traces: Option<Arc<Traces>>,
@@ -133,7 +133,7 @@ async fn serve(
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
     let queue = (sender.clone(), events);
-    let mut running = start(config, recovered, None, journal, traces, queue).await?;
+    let mut running = start(config, examined, None, journal, traces, queue).await?;
     spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
     loop {
         tokio::select! {
@@ -170,36 +170,24 @@ pub struct Sockets {
     pub peer: Option<std::net::UdpSocket>,
 }
 
-/// Opens the ports, unless `sockets` has them, and starts the event loop.
+/// Opens the ports, unless `sockets` has them. Then recovers the data and starts the event loop.
 pub(crate) async fn start(
     config: Config,
-    recovered: Recovered,
+    examined: Examined,
     sockets: Option<Sockets>,
     journal: Option<&Path>,
     traces: Option<Arc<Traces>>,
     (queue, events): (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
 ) -> Result<Running, RunError> {
-    let Recovered {
-        mut storage,
-        end,
-        files,
-        times: start,
-        spawn_log,
-    } = recovered;
     let (client_socket, peer_socket) =
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let (log_sender, log_events) = mpsc::unbounded_channel();
-    // Zero disables epoch ids.
-    storage.incarnation = u64::from_ne_bytes(random()?).max(1);
     let mut zookeeper = None;
     if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
-        if storage.history.has_membership() {
+        if examined.history.has_membership() {
             return Err(RunError::Reconfigured);
         }
-        // ZooKeeper does not identify its epochs, and may have written to this directory since the
-        // lineage was recorded.
-        (storage.incarnation, storage.lineage) = Default::default();
         zookeeper = Some(Ports::open(&config, members, queue.clone()).await?);
     }
     spawn_local(async move {
@@ -207,12 +195,13 @@ pub(crate) async fn start(
             && queue.send(Event::Status(request)).is_ok()
         {}
     });
-    let moves = files
+    let moves = examined
+        .files
         .as_ref()
         .map(MemberFiles::moves)
         .cloned()
         .unwrap_or_default();
-    let stored = reconfig::servers(None, &storage.history, &moves).remove(&config.my_id);
+    let stored = reconfig::servers(None, &examined.history, &moves).remove(&config.my_id);
     let mut transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
     // Only tests bind the sockets in advance, and they need a fast start more than throughput.
     transport.large_loopback_packets = peer_socket.is_none();
@@ -233,6 +222,21 @@ pub(crate) async fn start(
     let admin_tls = admin::acceptor(&config.monitoring)?;
     let client_socket = client_socket.map(Listener::plaintext).transpose()?;
     let listeners = port.bind(client_socket).await?;
+    // Nothing above may write to the data directory: a server that holds a port may still use it.
+    let Recovered {
+        mut storage,
+        end,
+        files,
+        times: start,
+        spawn_log,
+    } = examined.recover(&config)?;
+    // Zero disables epoch ids.
+    storage.incarnation = u64::from_ne_bytes(random()?).max(1);
+    if zookeeper.is_some() {
+        // ZooKeeper does not identify its epochs, and may have written to this directory since the
+        // lineage was recorded.
+        (storage.incarnation, storage.lineage) = Default::default();
+    }
     log_start(&config, &storage, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let clock = Clock::since_boot();

@@ -14,9 +14,9 @@
 //! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
 
 use crate::checksummed::read_if_exists;
-use crate::data_dir::DataDir;
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
+use crate::examined_dir::ExaminedDir;
 use crate::format::scan;
 use crate::layout::Layout;
 use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
@@ -389,16 +389,13 @@ pub fn restore(
     start: RestorePoint,
 ) -> Result<Summary, BackupError> {
     // Check this first, so that no error advises moving a directory in use.
-    for dir in [&target.data_dir, &target.log_dir] {
-        if dir.exists() {
-            Layout::new(dir, dir).lock()?;
-        }
-    }
+    target.ensure_unused()?;
     for dir in [target.snapshots(), target.logs()] {
         if dir.read_dir().into_iter().flatten().next().is_some() {
             return Err(BackupError::NotEmpty { dir });
         }
     }
+    let examined = ExaminedDir::read(target.clone(), ZooKeeperCodec::default())?;
     let scratch = Scratch(target.data_dir.join(SCRATCH));
     drop(Scratch(scratch.0.clone()));
     let copy = Layout::new(&scratch.0, &scratch.0);
@@ -409,7 +406,7 @@ pub fn restore(
     if storage.current_epoch <= known {
         return Err(BackupError::EpochAlreadyUsed { known });
     }
-    let mut dir = DataDir::open(target.clone(), ZooKeeperCodec::default())?;
+    let mut dir = examined.open()?;
     new_ensemble::install(&mut dir, storage)?;
     Ok(summary)
 }

@@ -4,7 +4,7 @@ use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
-use crate::recovery::{self, LoadStats};
+use crate::recovery::{self, LoadStats, Recovered};
 use crate::store::Store;
 use crate::{lineage, pairing};
 use std::fs::{self, File};
@@ -23,6 +23,9 @@ pub struct DataDir<P: Payload, C> {
 impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     /// Creates the directories if necessary, locks them and recovers their content.
     ///
+    /// The lock excludes only keepright. If another program could be using the directories, open
+    /// them through [`ExaminedDir`](crate::ExaminedDir).
+    ///
     /// # Errors
     /// Fails if another server holds the lock, if a file is missing or corrupt, or if a file system
     /// call fails. A torn write at the end of the log is not an error.
@@ -30,14 +33,24 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         Self::open_on(layout, codec, Disk::default())
     }
 
-    pub(crate) fn open_on(layout: Layout, codec: C, mut disk: Disk) -> Result<Self, StorageError> {
+    pub(crate) fn open_on(layout: Layout, codec: C, disk: Disk) -> Result<Self, StorageError> {
+        Self::open_with(layout, codec, disk, None)
+    }
+
+    /// Opens the directories. `examined` is their content, if it has already been read.
+    pub(crate) fn open_with(
+        layout: Layout,
+        codec: C,
+        mut disk: Disk,
+        examined: Option<Recovered<P>>,
+    ) -> Result<Self, StorageError> {
         for dir in layout.dirs() {
             disk.create_dir(&dir)?;
         }
         let locks = layout.lock()?;
         disk.pin_dirs(&layout.dirs())?;
         pairing::join(&layout, &disk)?;
-        let recovered = recovery::recover(&layout, &codec, &disk)?;
+        let recovered = recovery::recover(&layout, &codec, &disk, examined)?;
         Ok(Self {
             store: Store::new(layout, codec, disk, recovered.storage)?,
             locks,
@@ -99,6 +112,7 @@ impl Layout {
     /// # Errors
     /// Fails if a server is using the directories, or if a file system call fails.
     pub fn move_aside(&self) -> Result<Vec<(PathBuf, PathBuf)>, StorageError> {
+        self.ensure_unused()?;
         let _locks = self.lock()?;
         let disk = Disk::default();
         let number = self.free_aside_number();

@@ -155,6 +155,29 @@ pub enum StorageError {
         /// The locked directory.
         dir: PathBuf,
     },
+    /// A process that takes no lock, such as a ZooKeeper server, uses the directory.
+    #[error(
+        "process {pid} ({name}) uses {}; stop that process, or choose another directory",
+        path.display()
+    )]
+    InUse {
+        /// The file or directory that the process uses.
+        path: PathBuf,
+        /// The id of the process.
+        pid: u32,
+        /// The name of its program.
+        name: String,
+    },
+    /// The files changed between reading them and locking the directory.
+    #[error(
+        "another process changed the data of {} while it was being read; make sure that no other \
+         server uses dataDir or dataLogDir, and try again",
+        dir.display()
+    )]
+    Changed {
+        /// The configured `dataDir`.
+        dir: PathBuf,
+    },
     /// `dataDir` and `dataLogDir` do not belong together.
     #[error("{problem} (dataDir {}, dataLogDir {}); {hint}", data_dir.display(), log_dir.display())]
     DirectoryMismatch {

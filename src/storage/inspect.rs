@@ -6,14 +6,13 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::error::StorageError;
-use crate::layout::Layout;
+use crate::layout::{Layout, is_locked};
 use crate::recovery::{
     Repair, examine, pending_replacement, read_log, stored_epoch, temporary_files,
 };
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{flushed, format::Tail, pairing, snapshots, zookeeper_verdict};
 use service::ZooKeeper;
-use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use types::Zxid;
 use znode::{Tree, acl};
@@ -326,9 +325,4 @@ fn start_with_replacement(layout: &Layout, target: &Path) -> Result<String, Stor
             problem: error.to_string(),
         }),
     }
-}
-
-fn is_locked(dir: &Path) -> bool {
-    let file = File::open(dir.join("keepright.lock"));
-    file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }

@@ -208,6 +208,17 @@ pub(crate) fn zxid_of(name: &str, prefix: &str) -> Option<Zxid> {
     u64::from_str_radix(hex.unwrap_or(rest), 16).ok().map(Zxid)
 }
 
+/// Returns whether a process holds the lock of `dir`.
+pub(crate) fn is_locked(dir: &Path) -> bool {
+    let Ok(file) = File::open(dir.join(LOCK_FILE)) else {
+        return false;
+    };
+    let attempt = file.try_lock_shared();
+    // Closing is not enough while a child process has a copy of the descriptor.
+    let _ = file.unlock();
+    matches!(attempt, Err(TryLockError::WouldBlock))
+}
+
 fn lock(dir: &Path) -> Result<File, StorageError> {
     let path = dir.join(LOCK_FILE);
     let mut options = File::options();

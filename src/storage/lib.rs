@@ -17,7 +17,7 @@
 //! dataLogDir/version-2/keepright.logs     pairs dataLogDir with its dataDir (pairing.rs)
 //! ```
 //!
-//! [`DataDir::open`] recovers the directory at startup, and [`LogWriter`] then writes to it. The
+//! [`ExaminedDir`] recovers the directory at startup, and [`LogWriter`] then writes to it. The
 //! module documentation in `store.rs` explains the order of writes, including the replacement of a
 //! whole history (SNAP).
 //!
@@ -31,6 +31,7 @@ mod diff;
 mod disk;
 pub mod dump;
 mod error;
+mod examined_dir;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/fault_model.rs"]
 mod fault_model;
@@ -50,6 +51,7 @@ mod lineage;
 #[path = "tests/memory.rs"]
 mod memory;
 pub mod new_ensemble;
+mod other_processes;
 mod pacing;
 mod pairing;
 mod parallel;
@@ -71,6 +73,7 @@ mod zookeeper_verdict;
 
 pub use data_dir::DataDir;
 pub use error::StorageError;
+pub use examined_dir::ExaminedDir;
 pub use format::{Codec, Mismatch};
 pub use layout::Layout;
 pub use recovery::LoadStats;

@@ -17,6 +17,7 @@
 use crate::backup::BackupError;
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
+use crate::examined_dir::ExaminedDir;
 use crate::layout::Layout;
 use crate::zookeeper::{ZooKeeperCodec, replay};
 use service::ZooKeeper;
@@ -197,7 +198,7 @@ impl ForcedEnsemble {
         if layout.list_snapshots()?.is_empty() && layout.list_logs()?.is_empty() {
             return Err(BackupError::NoData(layout.data_dir));
         }
-        Self::of(DataDir::open(layout, codec)?, me, epoch)
+        Self::of(ExaminedDir::read(layout, codec)?.open()?, me, epoch)
     }
 
     pub(crate) fn of(
@@ -239,6 +240,8 @@ impl ForcedEnsemble {
     /// # Errors
     /// Fails if a file system call fails. The directory then has either the old or the new history.
     pub fn commit(mut self) -> Result<Vec<PathBuf>, StorageError> {
+        // ZooKeeper may have started while the operator was reading the summary.
+        self.dir.store.layout.ensure_no_other_writer()?;
         let copies = self.dir.store.layout.copy_aside()?;
         install(&mut self.dir, self.storage)?;
         Ok(copies)

@@ -46,6 +46,7 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     disk: &Disk,
+    examined: Option<Recovered<P>>,
 ) -> Result<Recovered<P>, StorageError> {
     for dir in layout.dirs() {
         disk.sync_dir(&dir)?;
@@ -54,7 +55,7 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     for path in temporary_files(layout)? {
         disk.remove(&path)?;
     }
-    let mut found = examine(layout, codec)?;
+    let mut found = examined.map_or_else(|| examine(layout, codec), Ok)?;
     let mut files = Vec::new();
     for repair in found.repairs.drain(..) {
         match repair {

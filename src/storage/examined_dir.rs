@@ -1,0 +1,156 @@
+//! The first step of a server's start, which reads the data directory and changes nothing.
+//!
+//! A port that is in use often means that another server still runs in the directory, so a server
+//! binds its ports before it writes. It must read first, because a reconfiguration stores the
+//! addresses of those ports in the history.
+//!
+//! Spec: `spec/6-server.md`.
+
+use crate::data_dir::DataDir;
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::format::Codec;
+use crate::layout::{Layout, file_name, zxid_of};
+use crate::recovery::{Recovered, examine, pending_replacement};
+use crate::{files, pairing, snapshots};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::SystemTime;
+use zab::{History, Payload, Snapshot};
+
+/// A data directory that has been read, but is neither locked nor changed.
+pub struct ExaminedDir<P: Payload, C> {
+    layout: Layout,
+    codec: C,
+    /// The files before they were read.
+    listing: Listing,
+    history: History<P>,
+    /// The content, unless recovery must first create a directory or complete a replacement.
+    content: Option<Recovered<P>>,
+}
+
+/// The length and the modification time of each file.
+type Listing = BTreeMap<PathBuf, (u64, SystemTime)>;
+
+impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
+    /// Reads the directories, which need not exist.
+    ///
+    /// # Errors
+    /// Fails if another process uses them, or if a file is missing, corrupt or unreadable.
+    pub fn read(layout: Layout, codec: C) -> Result<Self, StorageError> {
+        layout.ensure_unused()?;
+        let listing = list(&layout);
+        let mut content = None;
+        let history = if !layout.snapshots().is_dir() {
+            History::default()
+        } else if let Some(replacement) = pending_replacement(&layout)? {
+            History::from_snapshot(read_replacement(&layout, &codec, replacement.snapshot)?)
+        } else if !layout.logs().is_dir() {
+            let newest = snapshots::read_newest(&layout, &codec)?;
+            History::from_snapshot(newest.readable.unwrap_or_default().1)
+        } else {
+            pairing::examine(&layout)?;
+            let found = content.insert(examine(&layout, &codec)?);
+            found.storage.history.clone()
+        };
+        Ok(Self {
+            layout,
+            codec,
+            listing,
+            history,
+            content,
+        })
+    }
+
+    /// Returns the stored history. It may not be durable until the directory is open.
+    pub fn history(&self) -> &History<P> {
+        &self.history
+    }
+
+    /// Creates the directories if necessary, locks them, and prepares them for new writes.
+    ///
+    /// # Errors
+    /// Fails if another process has used them since they were read, and like [`DataDir::open`].
+    pub fn open(self) -> Result<DataDir<P, C>, StorageError> {
+        drop(self.history);
+        self.layout.ensure_unused()?;
+        // A server may have written and stopped in the meantime. The repairs would undo its writes.
+        if list(&self.layout) != self.listing {
+            let dir = self.layout.data_dir;
+            return Err(StorageError::Changed { dir });
+        }
+        DataDir::open_with(self.layout, self.codec, Disk::default(), self.content)
+    }
+}
+
+/// Reads the snapshot that replaces the history, and that has or will get the path `target`.
+fn read_replacement<P: Payload, C: Codec<P>>(
+    layout: &Layout,
+    codec: &C,
+    target: PathBuf,
+) -> Result<Snapshot<P::Snapshot>, StorageError> {
+    let zxid = zxid_of(&file_name(&target), "snapshot.").unwrap_or_default();
+    let staged = layout.incoming();
+    let file = if staged.exists() { staged } else { target };
+    match snapshots::read(codec, zxid, &file) {
+        Ok(state) => Ok(Snapshot { zxid, state }),
+        Err(error) => Err(StorageError::NoSnapshot {
+            file,
+            problem: error.to_string(),
+        }),
+    }
+}
+
+fn list(layout: &Layout) -> Listing {
+    let describe = |path: PathBuf| {
+        let file = path.metadata().ok()?;
+        Some((path, (file.len(), file.modified().ok()?)))
+    };
+    let dirs = layout.dirs().into_iter();
+    let paths = dirs.flat_map(|dir| files::list(&dir).unwrap_or_default());
+    paths.filter_map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checksummed::with_checksum;
+    use crate::tests::{Op, Plain, Script, all, layout, open, scratch, snapshot_at, write};
+
+    #[test]
+    fn writes_between_reading_and_opening_are_kept() {
+        let dir = scratch();
+        let layout = layout(&dir);
+        let mut script = Script::new();
+        for _ in 0..2 {
+            let examined = ExaminedDir::read(layout.clone(), Plain).unwrap();
+            let save = script.step(Op::Append(2));
+            assert_eq!(write(&mut open(&layout).unwrap().store, &[save], 1), 1);
+            assert!(matches!(examined.open(), Err(StorageError::Changed { .. })));
+        }
+        let opened = ExaminedDir::read(layout, Plain).unwrap().open().unwrap();
+        assert_eq!(all(&opened.storage().history).len(), 4);
+    }
+
+    #[test]
+    fn pending_replacement_is_read_without_completing_it() {
+        let history = Script::new().step(Op::Append(2)).history;
+        let snapshot = snapshot_at(&history, history.last_zxid());
+        for is_staged in [true, false] {
+            let dir = scratch();
+            let layout = layout(&dir);
+            drop(open(&layout).unwrap());
+            let target = layout.snapshot(snapshot.zxid);
+            let marker = with_checksum(&file_name(&target));
+            std::fs::write(layout.replacement_marker(), marker).unwrap();
+            let path = if is_staged { layout.incoming() } else { target };
+            snapshots::write(&layout, &Plain, &Disk::default(), &snapshot, &path).unwrap();
+            let before = list(&layout);
+            let examined = ExaminedDir::read(layout.clone(), Plain).unwrap();
+            assert_eq!(list(&layout), before);
+            assert_eq!(all(examined.history()), all(&history));
+            let opened = examined.open().unwrap();
+            assert_eq!(all(&opened.storage().history), all(&history));
+        }
+    }
+}

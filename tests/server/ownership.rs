@@ -1,0 +1,108 @@
+//! Tests that nothing changes a data directory that another server may be using.
+
+use super::*;
+use std::collections::BTreeMap;
+use std::net::{TcpListener, UdpSocket};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// Returns a stopped server with data. Like ZooKeeper, it has no lock file.
+fn stopped() -> Server {
+    let mut server = Server::start("");
+    assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+    server.signal(Signal::SIGKILL);
+    server.process.wait().unwrap();
+    fs::remove_file(server.dir.path().join("keepright.lock")).unwrap();
+    server
+}
+
+/// Returns the inode number and the content of everything below `dir`.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<Vec<u8>>)> {
+    let mut all = BTreeMap::new();
+    for entry in dir.read_dir().into_iter().flatten() {
+        let path = entry.unwrap().path();
+        let content = (path.metadata().unwrap().ino(), fs::read(&path).ok());
+        all.extend(contents(&path));
+        all.insert(path, content);
+    }
+    all
+}
+
+fn assert_fails_without_a_change(dir: &Path, arguments: &str, reason: &str) {
+    let before = contents(dir);
+    let mut program = Command::new(PROGRAM);
+    program.args(arguments.split(' ')).current_dir(dir);
+    let output = program.output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{arguments}");
+    assert!(error.contains(reason), "{arguments}: {error}");
+    assert!(contents(dir) == before, "{arguments} has changed a file");
+}
+
+#[test]
+fn a_start_that_cannot_bind_a_port_changes_nothing() {
+    let server = stopped();
+    let dir = server.dir.path();
+    let [peer, election, other] = [(); 3].map(|()| free_port());
+    let config = fs::read_to_string(dir.join("zoo.cfg")).unwrap();
+    let members = format!("server.1=127.0.0.1:{peer}:{election}\nserver.2=127.0.0.1:{other}:1\n");
+    fs::write(dir.join("zoo.cfg"), config + &members).unwrap();
+    let check = |port: u16, key: &str| {
+        let arguments = format!("server --config zoo.cfg -Dmyid=1 -D{key}");
+        assert_fails_without_a_change(dir, &arguments, &port.to_string());
+    };
+    for (port, key) in [
+        (server.port, "reconfigEnabled=true"),
+        (server.port, "dataDir=new"),
+        (peer, "zookeeperPeers=true"),
+        (election, "zookeeperPeers=true"),
+    ] {
+        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        check(port, key);
+    }
+    let _taken = UdpSocket::bind((Ipv4Addr::LOCALHOST, peer)).unwrap();
+    check(peer, "reconfigEnabled=true");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn no_command_changes_the_directory_of_another_process() {
+    use std::os::unix::process::CommandExt;
+    const QUORUM: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+    const STANDALONE: &str = "org.apache.zookeeper.server.ZooKeeperServerMain";
+
+    let mut server = stopped();
+    let dir = server.dir.path().to_owned();
+    // The process ends when its standard input is closed.
+    let other_process = |redirection: &str, arguments: &[&str]| {
+        let script = format!("exec {redirection}; echo; read line");
+        let mut shell = Command::new("sh");
+        shell.arg0("java").args(["-c", &script]).args(arguments);
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = shell.current_dir(&dir).spawn().unwrap();
+        process.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        process
+    };
+    for (redirection, arguments) in [
+        ("3>>version-2/log.100000001", &[][..]),
+        ("", &[QUORUM, "zoo.cfg"]),
+        ("", &[STANDALONE, "2181", "."]),
+    ] {
+        let mut other = other_process(redirection, arguments);
+        for command in [
+            "reset-data .",
+            "restore /dev/null .",
+            "force-new-cluster --config zoo.cfg --yes",
+            "server --config zoo.cfg",
+        ] {
+            assert_fails_without_a_change(&dir, command, &format!("process {}", other.id()));
+        }
+        other.wait().unwrap();
+    }
+    // Neither a reader nor a ZooKeeper server with another directory prevents a start.
+    fs::create_dir_all(dir.join("other/version-2")).unwrap();
+    let mut other = other_process("3<version-2/log.100000001", &[STANDALONE, "2181", "other"]);
+    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    assert!(server.client().ask(&get("/kept")).result.is_ok());
+    other.wait().unwrap();
+}
