@@ -19,6 +19,8 @@ mod containers;
 mod deploy;
 #[path = "server/diagnostics.rs"]
 mod diagnostics;
+#[path = "server/elections.rs"]
+mod elections;
 #[path = "server/ensemble.rs"]
 mod ensemble;
 #[path = "server/failover.rs"]

@@ -44,6 +44,7 @@ impl<P: Payload> WithHistory for State<P> {
             pending: self.pending.clone(),
             committed: self.committed,
             search: self.search.clone(),
+            consultation: self.consultation.clone(),
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
             links: self.links,

@@ -92,7 +92,7 @@ impl Input {
             Local(Msg::Snapshot(_)) => Self::Snapshot,
             Local(Msg::Contact(_)) => Self::Contact,
             Local(Msg::Elected(_)) => Self::Elected,
-            Local(Msg::Links(_) | Msg::Congested(_)) => Self::Links,
+            Local(Msg::Links(_) | Msg::Congested(_) | Msg::Summary(..)) => Self::Links,
             Local(Msg::Disk(_) | Msg::Transferring(_) | Msg::Yield(_)) => Self::Report,
             Timeout(Timer::Abandon | Timer::Overdue | Timer::Disk | Timer::Commit) => {
                 Self::HealthTimeout

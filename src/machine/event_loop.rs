@@ -205,6 +205,7 @@ impl EventLoop {
         while let Some(event) = (self.link_layer).next_event(&self.replica.zab, self.state.zab()) {
             self.step(match event {
                 Event::Contact(contact) => Input::Report(Msg::Contact(contact)),
+                Event::Summary(peer, summary) => Input::Report(Msg::Summary(peer, summary)),
                 Event::Links(links) => Input::Report(Msg::Links(links)),
                 Event::Message(from, message) => Input::Peer(from, message),
             })?;
@@ -279,7 +280,7 @@ impl EventLoop {
         }
 
         let (zab, network) = (self.state.zab(), &self.network);
-        self.link_layer.describe(zab.storage());
+        self.link_layer.describe(&self.replica.zab, zab);
         (self.link_layer).transmit(now, zab.partners(), |datagrams| network.send(datagrams));
         *network.last_iteration.lock() = now;
         for encoding in self.link_layer.take_encodings() {
@@ -289,7 +290,7 @@ impl EventLoop {
         if !self.unsaved.is_empty() {
             self.log.save_all(std::mem::take(&mut self.unsaved));
         }
-        let leader = zab.leader(self.replica.me).filter(|_| zab.serving());
+        let leader = zab.leader(self.replica.me).filter(|_| zab.is_ready());
         let leader = leader.map(|id| id.0);
         if std::mem::replace(&mut self.leader, leader) != leader && leader.is_some() {
             tracing::info!(leader, epoch = zab.storage().current_epoch.0, "serving");

@@ -253,7 +253,7 @@ impl Replica {
     fn forward_pending(&self, state: &mut State, is_heartbeat: bool, out: &mut Vec<Effect>) {
         let (zab, storage) = (&*state.zab, state.zab.storage());
         let (epoch, incarnation) = (storage.current_epoch, storage.incarnation);
-        let Some(leader) = zab.leader(self.me).filter(|_| zab.serving()) else {
+        let Some(leader) = zab.leader(self.me).filter(|_| zab.is_ready()) else {
             return;
         };
         let repeats = is_heartbeat && !zab.congested.contains(leader);

@@ -105,6 +105,11 @@ impl Identity {
         let chain = chain.and_then(|chain| chain.downcast::<Vec<CertificateDer<'_>>>().ok());
         tls::verify_host(&chain.unwrap_or_default(), host)
     }
+
+    /// Returns whether the certificate of a peer that dials must match its configured host.
+    pub(crate) fn verifies_dialing_hosts(&self) -> bool {
+        self.verify_hostnames[0]
+    }
 }
 
 /// Returns the key of the first secret, a verifier that accepts all of them, and the first secret.

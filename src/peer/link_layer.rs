@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use types::{ServerId, quorum::ServerSet};
-use zab::{Contact, Payload, State, Storage, Zab};
+use zab::{Contact, Payload, PeerSummary, State, Zab};
 
 /// An incoming message counts as making progress for this time after a part of it has arrived.
 const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
@@ -23,6 +23,8 @@ const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
 pub enum Event<M> {
     /// Another server has contacted this one, and has reported whether it has data.
     Contact(Contact),
+    /// A heartbeat has carried a new summary of this server.
+    Summary(ServerId, Box<PeerSummary>),
     /// The servers to which this server now has a working link in both directions.
     Links(ServerSet),
     /// A message has arrived from this server.
@@ -66,9 +68,10 @@ impl<M: Wire> LinkLayer<M> {
     }
 
     /// Sets what this server's heartbeats state about its data.
-    pub fn describe(&mut self, storage: &Storage<M::Payload>) {
+    pub fn describe(&mut self, zab: &Zab<M::Payload>, state: &State<M::Payload>) {
         let own = &mut self.transport().own;
-        (own.ensemble, own.has_data) = (storage.ensemble(), storage.has_data());
+        own.has_data = state.storage().has_data();
+        own.summary = Some(zab.summarize(own.from, state));
     }
 
     /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
@@ -136,6 +139,11 @@ impl<M: Wire> LinkLayer<M> {
         while let Some((peer, has_data)) = transport.contacts.pop_first() {
             if state.is_relevant(Contact { peer, has_data }) {
                 return Some(Event::Contact(Contact { peer, has_data }));
+            }
+        }
+        while let Some((peer, summary)) = transport.summaries.pop_first() {
+            if state.needs_summary(peer, &summary) {
+                return Some(Event::Summary(peer, Box::new(summary)));
             }
         }
         let reached = transport.links().union(&transport.foreign);

@@ -74,6 +74,7 @@ impl LinkLayer {
     pub fn next_input(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Input> {
         Some(match self.next_event(zab, state)? {
             Event::Contact(contact) => Input::Contact(contact),
+            Event::Summary(peer, summary) => Input::Summary(peer, summary),
             Event::Links(links) => Input::Links(links),
             Event::Message(peer, message) => Input::Peer(peer, message),
         })

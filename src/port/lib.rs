@@ -83,7 +83,6 @@ use trace_mask::TraceMask;
 use traces::Traces;
 use types::Zxid;
 use view_slot::ViewSlot;
-use zab::DiskState;
 
 /// Identifies a client connection. A process never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -431,14 +430,12 @@ impl ClientPort {
 
     /// Returns whether a rolling restart may continue with the next server, and the name of the
     /// server's mode. A restart may continue if this server serves clients, possibly in read-only
-    /// mode, is not catching up after the loss of its data, and its disk is not stalled. Returns
-    /// `None` during shutdown.
+    /// mode, and its disk is not stalled. Returns `None` during shutdown.
     pub async fn readiness(&self) -> Option<(bool, &'static str)> {
         let status = self.status().await?;
         let mode = status.stats.mode;
-        let is_ready = mode != Mode::Looking
-            && status.quorum.disk_state != DiskState::Wiped
-            && status.quorum.disk_health != zab::DiskHealth::Stalled;
+        let is_ready =
+            mode != Mode::Looking && status.quorum.disk_health != zab::DiskHealth::Stalled;
         Some((is_ready, mode.name()))
     }
 

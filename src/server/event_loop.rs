@@ -8,6 +8,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use crate::diagnosis::Diagnosis;
 use crate::disk_monitor::DiskMonitor;
 use crate::journal::Journal;
 use crate::state_log::StateLogger;
@@ -91,6 +92,7 @@ pub struct EventLoop<S> {
     /// The clock readings that the actor received last.
     time: Time,
     state_logger: StateLogger,
+    diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
     /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
@@ -131,6 +133,7 @@ impl<S: Io> EventLoop<S> {
             deferred: BTreeSet::new(),
             time: Time::default(),
             state_logger: StateLogger::new(me),
+            diagnosis: Diagnosis::default(),
             servers: BTreeMap::new(),
             members_version: None,
         };
@@ -222,6 +225,7 @@ impl<S: Io> EventLoop<S> {
                     | Msg::Disk(_)
                     | Msg::Transferring(_)
                     | Msg::Congested(_)
+                    | Msg::Summary(..)
                     | Msg::Stopping
                     | Msg::Restrict(_)
                     | Msg::Client(_)
@@ -319,7 +323,7 @@ impl<S: Io> EventLoop<S> {
             let io = &mut self.io;
             let now = io.now();
             let send = |datagrams: Datagrams<'_>| io.send(datagrams);
-            self.link_layer.describe(state.zab().storage());
+            self.link_layer.describe(self.replica.zab(), state.zab());
             self.link_layer.transmit(now, state.zab().partners(), send);
         }
         // Queue the saves after sending. The log writer may preempt this thread, and the peers need
@@ -329,6 +333,10 @@ impl<S: Io> EventLoop<S> {
         }
         if let Some(state) = &self.state {
             self.state_logger.log_changes(state);
+            let peers = || self.link_layer.transport().linked_summaries();
+            let zab = self.replica.zab();
+            self.diagnosis
+                .on_iteration(self.io.now(), self.me, zab, state.zab(), peers);
             self.io.on_iteration_end(&self.replica, state);
         }
     }

@@ -15,6 +15,7 @@
 pub mod bootstrap;
 pub mod clock;
 pub mod config_check;
+mod diagnosis;
 mod disk_monitor;
 pub mod embedded;
 pub mod event_loop;

@@ -122,7 +122,7 @@ impl StateLogger {
         let before = std::mem::replace(&mut self.search, (silent, with_data));
         if !silent.is_empty() && silent != before.0 {
             tracing::warn!(
-                servers = %list(silent),
+                servers = %list(&silent),
                 hint = "start these servers; to start a new ensemble without them, create the file \
                         `initialize` in each running server's dataDir and restart it, or lower \
                         bootstrapWait",
@@ -131,7 +131,7 @@ impl StateLogger {
         }
         if !with_data.is_empty() && before.1.is_empty() {
             tracing::info!(
-                servers = %list(with_data),
+                servers = %list(&with_data),
                 hint = "if this server does not join, check that its zoo.cfg lists all members; if \
                         a majority has lost its data, run `keepright force-new-cluster` on the \
                         server with the newest data",
@@ -156,19 +156,14 @@ impl StateLogger {
             Some(leader) if leader == self.me => "LEADING",
             Some(_) => "FOLLOWING",
         };
-        let hint = matches!(election_reason, Some(ElectionReason::EmptyDisks(_))).then_some(
-            "start the other servers that have data; if there are none, run `keepright \
-             force-new-cluster` on the server with the newest data",
-        );
         tracing::info!(
             %role,
             leader = summary.leader.map(ServerId::configured),
             vote = summary.vote.map(ServerId::configured),
             epoch = summary.epoch.map(|epoch| epoch.0),
             serving = summary.serving,
-            supporters = (!summary.supporters.is_empty()).then(|| display(list(summary.supporters))),
+            supporters = (!summary.supporters.is_empty()).then(|| display(list(&summary.supporters))),
             reason,
-            hint,
             "state changed"
         );
     }
@@ -232,7 +227,7 @@ impl StateLogger {
 }
 
 /// Formats server ids as a comma-separated list.
-fn list(servers: ServerSet) -> String {
+pub(crate) fn list(servers: &ServerSet) -> String {
     let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
     ids.join(",")
 }

@@ -29,6 +29,8 @@ pub enum Msg {
     Clock(Time),
     /// From the runtime: whether a server that has contacted this one has data.
     Contact(zab::Contact),
+    /// From the runtime: the latest summary of a connected server.
+    Summary(types::ServerId, Box<zab::PeerSummary>),
     /// From the runtime: the servers to which this server has a working link in both directions.
     Links(ServerSet),
     /// From the runtime: how quickly the disk completes saves.

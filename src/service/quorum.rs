@@ -87,7 +87,7 @@ pub enum ServerRole {
     },
     /// The server is a leader or a prospective leader.
     Leading {
-        /// Whether a quorum has acknowledged its initial history.
+        /// Whether a quorum has acknowledged its initial history, and it serves clients.
         established: bool,
         /// The learners in contact with it, each with its last acknowledged zxid in this epoch.
         active: BTreeMap<ServerId, Option<Zxid>>,
@@ -123,7 +123,7 @@ impl Replica {
                 let acked = |peer| zab.broadcast()?.acked.get(&peer).copied();
                 let active = leader.active.iter().map(|peer| (peer, acked(peer)));
                 ServerRole::Leading {
-                    established: leader.serving,
+                    established: state.serving(),
                     active: active.collect(),
                 }
             }

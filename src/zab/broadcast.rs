@@ -187,6 +187,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if !was_established {
             self.broadcast_mut().established = true;
             self.leader_mut().serving = true;
+            self.end_consultation();
             self.out.cancel_timer(Timer::Establish);
         }
         self.expect_commit();
@@ -408,6 +409,7 @@ impl<P: Payload> Step<'_, '_, P> {
     fn begin_serving(&mut self) {
         if !self.follower().serving {
             self.follower_mut().serving = true;
+            self.end_consultation();
             self.out.cancel_timer(Timer::Establish);
         }
     }

@@ -12,6 +12,10 @@ const MAX_HEARTBEAT: Duration = Duration::from_millis(100);
 /// connection attempts of a peer, and a handshake.
 const MIN_LISTEN: Duration = Duration::from_millis(300);
 
+/// The minimum time for which a server waits for a voter before its first vote. It covers several
+/// connection attempts in each direction.
+const MIN_CONSULTATION: Duration = Duration::from_secs(1);
+
 /// The membership, timeouts and limits of a server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
@@ -40,6 +44,9 @@ pub struct Config {
     /// The limits of an empty server's [search](crate::extensions::bootstrap) for an existing
     /// ensemble. With `None`, it does not search, which suits a standalone server.
     pub bootstrap: Option<Bootstrap>,
+    /// The time after its start for which a server with data waits for a voter that it cannot
+    /// [consult](crate::extensions::consultation). With zero, it votes at once.
+    pub consultation_wait: Duration,
     /// The number of earlier epochs that a [lineage](crate::lineage) remembers in addition to the
     /// current one. It must be at least 1. Older epochs are compared only by their zxids.
     pub remembered_epochs: usize,
@@ -92,6 +99,7 @@ impl Config {
             max_counter: u32::MAX,
             retain: 500,
             bootstrap: settings.search_limits(&membership),
+            consultation_wait: settings.consultation_wait(),
             remembered_epochs: 64,
             retain_bytes: Self::RETAIN_BYTES,
             learner_log_bytes: 64 << 20,
@@ -107,10 +115,11 @@ impl Config {
 
     /// Creates a simpler configuration for examples and tests, which no server runs. It is the
     /// default [production](Self::production) configuration without the bootstrap rule, batches,
-    /// flow control and the readiness rule for new members.
+    /// flow control, the wait before the first vote and the readiness rule for new members.
     pub fn new(membership: Membership) -> Self {
         Self {
             bootstrap: None,
+            consultation_wait: Duration::ZERO,
             max_batch_bytes: 1,
             flow_control: None,
             strict_reconfig: false,
@@ -155,6 +164,15 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Returns the time for which a server waits for the summaries of its voters.
+    fn consultation_wait(self) -> Duration {
+        if self.is_standalone || self.is_migrating {
+            return Duration::ZERO; // ZooKeeper servers send no summaries.
+        }
+        let wait = MIN_CONSULTATION.max(self.tick / 2);
+        self.bootstrap_wait.map_or(wait, |limit| limit.min(wait))
+    }
+
     /// Returns the limits of an empty server's search for an existing ensemble, or `None` for a
     /// standalone server, which has no peers.
     fn search_limits(self, membership: &Membership) -> Option<Bootstrap> {

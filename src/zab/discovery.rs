@@ -360,7 +360,11 @@ impl<P: Payload> Step<'_, '_, P> {
             }
             Stage::Discovery { .. } | Stage::NewEpoch { .. } | Stage::Broadcast(_) => return,
         };
-        let observers = self.voter_config().observers();
+        let mut observers = self.voter_config().observers();
+        if !observers.is_empty() {
+            // A more recent history may have promoted an observer, and then needs its promise.
+            observers = observers.difference(&self.possible_voters());
+        }
         let promises: Vec<Promise<'_, P>> = reports
             .iter()
             .filter(|(peer, report)| report.promised && !observers.contains(**peer))

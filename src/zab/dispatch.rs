@@ -35,6 +35,7 @@ impl<P: Payload> Actor for Zab<P> {
         let mut step = Step::new(self, me, &mut state, out);
         step.set_timer(Timer::Heartbeat);
         step.begin_search();
+        step.begin_consultation();
         step.look_for_leader(Round::default());
         state.into_owned()
     }
@@ -77,6 +78,7 @@ impl<P: Payload> Zab<P> {
             Msg::Transferring(peers) => step.on_transferring(peers),
             Msg::Yield(yields) => step.on_yield(yields),
             Msg::Congested(peers) => step.on_congested(peers),
+            Msg::Summary(peer, summary) => step.on_summary(peer, *summary),
         }
     }
 

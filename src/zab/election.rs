@@ -107,9 +107,6 @@ impl<P: Payload> Step<'_, '_, P> {
         notification: Notification,
     ) -> StepOutcome {
         mutant!(self.hooks, return intercept_notification(self, peer));
-        if self.names_unreachable_leader(peer, &notification) {
-            return StepOutcome::Ignored(Ignored::Unreachable);
-        }
         let Notification { round, peer_state } = notification;
         let (own_round, candidate) = (self.election().round, self.election().vote.leader);
         match peer_state {
@@ -140,6 +137,13 @@ impl<P: Payload> Step<'_, '_, P> {
                     self.send(peer, Message::Notice(Notice::NotLeading(None)));
                 }
                 StepOutcome::Handled
+            }
+            // Following it would only end in a timeout and another election.
+            PeerState::Leading { .. } if self.is_unreachable(peer) => {
+                StepOutcome::Ignored(Ignored::Unreachable)
+            }
+            PeerState::Leading { has_quorum: false } if self.state.withholds_vote_from(peer) => {
+                StepOutcome::Ignored(Ignored::MayBeOutdated)
             }
             PeerState::Leading { .. } if !self.may_support(peer) => {
                 StepOutcome::Ignored(Ignored::NoData)
@@ -172,15 +176,14 @@ impl<P: Payload> Step<'_, '_, P> {
             self.look_for_leader(round);
             return StepOutcome::Handled;
         }
-        if self.state.diverged.contains_key(&vote.leader) {
-            return self.on_vote_for_rejected(peer, vote.leader);
-        }
-        if !self.may_support(vote.leader) {
-            return StepOutcome::Ignored(Ignored::NoData);
-        }
-        if !self.is_valid_vote(peer, &vote) {
-            mutant!(self.hooks, invalid_vote_received(self));
-            return StepOutcome::Ignored(Ignored::NoVote);
+        if let Err(reason) = self.check_vote(peer, &vote) {
+            // The peer ignores votes from earlier rounds. If this server stayed in its round, neither
+            // would ever consider the other's candidate.
+            if round > own_round && self.is_voter(peer) && self.may_cooperate_with(peer) {
+                self.change_vote(round, own_vote);
+                return StepOutcome::Handled;
+            }
+            return StepOutcome::Ignored(reason);
         }
         match round.cmp(&own_round) {
             // A later round discards all votes of the current one.
@@ -205,6 +208,28 @@ impl<P: Payload> Step<'_, '_, P> {
             self.add_supporter(peer);
         }
         StepOutcome::Handled
+    }
+
+    /// Returns the reason if this server must not adopt the vote of `peer`.
+    fn check_vote(&mut self, peer: ServerId, vote: &Vote) -> Result<(), Ignored> {
+        if self.is_unreachable(vote.leader) {
+            return Err(Ignored::Unreachable);
+        }
+        if self.state.diverged.contains_key(&vote.leader) {
+            self.on_vote_for_rejected(peer, vote.leader);
+            return Err(Ignored::Diverged);
+        }
+        if !self.may_support(vote.leader) {
+            return Err(Ignored::NoData);
+        }
+        if self.state.withholds_vote_from(vote.leader) {
+            return Err(Ignored::MayBeOutdated);
+        }
+        if !self.is_valid_vote(peer, vote) {
+            mutant!(self.hooks, invalid_vote_received(self));
+            return Err(Ignored::NoVote);
+        }
+        Ok(())
     }
 
     /// Returns whether a vote may influence this server. Normally both its sender and its candidate
@@ -372,7 +397,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Returns the reasons for which other candidates should beat this server.
     pub(crate) fn penalty(&self) -> Penalty {
         Penalty {
-            slow_disk: self.state.disk_health != DiskHealth::Healthy,
+            slow_disk: self.state.disk_health != DiskHealth::Healthy
+                || self.zab.depends_on_stalled_disk(self.me, self.state),
             yields: self.state.yields,
         }
     }

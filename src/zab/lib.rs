@@ -185,11 +185,12 @@ pub use history::*;
 pub use inflow::{Early, Inflow};
 pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Message, Msg, NewEpoch,
-    NewLeader, Notice, Proposal, Rejection, SyncStep,
+    NewLeader, Notice, PeerSummary, Proposal, Rejection, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{
-    Broadcast, Diverged, Follower, Leader, Progress, Report, Role, Search, Stage, State,
+    Broadcast, Consultation, Diverged, Follower, Leader, Progress, Report, Role, Search, Stage,
+    State,
 };
 pub use step::Step;
 pub use types::mutant;

@@ -8,7 +8,9 @@
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
 use crate::vote::Notification;
-use history::{Batch, Difference, DiskState, Divergence, Lineage, Payload, Snapshot, StateSummary};
+use history::{
+    Batch, Difference, DiskState, Divergence, EnsembleId, Lineage, Payload, Snapshot, StateSummary,
+};
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
@@ -49,6 +51,10 @@ pub enum Msg<P: Payload> {
     /// Lists the peers to which the runtime is still sending a large amount of earlier data. The
     /// actor repeats no transactions and no histories to them.
     Congested(ServerSet),
+    /// Reports the latest summary of a connected peer, if the server
+    /// [needs](crate::State::needs_summary) it. The first one should precede the peer's link and its
+    /// messages.
+    Summary(ServerId, Box<PeerSummary>),
 }
 
 /// A message from one server to another. The declaration order defines the wire format.
@@ -313,6 +319,28 @@ pub struct Contact {
     pub peer: ServerId,
     /// Whether that server [has data](history::Storage::has_data).
     pub has_data: bool,
+}
+
+/// The facts about a server that its peers [consult](crate::extensions::consultation) in an
+/// election.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PeerSummary {
+    /// The server's ensemble id, if it is binding.
+    pub ensemble: Option<EnsembleId>,
+    /// The server's current epoch and last zxid.
+    pub history: StateSummary,
+    /// The highest zxid that the server knows to be committed.
+    pub committed: Zxid,
+    /// The voters of the server's active membership and of any proposed one.
+    pub voters: ServerSet,
+    /// The peers for which the server does not vote, because it has found them to be outdated.
+    pub outdated: ServerSet,
+    /// Whether the server's disk holds all its promises.
+    pub disk_state: DiskState,
+    /// How quickly the server's disk completes saves.
+    pub disk_health: DiskHealth,
+    /// The established leader under which the server serves. Only the operator's log uses this.
+    pub leader: Option<ServerId>,
 }
 
 /// How quickly a server's disk completes saves, as its runtime has measured it.

@@ -52,6 +52,9 @@ pub enum Ignored {
     /// must not help to start an ensemble.
     #[error("the candidate has no data, and an ensemble may exist")]
     NoData,
+    /// The notification names an outdated candidate, or this server still consults its voters.
+    #[error("the candidate may have missed a change of the membership")]
+    MayBeOutdated,
     /// The message is from or for a server whose history has diverged.
     #[error("the peer's history has diverged")]
     Diverged,
@@ -120,6 +123,9 @@ pub enum ElectionReason {
     /// A reconfiguration has removed the server from the voters.
     #[error("this server is no longer a voter")]
     Removed,
+    /// The summary of a peer shows that the prospective leader is outdated or lacks a quorum.
+    #[error("the other servers have a different membership, or have lost their disks")]
+    Unsupported,
     /// This server's leader has stepped down or restarted, or it follows another server.
     #[error("server {0} is no longer the leader")]
     LeaderSteppedDown(ServerId),

@@ -47,6 +47,7 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_heartbeat_timeout(&mut self) -> StepOutcome {
         self.set_timer(Timer::Heartbeat);
         self.advance_search();
+        self.advance_consultation();
         self.detect_stalls();
         match self.state.role {
             Role::Looking(_) => self.notify_voters(),

@@ -7,7 +7,7 @@
 
 use crate::config::Bootstrap;
 use crate::inflow::Inflow;
-use crate::message::{AckEpoch, DiskHealth};
+use crate::message::{AckEpoch, DiskHealth, PeerSummary};
 use crate::vote::Election;
 use history::lineage::HistoryId;
 use history::{
@@ -38,6 +38,8 @@ pub struct State<P: Payload> {
     pub role: Role<P>,
     /// The search for an existing ensemble, until this server has joined one.
     pub search: Option<Box<Search>>,
+    /// The summaries of other servers, while this server does not serve.
+    pub consultation: Consultation,
     /// The peers that are rejected because their histories have diverged from this server's.
     pub diverged: BTreeMap<ServerId, Diverged>,
     /// Whether the service forbids this server to lead. See
@@ -218,6 +220,15 @@ pub enum Search {
     NothingFound,
 }
 
+/// The state of a server's [consultation](crate::extensions::consultation) of its peers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Consultation {
+    /// The time for which the server still waits for missing summaries before its first vote.
+    pub wait_left: Duration,
+    /// The latest summary of each peer.
+    pub summaries: BTreeMap<ServerId, PeerSummary>,
+}
+
 impl<P: Payload> State<P> {
     /// Creates the state of a server that has just loaded `storage` from its disk. The commit point
     /// is not durable, so only the snapshot is known to be committed.
@@ -228,6 +239,7 @@ impl<P: Payload> State<P> {
             committed: storage.history.snapshot().zxid,
             role,
             search: None,
+            consultation: Consultation::default(),
             diverged: BTreeMap::new(),
             service_declines: false,
             links: None,
@@ -276,14 +288,21 @@ impl<P: Payload> State<P> {
         &self.role
     }
 
-    /// Returns whether this server may serve clients. It must be an established leader or a
-    /// synchronized learner of one.
+    /// Returns whether this server is an established leader or a synchronized learner of one.
     pub fn serving(&self) -> bool {
         match &self.role {
             Role::Looking(_) => false,
             Role::Following(follower) => follower.serving,
             Role::Leading(leader) => leader.serving,
         }
+    }
+
+    /// Returns whether the protocol allows this server to accept clients and to report that it does.
+    /// It must be [serving](Self::serving), and the next leader must be able to count it. An
+    /// operator who sees that all voters are ready may therefore stop any minority.
+    pub fn is_ready(&self) -> bool {
+        let is_recovering = self.durable.is_wiped || self.storage.disk_state == DiskState::Wiped;
+        self.serving() && !is_recovering
     }
 
     /// Returns the zxid that the next [`Msg::Propose`](crate::Msg::Propose) will get. Returns

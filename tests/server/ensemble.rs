@@ -10,7 +10,8 @@ use support::free_port;
 /// Three running servers.
 pub struct Ensemble {
     pub servers: Vec<Server>,
-    lines: String,
+    /// The `server.N` lines for [`Self::restart`].
+    pub lines: String,
 }
 
 impl Ensemble {

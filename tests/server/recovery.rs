@@ -4,12 +4,12 @@ use super::ensemble::Ensemble;
 use super::operators::{run, shell};
 use super::*;
 
-fn stop(server: &mut Server) {
+pub fn stop(server: &mut Server) {
     server.signal(Signal::SIGTERM);
     server.process.wait().unwrap();
 }
 
-fn start(server: &mut Server) {
+pub fn start(server: &mut Server) {
     server.process = spawn(Command::new(PROGRAM), &server.dir);
     server.wait_until(|server| server.connect().is_ok());
 }

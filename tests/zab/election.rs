@@ -210,7 +210,7 @@ fn observers_never_vote() {
 }
 
 #[test]
-fn vote_for_a_non_member_without_a_newer_history_is_ignored() {
+fn vote_for_a_non_member_without_a_newer_history_only_advances_the_round() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(1));
     for outsider in [0, 4, 77] {
@@ -230,7 +230,16 @@ fn vote_for_a_non_member_without_a_newer_history_is_ignored() {
                 peer_state: PeerState::Looking(vote),
             }),
         });
-        assert!(!effects.changed && effects.sent.is_empty(), "{outsider}");
+        assert_eq!(
+            effects.changed,
+            outsider == 0,
+            "the first vote is from a later round"
+        );
+        let zab::Role::Looking(election) = cluster.state(s(1)).role() else {
+            panic!("the vote for {outsider} has ended the election");
+        };
+        assert_eq!((election.round, election.vote.leader), (round(7), s(1)));
+        assert_eq!(election.supporters.len(), 1);
     }
 }
 

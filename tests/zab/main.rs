@@ -12,6 +12,7 @@
 mod broadcast;
 mod cluster;
 mod codec;
+mod consultation;
 mod election;
 mod health;
 mod history;

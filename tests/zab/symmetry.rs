@@ -66,6 +66,7 @@ fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Ms
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
         Msg::Congested(peers) => Msg::Congested(peers.renamed(names)),
+        Msg::Summary(..) => unreachable!("models with symmetry have no summaries"),
         Msg::Contact(_) => unreachable!("the bootstrap rule needs the real election"),
         Msg::Links(links) => Msg::Links(links.renamed(names)),
         Msg::Transferring(peers) => Msg::Transferring(peers.renamed(names)),

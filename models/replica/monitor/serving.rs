@@ -81,6 +81,8 @@ impl Lag {
         let (zab, age, stalled) = (t.after.zab(), self.age(), self.stalled);
         Some(if !zab.serving() {
             "it is not synchronized with an established leader".to_owned()
+        } else if zab.durable().is_wiped || zab.storage().disk_state == zab::DiskState::Wiped {
+            "it does not count toward a quorum".to_owned()
         } else if t.after.service().mismatch().is_some() {
             "its tree has diverged".to_owned()
         } else if zab.is_leading() {

@@ -28,6 +28,7 @@ pub fn run_zab<'a>(
         Input::Disk(health) => receive(id, Msg::Disk(health)),
         Input::Transferring(peers) => receive(id, Msg::Transferring(peers)),
         Input::Congested(peers) => receive(id, Msg::Congested(peers)),
+        Input::Summary(peer, summary) => receive(id, Msg::Summary(peer, summary)),
         Input::Contact(contact) => receive(id, Msg::Contact(contact)),
         Input::Timeout(Timer::Zab(timer)) => zab.on_timeout(id, &mut state, &timer, &mut out),
         Input::Start(storage) => state = Cow::Owned(zab.on_start(id, &Some(*storage), &mut out)),

@@ -136,7 +136,10 @@ fn server_of_another_ensemble_is_reported_and_admitted_only_at_the_configured_ad
         let mut net = Net::empty();
         for (host, id) in [(1, 1), (host, 3)] {
             net.start(host, id, keys(&[1]));
-            net.transport(host).own.ensemble = ensemble(id.into());
+            net.transport(host).own.summary = Some(zab::PeerSummary {
+                ensemble: ensemble(id.into()),
+                ..Default::default()
+            });
         }
         net.run(600);
         assert_eq!(net.links(1).is_empty(), host == 9);
@@ -156,6 +159,22 @@ fn unlisted_server_is_rejected_but_learns_that_the_ensemble_has_data() {
     assert_eq!(net.problem(4, 1), Some(Problem::NotAMember(ServerId(4))));
     assert_eq!(net.transport(4).contacts, [(ServerId(1), true)].into());
     assert_eq!(net.transport(1).contacts, [].into());
+}
+
+#[test]
+fn unlisted_servers_are_admitted_unless_they_are_a_majority_of_their_list() {
+    for (voters, is_admitted) in [(ids([1, 2, 4]), true), (ids([1, 4, 5]), false)] {
+        let mut net = Net::empty();
+        for (id, voters) in [(1, ids([1, 2, 3])), (4, voters)] {
+            net.start(id, id, keys(&[1]));
+            net.transport(id).own.summary = Some(zab::PeerSummary {
+                voters,
+                ..Default::default()
+            });
+        }
+        net.run(100);
+        assert_eq!(net.links(1).contains(ServerId(4)), is_admitted);
+    }
 }
 
 #[test]

@@ -339,7 +339,19 @@ fn envelopes() -> [String; 2] {
     let heartbeat = Heartbeat {
         from: ServerId(2),
         to: Some(ServerId(1)),
-        ensemble: Some(zab::EnsembleId::NONE),
+        summary: Some(zab::PeerSummary {
+            ensemble: Some(zab::EnsembleId::NONE),
+            history: zab::StateSummary {
+                current_epoch: EPOCH,
+                last_zxid: Zxid(9),
+            },
+            committed: Zxid(8),
+            voters: [1, 2].map(ServerId).into_iter().collect(),
+            disk_state: zab::DiskState::Wiped,
+            outdated: [ServerId(3)].into_iter().collect(),
+            disk_health: zab::DiskHealth::Slow,
+            leader: Some(ServerId(1)),
+        }),
         incarnation: 7,
         has_data: true,
         is_admitted: false,

@@ -108,7 +108,10 @@ impl Transport {
         self.connection(handle).is_confirmed |= heartbeat.is_admitted;
         self.contacts.insert(id, heartbeat.has_data);
         if let Some(link) = &mut self.peers.entry(id).or_default().link {
-            for lost in link.on_heartbeat(self.settings.id, heartbeat).iter() {
+            let lost = link.on_heartbeat(self.settings.id, heartbeat);
+            self.summaries
+                .extend(link.latest.summary.clone().map(|it| (id, it)));
+            for lost in lost.iter() {
                 self.probe(lost);
             }
         }
@@ -148,7 +151,10 @@ impl Transport {
     /// Checks that an identified server may exchange messages with this one.
     fn check(&self, heartbeat: &Heartbeat) -> Result<(), Problem> {
         let (id, peer) = (heartbeat.from, &self.peers[&heartbeat.from]);
-        if peer.host.is_none() && !self.settings.admits_non_members {
+        if peer.host.is_none()
+            && !self.settings.admits_non_members
+            && !self.may_join_early(heartbeat)
+        {
             return Err(Problem::NotAMember(id));
         }
         // A member with foreign data is admitted at its configured address, so that the actor can
@@ -167,8 +173,22 @@ impl Transport {
         Ok(())
     }
 
+    /// Returns whether an unlisted server may connect although reconfiguration is disabled. This
+    /// lets a new server follow before a rolling restart has added it to the other member lists.
+    ///
+    /// New servers that are a majority of their own list must stay empty, because they could
+    /// otherwise elect a second leader. A certificate can be matched only to a listed host.
+    fn may_join_early(&self, heartbeat: &Heartbeat) -> bool {
+        let (Some(ours), Some(theirs)) = (&self.own.summary, &heartbeat.summary) else {
+            return false;
+        };
+        let unlisted = theirs.voters.difference(&ours.voters);
+        !unlisted.is_majority_of(&theirs.voters) && !self.identity.verifies_dialing_hosts()
+    }
+
     fn compare_ensembles(&self, heartbeat: &Heartbeat) -> Option<Problem> {
-        let (ours, theirs) = (self.own.ensemble?, heartbeat.ensemble?);
+        let ours = self.own.summary.as_ref()?.ensemble?;
+        let theirs = heartbeat.summary.as_ref()?.ensemble?;
         (ours != theirs).then_some(Problem::WrongEnsemble(ours, theirs))
     }
 

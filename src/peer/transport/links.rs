@@ -16,7 +16,7 @@
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::{ServerId, quorum::ServerSet};
-use zab::EnsembleId;
+use zab::PeerSummary;
 
 /// The interval between link heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
@@ -45,8 +45,8 @@ pub(crate) struct Heartbeat {
     pub(crate) from: ServerId,
     /// The server that the sender has dialed or admitted on this connection.
     pub(crate) to: Option<ServerId>,
-    /// The sender's ensemble id, if it is binding.
-    pub(crate) ensemble: Option<EnsembleId>,
+    /// The sender's ensemble, history and voters, once its actor has started.
+    pub(crate) summary: Option<PeerSummary>,
     /// A random number that distinguishes the sender's process from others with the same id.
     pub(crate) incarnation: u64,
     /// Whether the sender has data, which shows an empty recipient that an ensemble exists.

@@ -30,10 +30,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use types::{ServerId, quorum::ServerSet};
 pub use upkeep::Resolved;
+use zab::PeerSummary;
 
 /// The ALPN identifier on which two servers agree in their handshake: the name and the version of
 /// the format of heartbeats and frames.
-pub const PROTOCOL: &[u8] = b"keepright/14";
+pub const PROTOCOL: &[u8] = b"keepright/15";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
@@ -42,7 +43,7 @@ const MAX_BATCH_BYTES: usize = 65_000;
 pub struct Settings {
     /// The id of this server.
     pub id: ServerId,
-    /// Whether servers that are not members may connect, as a joining server must.
+    /// Whether any server that is not a member may connect, as a reconfiguration requires.
     pub admits_non_members: bool,
     /// The silence after which a peer counts as failed. With `None`, the timeout adapts.
     pub failure_timeout: Option<Duration>,
@@ -129,6 +130,8 @@ pub struct Transport {
     pub foreign: ServerSet,
     /// The unprocessed reports of whether other servers have data.
     pub(crate) contacts: BTreeMap<ServerId, bool>,
+    /// The unprocessed summaries of admitted servers.
+    pub(crate) summaries: BTreeMap<ServerId, PeerSummary>,
     /// The kinds of problem that were logged for each peer in this minute.
     logged: BTreeSet<(Option<ServerId>, &'static str)>,
     /// The datagrams that respond to packets without a connection.
@@ -185,6 +188,7 @@ impl Transport {
             partners: ServerSet::EMPTY,
             foreign: ServerSet::EMPTY,
             contacts: BTreeMap::new(),
+            summaries: BTreeMap::new(),
             logged: BTreeSet::new(),
             responses: Vec::new(),
             buffer: Vec::new(),
@@ -263,6 +267,17 @@ impl Transport {
     /// Returns the peers whose links work in both directions.
     pub fn links(&self) -> ServerSet {
         self.up
+    }
+
+    /// Returns the latest summary of each peer whose link works.
+    pub fn linked_summaries(&self) -> BTreeMap<ServerId, PeerSummary> {
+        let summary = |id| {
+            Some((
+                id,
+                self.peers.get(&id)?.link.as_ref()?.latest.summary.clone()?,
+            ))
+        };
+        self.up.iter().filter_map(summary).collect()
     }
 
     /// Describes the link to each member, and to each other server that is connected.

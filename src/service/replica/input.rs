@@ -40,6 +40,8 @@ pub enum Input {
     Congested(ServerSet),
     /// Another server has contacted this one, and has reported whether it has data.
     Contact(zab::Contact),
+    /// The latest summary of a connected server.
+    Summary(ServerId, Box<zab::PeerSummary>),
     /// The server is about to stop. If it leads, it transfers the leadership.
     Stopping,
     /// The limit on this server's leadership has changed during a migration.
@@ -105,6 +107,7 @@ impl Input {
             Self::Peer(peer, message) => (peer.into(), Msg::Peer(message)),
             Self::Saved(count) => (id, Msg::Saved(count)),
             Self::Clock(time) => (id, Msg::Clock(time)),
+            Self::Summary(peer, summary) => (id, Msg::Summary(peer, summary)),
             Self::Contact(contact) => (id, Msg::Contact(contact)),
             Self::Links(links) => (id, Msg::Links(links)),
             Self::Disk(health) => (id, Msg::Disk(health)),
@@ -143,6 +146,9 @@ impl Input {
             Self::Contact(zab::Contact { peer, has_data }) => {
                 let data = if *has_data { "has data" } else { "is empty" };
                 format!("server {server} learns that server {peer} {data}")
+            }
+            Self::Summary(peer, _) => {
+                format!("server {server} receives the summary of server {peer}")
             }
             Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
             Self::Stopping => format!("server {server} prepares to stop"),

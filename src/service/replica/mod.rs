@@ -100,8 +100,13 @@ impl State {
     /// Returns whether the server serves clients: Zab allows it, and the server leads or has caught
     /// up with its leader.
     pub fn serving(&self) -> bool {
-        self.zab().serving() && (self.zab().is_leading() || self.lag.is_caught_up())
+        is_ready(&self.zab, &self.lag)
     }
+}
+
+/// The definition of readiness, from which the service and all reports derive theirs.
+fn is_ready(zab: &zab::State<ZooKeeper>, lag: &Lag) -> bool {
+    zab.is_ready() && (zab.is_leading() || lag.is_caught_up())
 }
 
 impl Replica {
@@ -217,6 +222,10 @@ impl Replica {
             Msg::Contact(contact) => {
                 step.replication.on_msg(id, zab::Msg::Contact(contact));
             }
+            Msg::Summary(peer, summary) => {
+                step.replication
+                    .on_msg(id, zab::Msg::Summary(peer, summary));
+            }
             Msg::Links(links) => {
                 let before = step.replication.state.links().unwrap_or_default();
                 (step.service).repeat_transfer(&mut step.env, links.difference(&before));
@@ -310,9 +319,8 @@ impl Replication for ZabLayer<'_> {
     }
 
     fn leader(&self) -> Option<ServerId> {
-        let may_serve = self.state.is_leading() || self.lag.is_caught_up();
         let leader = self.state.leader(self.me);
-        leader.filter(|_| self.state.serving() && may_serve)
+        leader.filter(|_| is_ready(self.state, self.lag))
     }
 
     fn epoch(&self) -> Epoch {

@@ -157,16 +157,11 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Ignores a vote for a rejected `candidate`. If the candidate itself has sent the vote, repeats
     /// the rejection, which the candidate may have missed or lost in a restart.
-    pub(crate) fn on_vote_for_rejected(
-        &mut self,
-        peer: ServerId,
-        candidate: ServerId,
-    ) -> StepOutcome {
+    pub(crate) fn on_vote_for_rejected(&mut self, peer: ServerId, candidate: ServerId) {
         if peer == candidate {
             let divergence = self.state.diverged[&peer].divergence;
             self.send_rejection(peer, self.state.storage.accepted_epoch, divergence);
         }
-        StepOutcome::Ignored(Ignored::Diverged)
     }
 
     fn send_rejection(&mut self, peer: ServerId, epoch: Epoch, divergence: Divergence) {

@@ -15,7 +15,7 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
-use crate::vote::{Notification, PeerState, Penalty};
+use crate::vote::Penalty;
 use history::Payload;
 use std::borrow::Cow;
 use types::ServerId;
@@ -55,21 +55,23 @@ impl<P: Payload> Zab<P> {
         reachable.difference(&state.rejected_peers())
     }
 
-    /// Returns whether a server must not lead, because its service forbids it or because it cannot
-    /// get a quorum.
+    /// Returns whether a server must not lead, because its service forbids it, because it cannot
+    /// get a quorum, or because it could start a second ensemble.
     fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
-        state.service_declines || self.is_isolated(me, state) || self.must_not_bootstrap(state)
+        state.service_declines
+            || self.is_isolated(me, state)
+            || self.must_not_bootstrap(state)
+            || state.is_consulting()
+            || self.outdated_by(me, state).is_some()
     }
 
-    /// Returns whether the voters that a server can reach and has not rejected are too few for a
-    /// quorum.
+    /// Returns whether the voters that could support a server are too few for a quorum.
     pub(crate) fn is_isolated(&self, me: ServerId, state: &State<P>) -> bool {
         if state.links.is_none() && state.diverged.is_empty() {
             return false;
         }
-        let peers = self.available_voters(state);
-        let is_isolated =
-            !self.is_quorum(self.voter_config(state), &peers.union(&ServerSet::of(me)));
+        let promises = self.expected_promises(me, state);
+        let is_isolated = !self.is_quorum(self.voter_config(state), &promises);
         mutant!(self.hooks, is_isolated = is_isolated());
         is_isolated
     }
@@ -115,10 +117,8 @@ impl<P: Payload> Step<'_, '_, P> {
             }
             Role::Leading(_) => return self.check_own_disk(),
             // The votes of this round are outdated: this server's candidacy has changed, or it
-            // can no longer reach its candidate.
-            Role::Looking(election)
-                if self.candidacy() != before || self.is_unreachable(election.vote.leader) =>
-            {
+            // can no longer support its candidate.
+            Role::Looking(election) if self.candidacy() != before || self.has_lost_candidate() => {
                 self.look_for_leader(election.round);
             }
             // The last voter that this server was waiting for may have become unreachable.
@@ -128,18 +128,14 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Returns whether a notification names a candidate or leader that this server cannot reach.
-    /// Following it would only end in a timeout and another election.
-    pub(crate) fn names_unreachable_leader(
-        &self,
-        peer: ServerId,
-        notification: &Notification,
-    ) -> bool {
-        match notification.peer_state {
-            PeerState::Looking(vote) => self.is_unreachable(vote.leader),
-            PeerState::Leading { .. } => self.is_unreachable(peer),
-            PeerState::Asking | PeerState::Following(_) => false,
-        }
+    /// Returns whether this server is LOOKING, and votes for a peer that it can no longer support.
+    pub(crate) fn has_lost_candidate(&self) -> bool {
+        let Role::Looking(election) = &self.state.role else {
+            return false;
+        };
+        let candidate = election.vote.leader;
+        candidate != self.me
+            && (self.is_unreachable(candidate) || self.state.withholds_vote_from(candidate))
     }
 
     /// Returns whether the runtime has reported that there is no link to `server`.

@@ -11,6 +11,7 @@
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
 //! | Empty servers could start a second ensemble. | [`bootstrap`] |
 //! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
+//! | A server has missed a change of the membership. | [`consultation`] |
 //! | The best candidate cannot reach a quorum, or must not lead. | [`links`] |
 //! | A disk is slow or hangs. | [`disk_health`] |
 //! | An operator wants a different leader. | [`leadership_transfer`] |
@@ -20,6 +21,7 @@
 //! | A read must see every committed transaction. | [`read_index`] |
 
 pub mod bootstrap;
+pub mod consultation;
 pub mod disk_health;
 pub mod divergence;
 pub mod early_repair;

@@ -86,7 +86,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Leader: returns the servers whose promises it may need. These are its own voters, and those
     /// of the more recent histories that its learners have reported.
-    fn possible_voters(&self) -> ServerSet {
+    pub(crate) fn possible_voters(&self) -> ServerSet {
         let own = self.voter_config().voters();
         let Stage::NewEpoch { reports, .. } = &self.leader().stage else {
             return own;
@@ -224,7 +224,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    fn may_cooperate_with(&self, server: ServerId) -> bool {
+    pub(crate) fn may_cooperate_with(&self, server: ServerId) -> bool {
         !self.is_unreachable(server) && !self.state.diverged.contains_key(&server)
     }
 

@@ -43,6 +43,17 @@ pub(crate) struct DiskGroups {
 }
 
 impl DiskGroups {
+    /// Adds a server to the group to which its disk belongs.
+    pub(crate) fn insert(&mut self, server: ServerId, disk_state: DiskState, current_epoch: Epoch) {
+        let group = match disk_state {
+            DiskState::Intact => &mut self.intact,
+            DiskState::New if disk_state.has_all_promises(current_epoch) => &mut self.bootstrapping,
+            DiskState::New => &mut self.new,
+            DiskState::Wiped => &mut self.wiped,
+        };
+        group.insert(server);
+    }
+
     /// Returns the servers that may have lost promises.
     pub(crate) fn empty(&self) -> ServerSet {
         self.new.union(&self.wiped)
@@ -146,15 +157,7 @@ impl<P: Payload> Step<'_, '_, P> {
             reports.map(|(peer, report)| (*peer, report.disk_state, report.current_epoch));
         let mut disks = DiskGroups::default();
         for (server, disk_state, current_epoch) in learners.chain([leader]) {
-            let group = match disk_state {
-                DiskState::Intact => &mut disks.intact,
-                DiskState::New if disk_state.has_all_promises(current_epoch) => {
-                    &mut disks.bootstrapping
-                }
-                DiskState::New => &mut disks.new,
-                DiskState::Wiped => &mut disks.wiped,
-            };
-            group.insert(server);
+            disks.insert(server, disk_state, current_epoch);
         }
         disks
     }

@@ -1,4 +1,4 @@
-//! Scenarios about the moment at which a reconfiguration is acknowledged.
+//! Scenarios about servers that join or leave, and the moment at which an operator can rely on that.
 
 use super::{CLIENTS, SECOND, SOON};
 use crate::World;
@@ -63,6 +63,52 @@ pub fn hung_voter_is_not_relied_on(world: &mut World) {
     world.within(SOON, "a write is committed", |world| {
         world.oracle.last() > last
     });
+}
+
+/// An empty voter joins, and the leader is lost as soon as that voter serves.
+pub fn ready_voter_counts(world: &mut World) {
+    let leader = world.leader();
+    let [late, _] = world.followers();
+    world.kill(late);
+    world.machine(late).empty_disk();
+    for sid in world.sids() {
+        world.machine(sid).flush = Duration::from_millis(20);
+    }
+    world.start(late);
+    world.within(SOON, "the empty voter serves", |world| {
+        world.machines[&late].serves()
+    });
+    continue_without(world, &[leader]);
+}
+
+/// Server 4 replaces server 3. Later, server 3 starts together with an old copy of server 2, shortly
+/// before the up-to-date servers do.
+pub fn old_copy_and_removed_server(world: &mut World) {
+    let copy = world.root.path().join("old-copy");
+    world.stop(2);
+    world.machine(2).copy_to(&copy);
+    world.start(2);
+    world.stop(3);
+    world.advance(SOON);
+    world.add_member();
+    world.reconfigure(String::new(), "3".to_owned());
+    world.advance(SECOND);
+    world.stop(2);
+    world.advance(SOON);
+    world.stop_all();
+    world.machine(2).restore(&copy);
+    world.start(2);
+    world.start(3);
+    world.advance(Duration::from_millis(700));
+    if world.machines[&2].serves() {
+        return world.fail("the old servers have started a second ensemble".to_owned());
+    }
+    world.start_all();
+    world.within(SOON, "the old copy rejoins", |world| {
+        world.machines[&2].serves()
+    });
+    world.stop(3);
+    world.machine(3).is_retired = true;
 }
 
 fn request(world: &mut World, joining: String, leaving: String) {

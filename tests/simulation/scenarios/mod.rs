@@ -137,6 +137,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("leader-removal-acknowledged", RECONFIGURABLE, membership::removal_of_the_leader_is_acknowledged),
     scenario("hung-voter-not-relied-on", RECONFIGURABLE, membership::hung_voter_is_not_relied_on),
     scenario("old-voters-stopped", RECONFIGURABLE, membership::old_voters_stopped),
+    scenario("ready-voter-counts", USUAL_TICKS, membership::ready_voter_counts),
+    scenario("old-copy-and-removed-server", RECONFIGURABLE, membership::old_copy_and_removed_server),
     scenario("forged-datagram", WITH_KEY, leaders::forged_datagram),
     scenario("hung-disk-loses-the-election", USUAL_TICKS, health::hung_disk_loses_the_election),
     scenario("hung-leader-is-replaced", USUAL_TICKS, health::hung_leader_is_replaced),

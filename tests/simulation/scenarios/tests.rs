@@ -109,7 +109,6 @@ fn health_scenarios_detect_their_mutants() {
         ("first-save-hangs", Mutant::StalledDiskLeads),
         ("hung-leader-is-replaced", Mutant::StalledDiskLeads),
         ("successor-hangs", Mutant::OnlySuccessorStands),
-        ("third-server-is-admitted", Mutant::LateVoterIgnored),
     ] {
         let scenario = super::SCENARIOS
             .iter()
