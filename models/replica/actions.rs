@@ -257,6 +257,7 @@ impl Model {
             Action::Isolate(id) => {
                 world.budget.spend(Fault::Partition);
                 world.isolated = Some(id);
+                world.time.had_partition = self.scenario().is_timed;
             }
             Action::Heal => world.isolated = None,
             Action::Seed(seed) => world.walk.seed = seed,
@@ -296,6 +297,10 @@ impl Model {
     /// Lets an event occur at its server, and passes the effects to the network and the observer.
     pub(crate) fn occur(&self, world: &mut World, envelope: Interned<Envelope>, network: Network) {
         let (scenario, id) = (self.scenario(), envelope.to);
+        let is_faulty = network == Network::OfScenario;
+        if is_faulty && scenario.is_timed {
+            self.pass_time(world, &envelope);
+        }
         let step = self.step(world.server(id), envelope);
         world.servers[index(id)] = step.after;
         for violation in &step.violations {
@@ -304,9 +309,8 @@ impl Model {
         if !step.is_invisible() {
             self.observe(world, step);
         }
-        let is_faulty = network == Network::OfScenario;
         if is_faulty && scenario.is_timed {
-            self.pass_time(world, &envelope, step);
+            self.check_lease(world, step);
         }
         for sent in &step.sent {
             match sent.message() {
@@ -335,6 +339,9 @@ impl Model {
                 all.retain(|other| *other != envelope);
                 all.push(envelope);
                 all.drain(..all.len().saturating_sub(MAX_WALK_INBOX));
+            } else if self.scenario().is_timed {
+                // Each renewal is different, so only the latest message stays.
+                all = vec![envelope];
             } else if let (Err(position), false) = (found, is_notice) {
                 all.insert(position, envelope);
             }

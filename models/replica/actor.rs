@@ -11,7 +11,7 @@ use types::ServerId;
 use zab::{Entry, Storage};
 use znode::{AuthId, Txn};
 
-/// The only reading of the clocks. The model counts session ticks and does not measure time.
+/// The first reading of the clocks. Only the scenarios with [real time](crate::time) have others.
 pub const NOW: Time = Time {
     stamp_ms: 1000,
     elapsed_ms: 0,

@@ -186,6 +186,8 @@ pub const ALL: &[Scenario] = &[
     elections::WAITING,
     elections::LEASE,
     elections::LEADER_LEASE,
+    elections::OBSERVER_LEASE,
+    elections::LATE_GRANTS,
     elections::CLOSING,
     Scenario {
         name: "streams",

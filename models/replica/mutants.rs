@@ -44,7 +44,9 @@ pub enum Mutant {
     ResentInReverse,
     ConnectionsNotHeld,
     HoldUnlimited,
-    EveryPingAnswered,
+    LeaseIgnored,
+    RenewalUnconfirmed,
+    LeaseStartsAtGrant,
 }
 
 /// The name, the mutant and the bounds of a case that has no invariant yet.
@@ -115,10 +117,16 @@ pub const ALL: &[Case<Mutant>] = &[
         .within("in_flight", &[Timeout])
         .violates("connections_survive"),
     case("hold_unlimited", Mutant::HoldUnlimited)
-        .within("lease", &[Partition, Timeout])
+        .within("lease", &[Partition])
         .violates("client_warned_before_expiry"),
-    case("every_ping_answered", Mutant::EveryPingAnswered)
-        .within("lease", &[Partition, Timeout])
+    case("lease_ignored", Mutant::LeaseIgnored)
+        .within("lease", &[Partition])
+        .violates("client_warned_before_expiry"),
+    case("lease_starts_at_grant", Mutant::LeaseStartsAtGrant)
+        .within("late_grants", &[])
+        .violates("client_warned_before_expiry"),
+    case("renewal_unconfirmed", Mutant::RenewalUnconfirmed)
+        .within("leader_lease", &[Partition, Timeout, Timeout])
         .violates("client_warned_before_expiry"),
     case("sync_not_forwarded", Mutant::SyncNotForwarded)
         .within("sync", &[Partition, Timeout, Timeout, Reconnect])
@@ -172,7 +180,8 @@ impl Mutant {
             Self::ReattachUnchecked => service.hooks = Some(&ServiceMutant::ReattachUnchecked),
             Self::ResentInReverse => service.hooks = Some(&ServiceMutant::ResentInReverse),
             Self::HoldUnlimited => service.hooks = Some(&ServiceMutant::HoldUnlimited),
-            Self::EveryPingAnswered => service.hooks = Some(&ServiceMutant::EveryPingAnswered),
+            Self::LeaseIgnored => service.hooks = Some(&ServiceMutant::LeaseIgnored),
+            Self::RenewalUnconfirmed => service.hooks = Some(&ServiceMutant::RenewalUnconfirmed),
             Self::SyncNotForwarded => service.hooks = Some(&ServiceMutant::SyncIsLocal),
             _ => {}
         }
@@ -203,8 +212,9 @@ impl Mutant {
             (Self::OldIndexAccepted, Input::Peer(_, PeerMsg::ReadIndex(round, Index(_)))) => {
                 round.number = state.service().awaited_round().unwrap_or(round.number);
             }
-            (Self::TouchIgnored, Input::Peer(_, PeerMsg::Touch { sessions, .. })) => {
-                sessions.clear()
+            (Self::TouchIgnored, Input::Peer(_, PeerMsg::Touch(touch))) => touch.sessions.clear(),
+            (Self::LeaseStartsAtGrant, Input::Peer(_, PeerMsg::Renewal(renewal, _))) => {
+                renewal.requested_ms = state.service().now_ms();
             }
             (_, Input::Client(_, ClientInput::Request { request, .. })) => match (self, request) {
                 (Self::ReconfigVersionIgnored, jute::Request::Reconfig(it)) => it.version = -1,

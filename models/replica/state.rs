@@ -175,12 +175,12 @@ pub struct Observer {
 /// The state of time. Each field stops counting at the largest value that matters.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Time {
-    /// The index of the server that ticks next.
-    pub(crate) turn: u8,
+    /// The time on all clocks, in milliseconds.
+    pub(crate) now: u8,
     /// The time since the client's last request.
     pub(crate) idle: u8,
     /// The time since the client's last response.
     pub(crate) silent: u8,
-    /// The time since the partition began.
-    pub(crate) isolated: u8,
+    /// Whether a partition has occurred.
+    pub(crate) had_partition: bool,
 }

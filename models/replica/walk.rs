@@ -17,9 +17,10 @@ use service::Input;
 const STEPS: u16 = 200;
 
 impl World {
-    /// Returns whether a walk omits the fault-free suffix of this state, which is slow.
+    /// Returns whether the fault-free suffix of this state is omitted, because it is slow. A walk
+    /// and a scenario with real time check it only at intervals.
     pub(crate) fn skips_suffix(&self) -> bool {
-        !self.walk.steps.is_multiple_of(STEPS / 2)
+        !self.walk.steps.is_multiple_of(STEPS / 2) || !self.time.now.is_multiple_of(9)
     }
 }
 

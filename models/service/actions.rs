@@ -6,7 +6,7 @@
 //! Spec: `spec/5-service.md`.
 
 use super::oracle::{BelievedRole, Transaction};
-use super::script::{Op, Ticks};
+use super::script::Op;
 use super::state::{Connection, World};
 use super::{Action, Model};
 use search::intern::Interned;
@@ -27,10 +27,6 @@ impl Model {
                 matches!(envelope.message, PeerMsg::Forward(_)) && leader != Some(envelope.dst);
             if world.service(envelope.dst).is_some() && (self.bounds.unreduced || !is_superseded) {
                 all.push(Action::Deliver(envelope));
-            }
-            let is_lossy = world.scenario.ticks == Some(Ticks::Lossy) && !world.clock.has_lost;
-            if is_lossy && matches!(envelope.message, PeerMsg::Touch { .. }) {
-                all.push(Action::Lose(envelope));
             }
         }
         if budget.sweeps > 0 && !world.scenario.expiring.is_empty() && leader.is_some() {
@@ -91,10 +87,11 @@ impl Model {
             .filter(|_| self.may_return(world, client))
         {
             // The timers of the scenarios with ticks do not follow late requests.
-            let most = world
-                .scenario
-                .ticks
-                .map_or(self.sendable(world, client, connection), |_| 0);
+            let most = if world.scenario.has_ticks {
+                0
+            } else {
+                self.sendable(world, client, connection)
+            };
             for late in 0..most + 1 {
                 all.push(Action::Disconnect { client, late });
             }
@@ -157,7 +154,7 @@ impl Model {
     fn is_observed(&self, world: &World, server: ServerId) -> bool {
         let mut clients = world.clients.iter().enumerate();
         self.bounds.unreduced
-            || world.scenario.ticks.is_some()
+            || world.scenario.has_ticks
             || clients.any(|(number, client)| {
                 let late = client.late.iter().any(|late| late.server == server);
                 match &client.get().connection {

@@ -117,7 +117,7 @@ impl Alone {
         self.wait(ms);
         self.run(&|service, env| {
             service.on_session_timeout(env);
-            service.on_touch(service.tree().sessions().keys().copied().collect(), 0);
+            service.on_touch(service.tree().sessions().keys().copied().collect());
         });
     }
 

@@ -220,7 +220,7 @@ impl<'a> Receiver<'a> {
         }
         let granted = response.timeout_ms;
         let correct = self.scenario.timeout_ms(self.number, self.client.connects);
-        if granted == 0 || self.scenario.ticks.is_some() && granted != correct {
+        if granted == 0 || self.scenario.has_ticks && granted != correct {
             let how = format!("gets a session timeout of {granted} ms instead of {correct} ms");
             self.violate("handshakes_checked", how);
         }

@@ -74,7 +74,6 @@ fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
     let lane_of = |client| world.servers.len() + client;
     Some(match action {
         Action::Start { .. } => return None,
-        Action::Lose(envelope) => (lane(envelope.dst), Mark::Fault),
         Action::Connect { client, .. }
         | Action::Send { client, .. }
         | Action::Receive { client, .. } => (lane_of(client), Mark::Step),

@@ -58,7 +58,6 @@ impl fmt::Debug for Action {
                 let message = describe_message(message);
                 write!(f, "server {dst} receives {message} from server {src}")
             }
-            Self::Lose(envelope) => write!(f, "the network loses {}", describe_envelope(envelope)),
             Self::Tick(server) => write!(f, "a session tick passes on server {server}"),
             Self::Commit(zxid) => write!(f, "{zxid} is committed"),
             Self::LearnCommit { server, zxid } => {
@@ -93,12 +92,8 @@ fn describe_scenario(scenario: &Scenario) -> String {
         if script.is_privileged {
             text.push_str(" and is privileged");
         }
-        if let Some(ticks) = scenario.ticks {
-            let _ = write!(
-                text,
-                ", requests the timeouts {:?}, ticks: {ticks:?}",
-                script.timeouts_ms
-            );
+        if scenario.has_ticks {
+            let _ = write!(text, ", requests the timeouts {:?}", script.timeouts_ms);
         }
         text
     });
@@ -283,7 +278,6 @@ pub fn describe_message(message: &PeerMsg) -> String {
         PeerMsg::StreamRejected { stream, .. } => {
             format!("StreamRejected(stream {})", stream.period)
         }
-        PeerMsg::Touch { ticks_ago: 1.., .. } => format!("the repeated {message}"),
         message => message.to_string(),
     }
 }

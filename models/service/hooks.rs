@@ -97,8 +97,8 @@ pub enum Mutant {
     PartialRemoval,
     /// A learner does not report the requests and pings of its clients to the leader.
     TouchNotSent,
-    /// The repetition of a Touch counts as new activity.
-    RepeatedTouchExtends,
+    /// A new leader does not track the timeouts of the existing sessions.
+    NewLeaderDropsDeadlines,
     /// A new leader counts the time before its election against the existing sessions.
     NewLeaderKeepsDeadlines,
     /// Only the first change of a transaction fires watches.
@@ -123,8 +123,10 @@ pub enum Mutant {
     ResentInReverse,
     /// A server without a leader never closes its connections.
     HoldUnlimited,
-    /// A server without a leader responds to every ping.
-    EveryPingAnswered,
+    /// A server sends to its clients after their leases have ended.
+    LeaseIgnored,
+    /// A leader grants a renewal without the confirmation of a quorum.
+    RenewalUnconfirmed,
 }
 
 impl Hooks for Mutant {
@@ -137,7 +139,8 @@ impl Hooks for Mutant {
             | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
             | (Self::PasswordIgnored, Condition::PasswordIsValid)
             | (Self::ReattachUnchecked, Condition::SessionIsUnchanged)
-            | (Self::EveryPingAnswered, Condition::ActivityIsReported)
+            | (Self::LeaseIgnored, Condition::LeaseIsValid)
+            | (Self::RenewalUnconfirmed, Condition::LeaderIsConfirmed)
             | (Self::NewContainerDeleted, Condition::ContainerWasUsed) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
             | (Self::NoForwardRetransmit, Condition::OutboxIsEmpty)
@@ -193,7 +196,6 @@ impl Hooks for Mutant {
             | (Self::StaleRejectionCounts, PeerMsg::StreamRejected { stream, .. }) => {
                 *stream = service.stream().unwrap_or(*stream);
             }
-            (Self::RepeatedTouchExtends, PeerMsg::Touch { ticks_ago, .. }) => *ticks_ago = 0,
             (Self::UpgradeLosesTimeout, PeerMsg::Forward(forward)) => {
                 for write in forward.writes.iter_mut().filter(|it| it.cxid == NO_CXID) {
                     if let Write::CreateSession { timeout_ms } = &mut Arc::make_mut(write).write {
@@ -271,6 +273,9 @@ impl Hooks for Mutant {
     }
 
     fn leader_started(&self, leader: &mut LeaderState) {
+        if *self == Self::NewLeaderDropsDeadlines {
+            leader.expiry = Default::default();
+        }
         match self {
             Self::OldSessionsUntracked => leader.expiry = Default::default(),
             // The election has taken two session ticks.

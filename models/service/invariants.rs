@@ -224,7 +224,7 @@ pub const ALL: &[Invariant] = &[
         witness_id: "expired_by_ticks",
         witness: |_, world| {
             let mut txns = world.log.committed.iter().map(|entry| &entry.txn);
-            world.scenario.ticks.is_some()
+            world.scenario.has_ticks
                 && txns.any(|txn| {
                     txn.cxid == NO_CXID && matches!(txn.body, TxnBody::CloseSession { .. })
                 })

@@ -217,14 +217,9 @@ fn saved(action: &Action) -> Value {
         Action::DeliverLate { client, index } => {
             json!({ "deliver_late": { "client": client + 1, "connection": index } })
         }
-        Action::Deliver(envelope) | Action::Lose(envelope) => {
+        Action::Deliver(envelope) => {
             let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);
-            let name = if let Action::Lose(_) = action {
-                "lose"
-            } else {
-                "deliver"
-            };
-            json!({ name: { "from": src, "to": dst, "message": message } })
+            json!({ "deliver": { "from": src, "to": dst, "message": message } })
         }
         Action::Commit(zxid) => json!({ "commit": { "zxid": zxid } }),
         Action::LearnCommit { server, zxid } => {

@@ -150,8 +150,8 @@ pub const ALL: &[Case<Mutant>] = &[
         .within("renewals", &[Election])
         .on(2)
         .violates("active_session_survives"),
-    Named("repeated_touch_extends", RepeatedTouchExtends)
-        .within("timeouts", &[])
+    Named("new_leader_drops_deadlines", NewLeaderDropsDeadlines)
+        .within("renewals", &[Election])
         .on(2)
         .violates("idle_session_expires"),
     Named("only_first_change_fires", OnlyFirstChangeFires)

@@ -284,8 +284,8 @@ fn reports_many_sessions(alone: Alone) -> Option<bool> {
     }
     service.on_session_timeout(&mut env);
     for effect in env.out {
-        if let Effect::ToPeer(_, PeerMsg::Touch { sessions, .. }) = effect {
-            unreported.retain(|session| !sessions.contains(session));
+        if let Effect::ToPeer(_, PeerMsg::Touch(touch)) = effect {
+            unreported.retain(|session| !touch.sessions.contains(session));
         }
     }
     Some(unreported.is_empty())

@@ -387,8 +387,6 @@ pub type Position = (Zxid, usize);
 pub struct Clock {
     /// The index of the server that ticks next.
     pub(super) turn: usize,
-    /// Whether a Touch message has been lost.
-    pub has_lost: bool,
     /// The timers of the sessions that are checked.
     pub timers: Vec<Timer>,
 }

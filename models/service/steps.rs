@@ -43,8 +43,6 @@ pub enum Action {
     /// A datagram is delivered. It stays in the network and can be delivered again, unless it is
     /// a Touch.
     Deliver(Interned<Envelope>),
-    /// A Touch is lost.
-    Lose(Interned<Envelope>),
     /// The leader commits its oldest proposal.
     Commit(Zxid),
     /// `server` learns that the next transaction, `zxid`, is committed.

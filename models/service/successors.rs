@@ -70,15 +70,11 @@ impl Model {
                 self.change(world, client, ClientAction::DeliverLate(index as u8));
             }
             Action::Deliver(envelope) => {
-                if let PeerMsg::Touch { .. } = envelope.message {
+                if let PeerMsg::Touch(_) = envelope.message {
                     // Duplicates could extend a session forever.
                     world.network.retain(|other| *other != envelope);
                 }
                 self.input(world, envelope.dst, Input::Peer(envelope));
-            }
-            Action::Lose(envelope) => {
-                world.network.retain(|other| *other != envelope);
-                self.change_clock(world, &|clock| clock.has_lost = true);
             }
             Action::Commit(_) => self.commit(world),
             Action::LearnCommit { server, .. } => {
@@ -173,12 +169,13 @@ impl Model {
             // state.
             PeerMsg::Accepted { .. } => true,
             // Only a tick of a learner sends a Touch, and only scenarios with ticks have one.
-            PeerMsg::Touch { .. } => false,
+            PeerMsg::Touch(_) => false,
             // Digests differ only in mutants. The oracle chooses the next leader.
             PeerMsg::DigestMismatch { .. }
             | PeerMsg::LeaderAddress { .. }
             | PeerMsg::DeclineLeadership { .. }
             | PeerMsg::ReadIndex(..)
+            | PeerMsg::Renewal(..)
             | PeerMsg::Zab(_) => true,
         }
     }

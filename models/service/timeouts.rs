@@ -2,7 +2,7 @@
 //!
 //! The servers tick in turn, so their clocks run at the same rate but out of phase. Time passes
 //! only while a leader is established and no request is in progress. A Touch message arrives before
-//! the next tick of its sender, unless it is lost.
+//! the next tick of its sender. The replica model checks lost messages and leases.
 //!
 //! A ghost timer counts the ticks of a client's server since the client's last request. If it never
 //! exceeds the timeout, the client is active and its session must not expire.
@@ -12,7 +12,7 @@
 use super::Model;
 use super::explain::name;
 use super::oracle::BelievedRole;
-use super::script::{Ticks, ticks};
+use super::script::ticks;
 use super::state::{Client, Clock, Timer, World};
 use super::steps::Input;
 use service::PeerMsg;
@@ -22,7 +22,7 @@ use znode::SessionId;
 impl Model {
     /// Changes the clock, in a scenario with ticks.
     pub(super) fn change_clock(&self, world: &mut World, change: &dyn Fn(&mut Clock)) {
-        if world.scenario.ticks.is_some() {
+        if world.scenario.has_ticks {
             let mut clock = world.clock.get().clone();
             change(&mut clock);
             world.clock = self.clocks.intern(clock);
@@ -75,7 +75,7 @@ impl Model {
             && world.ids().all(is_current)
             && world.clients.iter().all(|client| is_idle(client))
             && world.network.iter().all(|envelope| match envelope.message {
-                PeerMsg::Touch { .. } => envelope.src != next,
+                PeerMsg::Touch(_) => envelope.src != next,
                 _ => self.is_ignored(world, *envelope),
             });
         is_quiet.then_some(next)
@@ -104,9 +104,7 @@ impl Model {
             }
             let timeout = ticks(granted_ms);
             timer.idle += i32::from(timer.server == server);
-            // The repetition of a lost Touch arrives one tick later.
-            let margin = i32::from(world.scenario.ticks == Some(Ticks::Lossy));
-            timer.has_lapsed |= timer.idle > timeout - margin;
+            timer.has_lapsed |= timer.idle > timeout;
             let has_expired =
                 self.record_expiry(world, timer.client) || limits(world, timer, session).is_none();
             let (invariant, what) = match timer.idle {

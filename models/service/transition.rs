@@ -192,7 +192,7 @@ fn take(server: &mut Server, env: &mut Env, input: Input) {
             // An inactive session expires at most two ticks after its timeout.
             for _ in 0..ticks(env.config.max_session_timeout_ms) + 2 {
                 service.on_session_timeout(env);
-                service.on_touch(others.clone(), 0);
+                service.on_touch(others.clone());
             }
         }
         Input::LocalSessionTimeout(session) => service.expire_local(env, session),

@@ -29,7 +29,6 @@ kinds! {
     step Confirm: "a server obtains a read index",
     step DetectCrash: "a client detects a crashed server",
     fault Disconnect: "a client drops its connection",
-    fault Lose: "a Touch is lost",
     fault Elect: "a leader is elected",
     fault LoseLeader: "a server loses its leader",
     fault InstallSnapshot: "a server is sent a snapshot",
@@ -70,8 +69,8 @@ impl Labels for ServiceSwarm {
     }
 
     fn expects(&self, kind: usize) -> bool {
-        // The model drops Zab's messages as obsolete, and only one variant loses a Touch.
-        !matches!(EVENTS[kind], Event::Zab | Event::Lose)
+        // The model drops Zab's messages as obsolete.
+        !matches!(EVENTS[kind], Event::Zab)
     }
 
     fn goals(&self) -> &'static [&'static str] {
@@ -84,7 +83,6 @@ impl RandomWalk for Model {
         let name = match action {
             Action::Start { .. } => Event::Start,
             Action::Tick(_) => Event::Tick,
-            Action::Lose(_) => Event::Lose,
             Action::Connect { .. } => Event::Connect,
             Action::Send { .. } => Event::Send,
             Action::Receive { .. } => Event::Receive,
@@ -100,7 +98,7 @@ impl RandomWalk for Model {
                 | PeerMsg::DigestMismatch { .. }
                 | PeerMsg::LeaderAddress { .. }
                 | PeerMsg::DeclineLeadership { .. } => Event::Touch,
-                PeerMsg::Zab(_) | PeerMsg::ReadIndex(..) => Event::Zab,
+                PeerMsg::Zab(_) | PeerMsg::ReadIndex(..) | PeerMsg::Renewal(..) => Event::Zab,
             },
             Action::Commit(_) => Event::Commit,
             Action::LearnCommit { .. } => Event::LearnCommit,
@@ -139,7 +137,7 @@ impl RandomWalk for Model {
 
     fn message(action: &Action) -> Option<u32> {
         match action {
-            Action::Deliver(envelope) | Action::Lose(envelope) => Some(envelope.number()),
+            Action::Deliver(envelope) => Some(envelope.number()),
             _ => None,
         }
     }

@@ -103,6 +103,7 @@ enum Action<'a> {
     SetTimer(Timer, Duration, Duration),
     CancelTimer(Timer),
     Save(Epoch, Epoch, Zxid, Zxid, Zxid),
+    Lease(u64, Option<Duration>),
 }
 
 /// The bounds of a DIFF, TRUNC or SNAP, without its transactions.
@@ -143,6 +144,7 @@ impl<'a> Action<'a> {
                 message => Self::Send(number(*to), message),
             },
             Command::Send(to, Msg::ToClient(output)) => Self::ToClient(number(*to), output),
+            Command::Send(to, Msg::Lease(time)) => Self::Lease(number(*to), *time),
             // Warnings and outcomes are only logged. The other messages are inputs, which the actor
             // never sends.
             Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None,
@@ -157,6 +159,7 @@ impl<'a> Action<'a> {
                 | Msg::Congested(_)
                 | Msg::Summary(..)
                 | Msg::Stopping
+                | Msg::Renew(_)
                 | Msg::Restrict(_)
                 | Msg::Client(_)
                 | Msg::Pipeline(_),

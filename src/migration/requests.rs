@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a forwarded write | REQUEST, whose response is its transaction |
 //! | the resumption of a session | REVALIDATE, and a REQUEST with an empty multi |
-//! | active sessions | PING |
+//! | a renewal of sessions | PING, and a REQUEST with a sync, whose response grants it |
 //! | a request for a read index | REQUEST with a sync, whose response is SYNC |
 //!
 //! The service expects a transaction for each resumption, which orders it with the session's other
@@ -17,6 +17,7 @@ use jute::codec::Writer;
 use jute::{CreateMode, Request, opcode};
 use service::PeerMsg;
 use service::replica::read_index::{RoundId, RoundStep};
+use service::replica::renewal::{RenewalStep, Touch};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::Inbox;
 use std::collections::VecDeque;
@@ -27,8 +28,15 @@ use znode::{SessionId, Tree};
 #[derive(Debug, Default)]
 pub struct Translator {
     inbox: Inbox,
-    /// The rounds whose syncs have no response yet, oldest first.
-    rounds: VecDeque<RoundId>,
+    /// The syncs that have no response yet, oldest first.
+    syncs: VecDeque<Purpose>,
+}
+
+/// The reason for which a sync was sent.
+#[derive(Debug, PartialEq)]
+enum Purpose {
+    ReadIndex(RoundId),
+    Renewal(Touch),
 }
 
 impl Translator {
@@ -49,19 +57,15 @@ impl Translator {
                 let through = self.inbox.taken();
                 return Some(PeerMsg::Accepted { stream, through });
             }
-            // The service repeats its report in case of a loss, which TCP rules out.
-            PeerMsg::Touch {
-                sessions,
-                ticks_ago: 0,
-            } => {
-                let with_timeout = |session| Some((session, *tree.sessions().get(&session)?));
-                bytes.extend(wire::touch(sessions.into_iter().filter_map(with_timeout)));
+            PeerMsg::Touch(touch) => {
+                let with_timeout = |it: &SessionId| Some((*it, *tree.sessions().get(it)?));
+                bytes.extend(wire::touch(touch.sessions.iter().filter_map(with_timeout)));
+                self.sync(Purpose::Renewal(touch), bytes);
             }
-            PeerMsg::ReadIndex(round, RoundStep::Confirm(_)) if !self.rounds.contains(&round) => {
-                self.rounds.push_back(round);
-                let path = Some("/".to_owned());
-                let sync = encode(0, &Request::Sync { path });
-                bytes.extend(wire::request(SessionId::default(), &sync, None));
+            PeerMsg::ReadIndex(round, RoundStep::Confirm(_))
+                if !self.syncs.contains(&Purpose::ReadIndex(round)) =>
+            {
+                self.sync(Purpose::ReadIndex(round), bytes);
             }
             _ => {} // ZooKeeper has no counterpart.
         }
@@ -70,8 +74,17 @@ impl Translator {
 
     /// Returns the response for the service when the leader has responded to a sync.
     pub fn on_synced(&mut self, committed: Zxid) -> Option<PeerMsg> {
-        let round = self.rounds.pop_front()?;
-        Some(PeerMsg::ReadIndex(round, RoundStep::Index(committed)))
+        Some(match self.syncs.pop_front()? {
+            Purpose::ReadIndex(round) => PeerMsg::ReadIndex(round, RoundStep::Index(committed)),
+            Purpose::Renewal(it) => PeerMsg::Renewal(it.id, RenewalStep::Grant(it.sessions)),
+        })
+    }
+
+    fn sync(&mut self, purpose: Purpose, bytes: &mut Vec<u8>) {
+        self.syncs.push_back(purpose);
+        let path = Some("/".to_owned());
+        let sync = encode(0, &Request::Sync { path });
+        bytes.extend(wire::request(SessionId::default(), &sync, None));
     }
 }
 

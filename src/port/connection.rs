@@ -388,7 +388,9 @@ impl Connection<'_> {
             }
             let mut rest = &bytes[..];
             while !rest.is_empty() {
-                let taken = self.with_stall_timeout(writer.write(rest), PROBLEM).await?;
+                let renew = || self.port.request_renewal(self.handle);
+                let write = self.handle.write(&mut writer, rest, renew);
+                let taken = self.with_stall_timeout(write, PROBLEM).await?;
                 if taken == 0 {
                     return Err(io::ErrorKind::WriteZero.into());
                 }

@@ -3,7 +3,8 @@
 //! A read can bypass the event loop and use the read view, an immutable copy of the tree and the
 //! sessions that the loop published last. Two rules keep this safe. The view is not used while the
 //! connection waits for another response, because the read would overtake it. The view also expires
-//! if the loop stalls, because a client takes any response as evidence that its session is alive.
+//! if the loop stalls, so that it serves no old data. Its responses need the session's lease like
+//! all others, which the connection checks when it writes them.
 //!
 //! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the
 //! locks of a [`Handle`].
@@ -127,7 +128,26 @@ impl ClientPort {
 
     /// Returns whether a request may be ready for the event loop.
     pub fn has_requests(&self) -> bool {
-        self.scheduler.lock().is_ready()
+        self.scheduler.lock().is_ready() || !self.renewals.lock().is_empty()
+    }
+
+    /// Sets the time after which nothing may be written to a connection, or removes that limit.
+    pub fn set_lease(&self, id: ConnectionId, until: Option<Instant>) {
+        if let Some(handle) = self.connections.lock().get(&id) {
+            handle.set_lease(until);
+        }
+    }
+
+    /// Requests a new lease for a connection whose client is ready to receive queued output.
+    pub(super) fn request_renewal(&self, handle: &Handle) {
+        let session = handle.stats.lock().session;
+        self.renewals.lock().push(session);
+        self.requested.notify_one();
+    }
+
+    /// Returns the sessions that the event loop must renew.
+    pub fn take_renewals(&self) -> Vec<SessionId> {
+        std::mem::take(&mut self.renewals.lock())
     }
 
     /// Returns the next requests for the event loop, which are from one connection.

@@ -1,6 +1,7 @@
 //! The state that a connection shares with the event loop: its output queue and its counters.
 //!
-//! When the actor closes a connection, the output that was queued before is still written.
+//! When the actor closes a connection, the output that was queued before is still written, but
+//! nothing is written without the session's lease.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -11,10 +12,14 @@ use crate::audit::AuditTrail;
 use jute::Reply;
 use parking_lot::Mutex;
 use service::{ClientOutput, LongRead};
+use std::future::poll_fn;
+use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
+use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 use traces::{CompletedRequest, Traces};
 use znode::SessionId;
@@ -61,7 +66,7 @@ pub(super) struct Handle {
     outbox: Mutex<Outbox>,
     /// Notified when the queued events exceed [`MAX_EVENT_BYTES`].
     pub(super) flooded: Notify,
-    /// Notified when there is output to write.
+    /// Notified when there is output to write, or a new lease.
     pub(super) has_output: Notify,
     /// Notified when a response is queued or written, which may allow more reads.
     pub(super) has_capacity: Notify,
@@ -79,6 +84,8 @@ struct Outbox {
     events: usize,
     /// Whether the connection closes once the queue is empty.
     closes: bool,
+    /// The end of the session's lease, if it needs one.
+    lease: Option<Instant>,
 }
 
 /// The next action of a connection's writer.
@@ -182,6 +189,46 @@ impl Handle {
         }
     }
 
+    pub(super) fn set_lease(&self, until: Option<Instant>) {
+        self.outbox.lock().lease = until;
+        self.has_output.notify_one();
+    }
+
+    /// Writes a prefix of `bytes` within the session's lease, and returns its length.
+    ///
+    /// The actor has checked the lease, but a pause of this process or a slow client can delay the
+    /// output beyond its end. This then calls `renew`, and waits for the next lease.
+    pub(super) async fn write(
+        &self,
+        writer: &mut (impl AsyncWrite + Unpin),
+        bytes: &[u8],
+        renew: impl Fn(),
+    ) -> io::Result<usize> {
+        loop {
+            let mut ended = None;
+            let attempt = poll_fn(|context| {
+                ended = self.outbox.lock().lease.filter(|it| *it <= Instant::now());
+                // An empty write waits while the socket is full, so a client that has stopped
+                // reading causes no renewal.
+                let allowed = if ended.is_some() { &[] } else { bytes };
+                Pin::new(&mut *writer).poll_write(context, allowed)
+            });
+            let taken = attempt.await?;
+            if ended.is_none() {
+                return Ok(taken);
+            }
+            if !self.outbox.lock().closes {
+                renew();
+            }
+            while self.outbox.lock().lease == ended {
+                if self.outbox.lock().closes {
+                    return Err(io::Error::other("the lease of the session has ended"));
+                }
+                self.has_output.notified().await;
+            }
+        }
+    }
+
     /// Records a reply in the statistics, the trace and the audit log. `stats` belongs to this
     /// connection.
     pub(super) fn on_reply(
@@ -217,6 +264,9 @@ impl Handle {
 mod tests {
     use super::*;
     use jute::{EventType, WatchEvent};
+    use std::cell::Cell;
+    use std::task::{Context, Poll, Waker};
+    use std::time::Duration;
     use types::Zxid;
 
     fn handle() -> Handle {
@@ -264,6 +314,30 @@ mod tests {
             deliver(&handle, event());
             assert_eq!(waiting(), 0, "the events are dropped");
             assert!(matches!(handle.take(&mut Vec::new()), WriterAction::Close));
+        }
+    }
+
+    #[test]
+    fn output_waits_for_a_lease_and_is_dropped_if_the_connection_closes() {
+        for is_renewed in [true, false] {
+            let handle = handle();
+            handle.set_lease(Some(Instant::now()));
+            let mut socket = Vec::new();
+            let renewals = Cell::new(0);
+            let renew = || renewals.set(renewals.get() + 1);
+            let mut write = Box::pin(handle.write(&mut socket, b"pong", renew));
+            let mut poll = || write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            assert!(poll().is_pending());
+            deliver(&handle, event());
+            assert!(poll().is_pending());
+            if is_renewed {
+                handle.set_lease(Some(Instant::now() + Duration::from_secs(3600)));
+            }
+            deliver(&handle, ClientOutput::Close);
+            assert_eq!(poll().map(|it| it.is_ok()), Poll::Ready(is_renewed));
+            drop(write);
+            assert_eq!(socket.is_empty(), !is_renewed);
+            assert_eq!(renewals.get(), 1);
         }
     }
 

@@ -148,6 +148,8 @@ pub struct ClientPort {
     scheduler: Mutex<Scheduler>,
     /// Notified when a request may have become ready.
     requested: Notify,
+    /// The sessions whose queued output has outlasted their leases.
+    renewals: Mutex<Vec<znode::SessionId>>,
     /// The remaining memory budget for large requests, with one permit per byte.
     large_requests: Semaphore,
     /// Counts the connections that wait for `large_requests`: each holds a clone.
@@ -240,6 +242,7 @@ impl ClientPort {
             stats: Mutex::default(),
             scheduler: Mutex::new(scheduler),
             requested: Notify::new(),
+            renewals: Mutex::default(),
             large_requests: Semaphore::new(throttling.large_request_bytes),
             waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),

@@ -13,8 +13,8 @@ pub use crate::runtime::Sockets;
 use crate::recovery::examine;
 use crate::runtime::{Event, RunError, Server, start};
 use config::{Config, ConfigFile};
+use service::Input;
 use service::replica::Timer;
-use service::{Input, PeerMsg};
 use std::io;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::PathBuf;
@@ -151,13 +151,10 @@ impl EmbeddedServer {
             let ticks = (count(advanced + time) - count(advanced)).min(most);
             server.io.clock.advance(time);
             server.update_clock();
+            // The jump has ended the leases of this server's connections.
+            server.step(Input::Renew(active.clone()));
             for _ in 0..ticks * u128::from(is_leader) {
-                let (sessions, ticks_ago) = (active.clone(), 0);
-                let touch = PeerMsg::Touch {
-                    sessions,
-                    ticks_ago,
-                };
-                server.step(Input::Peer(me, touch));
+                server.step(Input::Renew(active.clone()));
                 server.step(Input::Timeout(Timer::Session));
             }
         });

@@ -44,6 +44,9 @@ pub trait Io {
     fn send(&mut self, datagrams: Datagrams<'_>);
     /// Sends a response or a notification to a client.
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput);
+    /// Sets the time after which nothing may be written to a client, or removes that limit. An
+    /// implementation that never delays output and has no views can ignore it.
+    fn set_lease(&mut self, _: ConnectionId, _: Option<Instant>) {}
     /// Queues the saves of one iteration behind all earlier saves. When saves become durable, the
     /// implementation must call [`EventLoop::on_saved`].
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
@@ -91,6 +94,8 @@ pub struct EventLoop<S> {
     deferred: BTreeSet<Timer>,
     /// The clock readings that the actor received last.
     time: Time,
+    /// An instant that is no later than those readings.
+    time_read_at: Instant,
     state_logger: StateLogger,
     diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
@@ -119,6 +124,7 @@ impl<S: Io> EventLoop<S> {
         let mut server = Self {
             disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
             migration: replica.config().is_migrating.then(Box::default),
+            time_read_at: io.now(),
             zookeeper_servers: ServerSet::EMPTY,
             for_zookeeper: VecDeque::new(),
             io,
@@ -181,6 +187,7 @@ impl<S: Io> EventLoop<S> {
 
     /// Passes the clock readings to the actor if they have changed.
     pub fn update_clock(&mut self) {
+        self.time_read_at = self.io.now();
         let time = self.io.read_clocks();
         if self.time != time {
             self.time = time;
@@ -208,6 +215,12 @@ impl<S: Io> EventLoop<S> {
                         self.io.send_to_client(connection, output);
                     }
                 }
+                Command::Send(to, Msg::Lease(remaining)) => {
+                    if let Some(connection) = ConnectionId::from_actor(to) {
+                        let until = remaining.map(|it| self.time_read_at + it);
+                        self.io.set_lease(connection, until);
+                    }
+                }
                 Command::Send(_, Msg::Warning(warning)) => {
                     tracing::warn!(detail = %warning.detail, "{}", warning.message)
                 }
@@ -227,6 +240,7 @@ impl<S: Io> EventLoop<S> {
                     | Msg::Congested(_)
                     | Msg::Summary(..)
                     | Msg::Stopping
+                    | Msg::Renew(_)
                     | Msg::Restrict(_)
                     | Msg::Client(_)
                     | Msg::Pipeline(_),
@@ -280,9 +294,7 @@ impl<S: Io> EventLoop<S> {
         self.process_peer_messages();
         let now = self.io.now();
         while let Some(timer) = self.timers.take_due(now) {
-            if matches!(timer, Timer::Session | Timer::Retransmit) {
-                self.update_clock();
-            }
+            self.update_clock();
             self.step(Input::Timeout(timer));
         }
         self.process_peer_messages();

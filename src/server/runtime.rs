@@ -479,6 +479,7 @@ pub fn actor_configs(
         },
         members: config.members.clone(),
         snap_size: config.snap_size_limit,
+        max_hold: config.tick_time * config.sync_limit.max(1),
         ..service::Config::new(config.my_id, incarnation, config.tick_time)
     };
     (zab_config(config), config.service.apply_to(service))
@@ -564,6 +565,10 @@ impl Io for Machine {
         self.port.hold(&mut self.output, client, output);
     }
 
+    fn set_lease(&mut self, client: ConnectionId, until: Option<Instant>) {
+        self.port.set_lease(client, until);
+    }
+
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
         let now = Instant::now();
         saves.iter().for_each(|_| self.flushes.on_save(now));
@@ -589,7 +594,7 @@ impl Io for Machine {
             files.on_iteration(state);
         }
         let has_views = self.has_views;
-        let view = || has_views.then(|| state.service().view(replica.config()))?;
+        let view = || has_views.then(|| state.view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);
         let (now, time) = (Instant::now(), self.time_of_day());
         *self.network.last_iteration.lock() = now;
@@ -623,6 +628,10 @@ fn on_datagrams(server: &mut Server) {
 fn on_requests(server: &mut Server) {
     server.update_clock();
     let port = Arc::clone(&server.io.port);
+    let sessions = port.take_renewals();
+    if !sessions.is_empty() {
+        server.step(Input::Renew(sessions));
+    }
     let start = Instant::now();
     let (mut before, mut last) = (start, None);
     while before - start < REQUEST_TIME_SLICE

@@ -64,6 +64,11 @@ pub struct Config {
     pub leader_serves: bool,
     /// Whether connections stay open during an election (`holdConnectionsDuringElection`).
     pub hold_connections: bool,
+    /// The longest time for which a connection waits for a leader or for the renewal of its
+    /// session, whatever its timeout is (`syncLimit`).
+    pub max_hold: Duration,
+    /// A connection is closed if more bytes of watch events wait for the renewal of its session.
+    pub max_withheld_event_bytes: usize,
     /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
     /// does nothing that they could not continue.
     pub is_migrating: bool,
@@ -140,6 +145,8 @@ impl Config {
             local_sessions_upgrading: false,
             leader_serves: true,
             hold_connections: true,
+            max_hold: tick_time.saturating_mul(5),
+            max_withheld_event_bytes: 16 << 20,
             is_migrating: false,
             members: None,
             moves: Moves::default(),

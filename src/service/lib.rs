@@ -54,6 +54,7 @@ pub use watches;
 use crate::clock::Time;
 use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
+use crate::message::{RenewalId, Touch};
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Outbox, StreamId};
@@ -219,7 +220,6 @@ impl Service {
         self.local = LocalSessions::default();
         self.pending_connects.clear();
         self.touched.clear();
-        self.touched_before.clear();
         self.watches = Watches::default();
     }
 
@@ -306,10 +306,7 @@ impl Service {
                     env.send_to_peer(from, response);
                 }
                 PeerMsg::DigestMismatch { zxid } => leading.on_digest_mismatch(from, zxid),
-                PeerMsg::Touch {
-                    sessions,
-                    ticks_ago,
-                } => self.on_touch(sessions, ticks_ago),
+                PeerMsg::Touch(touch) => self.on_touch(touch.sessions),
                 PeerMsg::LeaderAddress { shown, used } => {
                     self.on_leader_address(env.config, shown, used)
                 }
@@ -344,12 +341,25 @@ impl Service {
         }
     }
 
-    /// On the leader, records that these sessions were active on another server `ticks_ago`
-    /// session ticks ago.
-    pub fn on_touch(&mut self, sessions: Vec<SessionId>, ticks_ago: u32) {
+    /// Returns the messages that request a renewal of `sessions` now.
+    pub fn touches(&self, config: &Config, sessions: &[SessionId]) -> Vec<Touch> {
+        let touch = |sessions: &[SessionId]| Touch {
+            id: RenewalId {
+                origin: config.sid,
+                incarnation: config.incarnation,
+                requested_ms: self.clock.now_ms(),
+            },
+            epoch: self.epoch,
+            sessions: sessions.to_vec(),
+        };
+        sessions.chunks(MAX_TOUCHED_SESSIONS).map(touch).collect()
+    }
+
+    /// On the leader, restarts the timeouts of these sessions.
+    pub fn on_touch(&mut self, sessions: Vec<SessionId>) {
         if let ServingRole::Leader(leading) = &mut self.role {
             for session in sessions {
-                leading.expiry.touch(session, ticks_ago);
+                leading.expiry.touch(session);
             }
         }
     }
@@ -362,6 +372,11 @@ impl Service {
             env.send_to_peer(*leader, PeerMsg::Forward(message));
             env.out.push(Effect::SetRetransmitTimer);
         }
+    }
+
+    /// Returns the monotonic time since the first clock reading, in milliseconds.
+    pub fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
     }
 
     /// Records a new reading of the runtime's clocks.
@@ -390,21 +405,11 @@ impl Service {
         }
         self.hold = None;
         let touched = std::mem::take(&mut self.touched);
-        let before = std::mem::replace(&mut self.touched_before, touched.clone());
         match &mut self.role {
             ServingRole::Leader(leading) => leading.on_tick(env.config, &self.clock, &self.tree),
-            ServingRole::Learner { leader, .. } => {
-                let again = before.into_iter().filter(|s| !touched.contains(s));
-                let again: Vec<SessionId> = again.collect();
-                for (ticks_ago, sessions) in [(0, touched.into_iter().collect()), (1, again)] {
-                    for sessions in sessions.chunks(MAX_TOUCHED_SESSIONS) {
-                        let sessions = sessions.to_vec();
-                        let touch = PeerMsg::Touch {
-                            sessions,
-                            ticks_ago,
-                        };
-                        env.send_to_peer(*leader, touch);
-                    }
+            &mut ServingRole::Learner { leader, .. } => {
+                for touch in self.touches(env.config, &Vec::from_iter(touched)) {
+                    env.send_to_peer(leader, PeerMsg::Touch(touch));
                 }
             }
             ServingRole::NotServing => {}

@@ -13,6 +13,7 @@ use members::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
+use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::StepOutcome;
@@ -53,6 +54,11 @@ pub enum Msg {
     Outcome(StepOutcome),
     /// To a client connection. The recipient's actor id is the connection's.
     ToClient(ClientOutput),
+    /// To a client connection: the time after the last clock reading for which the runtime may
+    /// write to its socket. `None` removes the limit, and a new connection has none.
+    Lease(Option<Duration>),
+    /// From the runtime: it has output for these sessions, but their leases have ended.
+    Renew(Vec<SessionId>),
 }
 
 /// A warning for the server's log.
@@ -97,12 +103,7 @@ pub enum PeerMsg {
         zxid: Zxid,
     },
     /// To the leader: sessions with recent client activity, whose timeouts must restart.
-    Touch {
-        /// The active sessions.
-        sessions: Vec<SessionId>,
-        /// The number of session ticks since the activity.
-        ticks_ago: u32,
-    },
+    Touch(Touch),
     /// From the leader: it is about to transfer leadership, and the recipient must yield to the
     /// successor.
     DeclineLeadership {
@@ -118,6 +119,8 @@ pub enum PeerMsg {
     },
     /// A step of the round in which a server obtains a read index.
     ReadIndex(RoundId, RoundStep),
+    /// A step of the renewal that a Touch has requested.
+    Renewal(RenewalId, RenewalStep),
 }
 
 impl Display for PeerMsg {
@@ -131,7 +134,8 @@ impl Display for PeerMsg {
             Self::Accepted { through, .. } => write!(f, "Accepted(writes up to {through})"),
             Self::StreamRejected { .. } => f.write_str("StreamRejected"),
             Self::DigestMismatch { zxid } => write!(f, "DigestMismatch(since {zxid})"),
-            Self::Touch { sessions, .. } => write!(f, "Touch({} sessions)", sessions.len()),
+            Self::Touch(touch) => write!(f, "Touch({} sessions)", touch.sessions.len()),
+            Self::Renewal(id, step) => write!(f, "Renewal(for server {}, {step})", id.origin),
             Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
             Self::ReadIndex(RoundId { origin, number, .. }, step) => {
                 write!(f, "ReadIndex(round {number} of server {origin}, {step})")
@@ -197,6 +201,49 @@ pub enum ClientOutput {
     Event(WatchEvent),
     /// Close the connection after all earlier outputs are sent.
     Close,
+}
+
+/// A request to renew sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Touch {
+    /// The renewal that is requested.
+    pub id: RenewalId,
+    /// The sender's epoch. It counts like [`RenewalStep::Confirm`].
+    pub epoch: Epoch,
+    /// The active sessions.
+    pub sessions: Vec<SessionId>,
+}
+
+/// Identifies a renewal of sessions across the whole ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RenewalId {
+    /// The server to which the clients are connected.
+    pub origin: ServerId,
+    /// The random id of that server's process.
+    pub incarnation: u64,
+    /// The monotonic time of the request in that process. No other server interprets it.
+    pub requested_ms: i64,
+}
+
+/// A step of a renewal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RenewalStep {
+    /// From the leader: the recipient must report its accepted epoch.
+    Query,
+    /// To the leader: the sender's accepted epoch.
+    Confirm(Epoch),
+    /// To the origin: these sessions stay open for their timeout after the request.
+    Grant(Vec<SessionId>),
+}
+
+impl Display for RenewalStep {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Query => f.write_str("query"),
+            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
+            Self::Grant(sessions) => write!(f, "grants {} sessions", sessions.len()),
+        }
+    }
 }
 
 /// Identifies a round of syncs across the whole ensemble.

@@ -46,10 +46,8 @@ pub struct Service {
     pub(crate) digests: Digests,
     /// The address changes that the member list does not contain yet.
     pub(crate) moves: Moves,
-    /// The sessions with client activity since the last session tick, and during the tick before
-    /// it. Each is reported twice, because a Touch message can be lost.
+    /// The global sessions with client activity since the last session tick of a serving period.
     pub(crate) touched: OrdSet<SessionId>,
-    pub(crate) touched_before: OrdSet<SessionId>,
     /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
     /// stays 0 if that mode is disabled.
     pub(crate) leaderless: u8,
@@ -74,8 +72,7 @@ pub(crate) enum ServingRole {
 
 /// An interruption of the service through which connections stay open.
 ///
-/// It lasts until a session tick occurs in a serving period, because only that tick reports to the
-/// leader. Short serving periods therefore cannot extend a hold indefinitely.
+/// It lasts until a session tick occurs in a serving period.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Hold {
     /// The number of session ticks since the interruption began.

@@ -2,20 +2,16 @@
 //!
 //! Spec: `spec/19-elections-and-clients.md`.
 
-use super::{BASE, PAIR, READ, WATCH, WITH_OBSERVER, WRITE, clients};
+use super::{BASE, PAIR, WATCH, WITH_OBSERVER, WRITE, clients};
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Tick, Timeout};
 use crate::scenario::kinds::{COMMITS, PROPOSALS, SERVICE};
 use crate::scenario::{Scenario, Suspects};
-use crate::time::TIMEOUT_TICKS;
 use models::service::script::Op::Sync;
 use models::service::script::{Script, client, without_reconnect};
 
 /// The default field values for a scenario with real time.
 const TIMED: Scenario = Scenario {
-    configure: |service, _| {
-        service.min_session_timeout_ms = TIMEOUT_TICKS.into();
-        service.max_session_timeout_ms = TIMEOUT_TICKS.into();
-    },
+    configure: crate::time::configure,
     is_timed: true,
     ..BASE
 };
@@ -144,11 +140,30 @@ pub const READ_ONLY_AGAIN: Scenario = Scenario {
 
 pub const LEASE: Scenario = Scenario {
     name: "lease",
-    about: "in real time, a session expires while its follower is isolated",
-    workload: clients(&[without_reconnect(1, 1).sends(&[READ])]),
+    about: "in real time, the link of a follower fails repeatedly, and its session can expire",
+    workload: clients(&[without_reconnect(1, 1)]),
     faulty: &[1],
-    faults: &[(Partition, 1), (Timeout, 1)],
+    faults: &[(Partition, 2), (Timeout, 1)],
     ..TIMED
+};
+
+pub const OBSERVER_LEASE: Scenario = Scenario {
+    name: "observer_lease",
+    about: "in real time, an observer's renewals need the confirmation of a follower",
+    members: |_| Some(WITH_OBSERVER),
+    faulty: &[1, 2],
+    faults: &[(Partition, 1)],
+    ..LEASE
+};
+
+pub const LATE_GRANTS: Scenario = Scenario {
+    name: "late_grants",
+    about: "in real time, renewals and their grants are lost, delayed and duplicated",
+    configure: crate::time::configure,
+    is_timed: true,
+    workload: clients(&[without_reconnect(1, 1)]),
+    unreliable: SERVICE,
+    ..PAIR
 };
 
 pub const LEADER_LEASE: Scenario = Scenario {
@@ -157,7 +172,7 @@ pub const LEADER_LEASE: Scenario = Scenario {
     workload: clients(&[without_reconnect(3, 1)]),
     suspects: Suspects::LostPeer,
     faulty: &[3],
-    faults: &[(Partition, 1), (Timeout, 4)],
+    faults: &[(Partition, 1), (Timeout, 2)],
     ..TIMED
 };
 

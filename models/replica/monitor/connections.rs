@@ -6,6 +6,7 @@ use crate::violation::{CONNECTIONS, SURVIVE, Violation};
 use jute::{ConnectRequest, Request};
 use models::service::script::Op;
 use service::replica::State;
+use service::replica::renewal::RenewalStep;
 use service::sessions::secret::Secret;
 use service::{ClientInput, ClientOutput, Input, PeerMsg, reconfig};
 use stateright::actor::Id;
@@ -42,6 +43,8 @@ pub struct Connection {
     pub session: Option<SessionId>,
     /// The session timeout in the response to the handshake.
     timeout_ms: i32,
+    /// The time of the handshake, or of the last request for a renewal that a peer has granted.
+    renewed_ms: i64,
     pub is_superuser: bool,
     /// Whether a snapshot has skipped transactions since the connection last forwarded a request.
     has_gap: bool,
@@ -92,9 +95,12 @@ impl Connections {
     /// Returns whether the hold has lasted too long for a connection.
     fn is_overdue(&self, t: &Transition<'_>, connection: &Connection) -> bool {
         let ticks = self.held.unwrap_or(0);
+        let held = t.config().session_tick * ticks.into();
         match connection.session {
             Some(_) if !t.is_tick() => false,
-            Some(_) => 3 * i32::from(ticks) > connection.timeout_ms,
+            Some(_) => {
+                3 * held.as_millis() as i32 > connection.timeout_ms || held >= t.config().max_hold
+            }
             None => ticks >= HANDSHAKE_TICKS && !t.after.service().is_serving(),
         }
     }
@@ -107,6 +113,11 @@ impl Connections {
         let is_read = self.request(t).is_some_and(|(.., it)| *it != Request::Ping);
         let mut lost = None;
         for connection in &mut self.open {
+            if let Input::Peer(_, PeerMsg::Renewal(renewal, RenewalStep::Grant(granted))) = t.input
+                && connection.session.is_some_and(|it| granted.contains(&it))
+            {
+                connection.renewed_ms = connection.renewed_ms.max(renewal.requested_ms);
+            }
             connection.has_gap =
                 connection.has_gap && !forwards_request(t, connection.id) || t.skips_transactions();
         }
@@ -115,6 +126,7 @@ impl Connections {
                 id: Id::from(*id as usize),
                 session: None,
                 timeout_ms: 0,
+                renewed_ms: service.now_ms(),
                 is_superuser: auth_ids.contains(&superuser()),
                 has_gap: false,
             });
@@ -204,7 +216,9 @@ fn needless_close(t: &Transition<'_>, connection: &Connection) -> Option<Session
     let has_ended = applied.any(|entry| entry.txn.session == session && ends(&entry.txn));
     let is_local = before.local_sessions().contains(session);
     let has_ended_locally = is_local && (t.is_tick() || matches!(t.input, Input::Client(..)));
-    (!has_ended && !has_ended_locally).then_some(session)
+    let unrenewed_ms = after.now_ms() - connection.renewed_ms;
+    let lacks_lease = t.is_tick() && 3 * unrenewed_ms > connection.timeout_ms.into();
+    (!has_ended && !has_ended_locally && !lacks_lease).then_some(session)
 }
 
 /// Tries several handshakes on copies of a server, and returns the rules that it breaks.

@@ -4,6 +4,7 @@ use super::connections::Connections;
 use super::transition::{Transition, Verdict};
 use crate::violation::SESSIONS;
 use service::leader::NO_CXID;
+use service::replica::renewal::RenewalStep;
 use service::{Input, PeerMsg};
 use std::collections::BTreeMap;
 use znode::{SessionId, TxnBody};
@@ -12,11 +13,9 @@ use znode::{SessionId, TxnBody};
 /// immediately, and a learner reports a request only at its next tick.
 const GRACE_TICKS: u32 = 2;
 
-/// The number of consecutive ticks at which a learner reports a request.
-const REPORTS: u32 = 2;
-
 /// The number of ticks since the last activity of each session. A leader has
-/// every session that was inactive at a tick. A learner has those that it must still report.
+/// every session that was inactive at a tick. A learner has those that it must still report, with
+/// 1 for those that it has reported without a grant.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Sessions(BTreeMap<SessionId, u32>);
 
@@ -47,20 +46,9 @@ impl Sessions {
     fn check_leader(&mut self, t: &Transition<'_>, active: Option<SessionId>) -> Verdict {
         let timeouts = t.before.service().tree().sessions();
         self.0.retain(|session, _| Some(*session) != active);
-        if let Input::Peer(
-            _,
-            PeerMsg::Touch {
-                sessions,
-                ticks_ago,
-            },
-        ) = t.input
-        {
-            for session in sessions {
-                self.0
-                    .entry(*session)
-                    .and_modify(|idle| *idle = (*ticks_ago).min(*idle));
-            }
-            self.0.retain(|_, idle| *idle > 0);
+        if let Input::Peer(_, PeerMsg::Touch(touch)) = t.input {
+            self.0
+                .retain(|session, _| !touch.sessions.contains(session));
         }
         if t.is_tick() {
             for session in timeouts.keys() {
@@ -72,7 +60,8 @@ impl Sessions {
             if let (TxnBody::CloseSession { .. }, Some(timeout)) =
                 (&entry.txn.body, timeouts.get(&session))
             {
-                let (idle, timeout) = (self.0.get(&session).copied().unwrap_or(0), *timeout as u32);
+                let idle = self.0.get(&session).copied().unwrap_or(0);
+                let timeout = *timeout as u32 / t.config().session_tick.as_millis() as u32;
                 ensure!(
                     SESSIONS,
                     idle >= timeout + GRACE_TICKS,
@@ -84,24 +73,36 @@ impl Sessions {
         Ok(())
     }
 
-    /// Checks that a learner reports each request to its leader at the next two ticks.
+    /// Checks that a learner reports each request to its leader at every tick, until the leader
+    /// grants the renewal or the connection closes.
     fn check_learner(&mut self, t: &Transition<'_>) -> Verdict {
+        if let Input::Peer(_, PeerMsg::Renewal(_, RenewalStep::Grant(granted))) = t.input {
+            self.0
+                .retain(|session, idle| *idle == 0 || !granted.contains(session));
+        }
+        let is_connected = |session| {
+            t.after
+                .service()
+                .connections()
+                .any(|it| it.session == Some(session))
+        };
+        self.0
+            .retain(|session, idle| *idle == 0 || is_connected(*session));
         if !t.is_tick() || !t.after.service().is_serving() {
             return Ok(());
         }
         let (id, leader) = (t.id, t.after.service().leader(t.id));
         let due = self.0.clone();
-        self.0.values_mut().for_each(|idle| *idle += 1);
-        self.0.retain(|_, idle| *idle < REPORTS);
-        for (session, idle) in due {
+        self.0.values_mut().for_each(|idle| *idle = 1);
+        for session in due.into_keys() {
             let is_reported = t.sent().any(|(to, message)| {
-                matches!(message, PeerMsg::Touch { sessions, ticks_ago }
-                    if Some(to) == leader && sessions.contains(&session) && *ticks_ago <= idle)
+                matches!(message, PeerMsg::Touch(touch)
+                    if Some(to) == leader && touch.sessions.contains(&session))
             });
             ensure!(
                 SESSIONS,
                 is_reported,
-                "server {id} does not report that session {session} was active {idle} ticks ago"
+                "server {id} does not report that session {session} was active"
             );
         }
         Ok(())

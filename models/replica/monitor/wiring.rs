@@ -38,6 +38,7 @@ pub fn run_zab<'a>(
         | Input::Timeout(_)
         | Input::Clock(_)
         | Input::Restrict(_)
+        | Input::Renew(_)
         | Input::Stopping => {}
     }
     let convert = |command| match command {

@@ -14,8 +14,8 @@ use super::Op::{
 };
 use super::WatchKind::{Persistent, Recursive};
 use super::{
-    EMPTY, EPHEMERAL, Feature, Op, PERSISTENT, SEQUENTIAL, Scenario, Script, Sessions, Ticks,
-    client, privileged, privileged_id, without_reconnect,
+    EMPTY, EPHEMERAL, Feature, Op, PERSISTENT, SEQUENTIAL, Scenario, Script, Sessions, client,
+    privileged, privileged_id, without_reconnect,
 };
 use jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request};
 use types::Zxid;
@@ -478,20 +478,19 @@ pub fn windows() -> Vec<Scenario> {
 pub fn timeouts() -> Vec<Scenario> {
     let ping = other(Request::Ping);
     let requests = [ping, Get("/a", false), Sync("/a"), Authenticate];
-    let timed = |ticks, sessions, server, ops: &[Op]| Scenario {
+    let timed = |sessions, server, ops: &[Op]| Scenario {
         sessions,
-        ticks: Some(ticks),
+        has_ticks: true,
         ..of([sending(client(server, 1), ops)])
     };
     let mut all = product!(
         request in requests,
         server in [1, 2],
         sessions in [Sessions::Global, Sessions::Local]
-        => timed(Ticks::Reliable, sessions, server, &[request, request])
+        => timed(sessions, server, &[request, request])
     );
     let upgrade = [Create("/a/n", EPHEMERAL), ping];
-    all.extend([1, 2].map(|server| timed(Ticks::Reliable, Sessions::Upgraded, server, &upgrade)));
-    all.push(timed(Ticks::Lossy, Sessions::Global, 2, &[ping, ping]));
+    all.extend([1, 2].map(|server| timed(Sessions::Upgraded, server, &upgrade)));
     all
 }
 
@@ -505,7 +504,7 @@ pub fn renewals() -> Vec<Scenario> {
         => {
             let upgrade = (sessions == Sessions::Upgraded).then_some(Create("/a/n", EPHEMERAL));
             let script = sending(Script { timeouts_ms, ..client(server, 1) }, upgrade.as_slice());
-            Scenario { sessions, ticks: Some(Ticks::Reliable), ..of([script]) }
+            Scenario { sessions, has_ticks: true, ..of([script]) }
         }
     )
 }

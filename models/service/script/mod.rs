@@ -23,8 +23,7 @@ use std::sync::{Mutex, PoisonError};
 /// The duration of a session tick. The shortest timeout is not a multiple of it.
 pub(super) const TICK_MS: i32 = 2;
 
-/// The shortest and the longest session timeout in a scenario with ticks. With three ticks, a
-/// session outlasts a lost Touch only if the Touch is repeated.
+/// The shortest and the longest session timeout in a scenario with ticks.
 pub(super) const TICKED_TIMEOUTS_MS: (i32, i32) = (5, 8);
 
 /// Converts a session timeout to the number of ticks that covers it.
@@ -69,15 +68,6 @@ impl Script {
     }
 }
 
-/// The model of session ticks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Ticks {
-    /// Every Touch message arrives within a tick.
-    Reliable,
-    /// One Touch message may be lost.
-    Lossy,
-}
-
 /// The parts of a scenario that affect the servers. The fields are those of [`Scenario`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Settings {
@@ -112,8 +102,8 @@ pub struct Scenario {
     pub zab_proposes: bool,
     /// The option that is enabled on all servers, if any.
     pub feature: Option<Feature>,
-    /// The model of session ticks, if the scenario explores single ticks.
-    pub ticks: Option<Ticks>,
+    /// Whether the scenario explores single session ticks.
+    pub has_ticks: bool,
     /// Whether each state of a server is tested with every kind of handshake.
     pub tests_handshakes: bool,
     /// Whether each state of a server is tested with the runs of `sweeps` and `startup`.
@@ -149,7 +139,11 @@ impl Scenario {
             sessions: self.sessions,
             feature: self.feature,
             zab_proposes: self.zab_proposes,
-            timeouts_ms: self.ticks.map_or((1, 1), |_| TICKED_TIMEOUTS_MS),
+            timeouts_ms: if self.has_ticks {
+                TICKED_TIMEOUTS_MS
+            } else {
+                (1, 1)
+            },
         }
     }
 }
@@ -209,7 +203,7 @@ pub const EMPTY: Scenario = Scenario {
     sessions: Sessions::Global,
     zab_proposes: false,
     feature: None,
-    ticks: None,
+    has_ticks: false,
     tests_handshakes: false,
     tests_duties: false,
     tests_tables: false,

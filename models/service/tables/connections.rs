@@ -63,7 +63,6 @@ struct Crowd {
     xid: i32,
     /// The ticks of the current hold, which lasts until a tick under a leader.
     held_ticks: u8,
-    has_requested_in_hold: bool,
 }
 
 pub fn check(mut alone: Alone) -> Verdict {
@@ -79,7 +78,6 @@ pub fn check(mut alone: Alone) -> Verdict {
             connects: 0,
             xid: 0,
             held_ticks: 0,
-            has_requested_in_hold: false,
         };
         let describe = |what| format!("{what} (holds: {holds}, local sessions: {is_local})");
         let (opening, length) = ([Event::Connect, Event::Commit], 3 + usize::from(holds));
@@ -121,7 +119,7 @@ impl Run for Crowd {
         let (before, served) = (self.clients[0].1.clone(), self.alone.service.is_serving());
         let had_local = self.alone.service.local_sessions().ids().next().is_some();
         let is_idle = before.has_session && before.waiting.is_empty();
-        let must_respond = event == Event::Ping && is_idle && !self.has_requested_in_hold;
+        let must_respond = event == Event::Ping && is_idle;
         for effect in self.perform(event) {
             if let Effect::ToClient(id, output) = effect {
                 self.receive(id, output)?;
@@ -259,7 +257,6 @@ impl Crowd {
                 alone.compact();
             }
             _ => {
-                self.has_requested_in_hold |= !alone.service.is_serving();
                 self.connects += usize::from(event == Event::Connect);
                 self.xid += 1;
                 return (0..PATHS.len())

@@ -323,9 +323,9 @@ pub fn check_activity(mut alone: Alone) -> Verdict {
 pub fn check_expiry(mut alone: Alone) -> Verdict {
     const GRACE_TICKS: i32 = 2;
     alone.config.min_session_timeout_ms = 1;
-    for case in 0..27 * 2 * 6 {
+    for case in 0..27 * 6 {
         let timeouts = [1, 3, 9].map(|digit| 1 + case / digit % 3);
-        let (ticks_ago, touched) = (case / 27 % 2, case / 54);
+        let touched = case / 27;
         let (mut alone, mut sessions) = (alone.clone(), Vec::new());
         for tick in 0..12 {
             if let Some(timeout) = timeouts.get(tick as usize) {
@@ -344,13 +344,12 @@ pub fn check_expiry(mut alone: Alone) -> Verdict {
                  Touch at tick {touched}"
             );
             if tick == touched {
-                let touch = PeerMsg::Touch {
-                    sessions: open,
-                    ticks_ago: ticks_ago as u32,
-                };
-                alone.run(&|service, env| service.on_peer(env, ServerId(9), touch.clone()));
+                for touch in alone.service.touches(&alone.config, &open) {
+                    let touch = PeerMsg::Touch(touch);
+                    alone.run(&|service, env| service.on_peer(env, ServerId(9), touch.clone()));
+                }
                 for (_, active, _) in &mut sessions {
-                    *active = (tick - ticks_ago).max(*active);
+                    *active = tick;
                 }
             }
             alone.run(&Service::on_session_timeout);

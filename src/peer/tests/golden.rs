@@ -9,6 +9,7 @@ use crate::encoding::encode;
 use crate::transport::links::Heartbeat;
 use jute::{CreateMode, Reconfiguration};
 use service::replica::read_index::{RoundId, RoundStep};
+use service::replica::renewal::{RenewalId, RenewalStep, Touch};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, StreamId};
 use service::{PeerMsg, ZooKeeper};
@@ -297,6 +298,11 @@ fn messages() -> Vec<PeerMsg> {
             writes: vec![submission.into()],
         })
     });
+    let id = RenewalId {
+        origin: ServerId(2),
+        incarnation: 7,
+        requested_ms: 4,
+    };
     let others = [
         PeerMsg::Accepted { stream, through: 4 },
         PeerMsg::StreamRejected {
@@ -304,10 +310,14 @@ fn messages() -> Vec<PeerMsg> {
             began: EPOCH,
         },
         PeerMsg::DigestMismatch { zxid: ZXID },
-        PeerMsg::Touch {
+        PeerMsg::Touch(Touch {
+            id,
+            epoch: EPOCH,
             sessions: vec![SessionId(0x10)],
-            ticks_ago: 1,
-        },
+        }),
+        PeerMsg::Renewal(id, RenewalStep::Query),
+        PeerMsg::Renewal(id, RenewalStep::Confirm(EPOCH)),
+        PeerMsg::Renewal(id, RenewalStep::Grant(vec![SessionId(0x10)])),
         PeerMsg::DeclineLeadership { epoch: EPOCH },
         PeerMsg::LeaderAddress {
             shown: client_address("0.0.0.0"),

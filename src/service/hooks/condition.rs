@@ -21,8 +21,10 @@ pub enum Condition {
     SessionIsUnchanged,
     /// A connection has been held for as long as its session's timeout allows.
     HoldHasEnded,
-    /// The leader knows about all activity of a session whose connection is held.
-    ActivityIsReported,
+    /// A connection's lease has not ended.
+    LeaseIsValid,
+    /// A quorum has confirmed the leader's epoch for a renewal.
+    LeaderIsConfirmed,
     /// A local session becomes global before it creates an ephemeral.
     MayUpgradeSession,
     /// A session may own ephemerals.

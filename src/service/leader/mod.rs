@@ -105,6 +105,11 @@ impl LeaderState {
         self.expiry.insert(session, ticks + 1);
     }
 
+    /// Returns whether the session is open, and its end is neither due nor proposed.
+    pub(crate) fn keeps_open(&self, session: SessionId) -> bool {
+        self.expiry.contains(session) && self.tree.sessions().contains_key(&session)
+    }
+
     /// Queues a write from a connection on the server `origin`.
     pub fn submit(&mut self, origin: ServerId, incarnation: u64, write: Arc<Submission>) {
         let owner = Owner {
@@ -112,7 +117,7 @@ impl LeaderState {
             incarnation,
             connection: write.connection,
         };
-        self.expiry.touch(write.session, 0);
+        self.expiry.touch(write.session);
         let (session, weight) = (write.session, write.write.weight());
         let write = Queued::Submitted { owner, write };
         self.waiting.push_write(session, weight, write);
@@ -225,6 +230,8 @@ impl LeaderState {
                     );
                     body.map(|body| new_txn(session, cxid, time, body))
                 }
+                // A resumption has set a new timeout since, and a lease may rely on it.
+                Queued::Expired { session } if self.keeps_open(session) => None,
                 Queued::Expired { session } => {
                     let body = self.close(session);
                     body.map(|body| new_txn(session, NO_CXID, time, body))

@@ -13,6 +13,7 @@ use types::ServerId;
 use types::quorum::ServerSet;
 use zab::Timer::{Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, Peer, Probe};
 use zab::{DiskHealth, Storage};
+use znode::SessionId;
 
 /// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -48,6 +49,8 @@ pub enum Input {
     Restrict(Restriction),
     /// Several inputs that arrived together on one client connection.
     Pipeline(u64, Vec<ClientInput>),
+    /// The runtime has output for these sessions, but their leases have ended.
+    Renew(Vec<SessionId>),
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -115,6 +118,7 @@ impl Input {
             Self::Congested(peers) => (id, Msg::Congested(peers)),
             Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
             Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
+            Self::Renew(sessions) => (id, Msg::Renew(sessions)),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -151,6 +155,7 @@ impl Input {
                 format!("server {server} receives the summary of server {peer}")
             }
             Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
+            Self::Renew(all) => format!("server {server} renews {} sessions", all.len()),
             Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {

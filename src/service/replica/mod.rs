@@ -7,16 +7,21 @@
 
 pub(crate) mod input;
 mod lag;
+mod lease;
 pub mod read_index;
+pub mod renewal;
 mod resend;
 
 pub use crate::message::Restriction;
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
+use crate::replica::lease::Leases;
 use crate::replica::read_index::ReadIndexes;
+use crate::replica::renewal::Renewals;
 use crate::replica::resend::{Resend, Unaccepted};
 use crate::replication::{self, Replication};
+use crate::requests::view::View;
 use crate::stats::{Mode, Stats};
 use crate::{Config, Effect, Env, Msg, PeerMsg, Service};
 use members::PeerAddress;
@@ -29,7 +34,7 @@ use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
-use znode::{Tree, Txn};
+use znode::{SessionId, Tree, Txn};
 
 /// The actor of one server. Its mutable state is in [`State`].
 #[derive(Clone, Debug)]
@@ -52,6 +57,8 @@ pub struct State {
     end: Option<Snapshot<Tree>>,
     forwarding: Forwarding,
     reads: ReadIndexes,
+    leases: Leases,
+    renewals: Renewals,
     restriction: Restriction,
 }
 
@@ -89,6 +96,14 @@ impl State {
     /// Returns the state of the service.
     pub fn service(&self) -> &Service {
         &self.service
+    }
+
+    /// Returns the [view](Service::view) of the service, without the connections whose withheld
+    /// output a read would overtake. [`Msg::Lease`] also limits the responses from a view.
+    pub fn view(&self, config: &Config) -> Option<View> {
+        let mut view = self.service.view(config)?;
+        view.blocked = self.leases.blocked.clone();
+        Some(view)
     }
 
     /// Supplies the tree at the end of the history that was passed to [`Replica::on_start`].
@@ -186,6 +201,8 @@ impl Actor for Replica {
             end: None,
             forwarding: Forwarding::default(),
             reads: ReadIndexes::default(),
+            leases: Leases::default(),
+            renewals: Renewals::default(),
             restriction: Restriction::None,
         };
         ActorStep::new(self, id, &mut state, o).finish();
@@ -246,14 +263,19 @@ impl Replica {
                     .decline_leadership(step.service.must_not_lead());
             }
             Msg::Stopping => step.on_stopping(),
-            Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
+            Msg::Renew(sessions) => {
+                sessions.iter().for_each(|it| step.renewals.forget(*it));
+                step.renew(sessions);
+            }
+            Msg::Client(input) => step.on_client(src, input),
             Msg::Pipeline(inputs) => {
                 for input in inputs {
-                    step.service.on_client(&mut step.env, src, input);
+                    step.on_client(src, input);
                 }
             }
             Msg::Clock(_) => unreachable!("handled above"),
-            Msg::ToClient(_) | Msg::Warning(_) | Msg::Outcome(_) => {} // These are outputs.
+            // These are outputs.
+            Msg::ToClient(_) | Msg::Lease(_) | Msg::Warning(_) | Msg::Outcome(_) => {}
         }
         step.finish();
     }
@@ -264,7 +286,9 @@ impl Replica {
         match timer {
             Timer::Zab(timer) => {
                 if *timer == zab::Timer::Heartbeat {
-                    step.reads.requested = None; // The request or its response may have been lost.
+                    // A request or its response may have been lost.
+                    step.reads.requested = None;
+                    step.repeats_renewals = true;
                 }
                 step.replication
                     .step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
@@ -274,6 +298,7 @@ impl Replica {
                 step.replication.out.set_timer(Timer::Session, tick..tick);
                 let committed = step.replication.state.committed();
                 step.replication.lag.on_tick(committed, self.lag_limit());
+                step.renew_on_tick();
                 step.service.on_session_timeout(&mut step.env);
                 // The clients of a lagging learner have waited long enough, and others can serve.
                 if step.service.is_serving() && step.replication.leader().is_none() {
@@ -298,6 +323,10 @@ struct ActorStep<'a> {
     end: &'a mut Option<Snapshot<Tree>>,
     forwarding: &'a mut Forwarding,
     reads: &'a mut ReadIndexes,
+    leases: &'a mut Leases,
+    renewals: &'a mut Renewals,
+    /// Whether the step ends by requesting all renewals for which output waits.
+    repeats_renewals: bool,
     env: Env<'a>,
     replication: ZabLayer<'a>,
 }
@@ -415,6 +444,9 @@ impl<'a> ActorStep<'a> {
             end: &mut state.end,
             forwarding: &mut state.forwarding,
             reads: &mut state.reads,
+            leases: &mut state.leases,
+            renewals: &mut state.renewals,
+            repeats_renewals: false,
             env: Env::new(&replica.config),
             replication,
         }
@@ -437,6 +469,8 @@ impl<'a> ActorStep<'a> {
                 }
             }
             PeerMsg::ReadIndex(round, step) => self.on_round_step(from, round, step),
+            PeerMsg::Touch(touch) => self.on_touch(from, touch),
+            PeerMsg::Renewal(id, step) => self.on_renewal_step(from, id, step),
             message => {
                 let is_accepted = matches!(message, PeerMsg::Accepted { .. });
                 self.service.on_peer(&mut self.env, from, message);
@@ -482,6 +516,7 @@ impl<'a> ActorStep<'a> {
     /// Lets the service and Zab exchange commits and proposals, and then emits the service's
     /// effects.
     fn finish(mut self) {
+        let stream = self.service.stream();
         let replication = &mut self.replication;
         match replication.state.following() {
             Some(_) => replication.lag.on_progress(replication.state.committed()),
@@ -501,22 +536,37 @@ impl<'a> ActorStep<'a> {
             replication::settle(service, env, replication, since_snapshot);
         }
         self.request_read_index();
-        let (service, replication) = (self.service, self.replication);
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
-        let (out, forwarding) = (&mut *replication.out, self.forwarding);
-        for effect in self.env.out {
+        let mut awaited = Vec::new();
+        while !self.env.out.is_empty() {
+            self.emit_effects(&mut awaited);
+        }
+        if stream != self.service.stream() {
+            // The requests of the previous serving period may have been lost.
+            awaited.extend(self.renewals.due());
+        } else if self.repeats_renewals {
+            awaited = self.leases.awaited();
+        }
+        self.renew(awaited);
+    }
+
+    /// Emits the service's effects, and appends the sessions that need a renewal to `awaited`.
+    fn emit_effects(&mut self, awaited: &mut Vec<SessionId>) {
+        for effect in std::mem::take(&mut self.env.out) {
+            let out = &mut *self.replication.out;
+            let forwarding = &mut *self.forwarding;
             match effect {
-                Effect::ToClient(id, output) => out.send(id, Msg::ToClient(output)),
+                Effect::ToClient(id, output) => awaited.extend(self.send_to_client(id, output)),
                 Effect::ToPeer(peer, message @ PeerMsg::Accepted { .. }) => {
                     forwarding.acknowledge(peer, message, out);
                 }
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
-                Effect::Warn(warning) => out.send(replication.id, Msg::Warning(warning)),
+                Effect::Warn(warning) => out.send(self.replication.id, Msg::Warning(warning)),
                 Effect::SetRetransmitTimer => {
                     let wait = forwarding
                         .resend
-                        .on_set(forwarding.now, Unaccepted::of(service));
+                        .on_set(forwarding.now, Unaccepted::of(self.service));
                     out.set_timer(Timer::Retransmit, wait..wait);
                 }
             }

@@ -15,8 +15,8 @@
 //! Spec: `spec/5-service.md`.
 
 use super::ActorStep;
+use crate::PeerMsg;
 pub use crate::message::{RoundId, RoundStep};
-use crate::{Msg, PeerMsg};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
@@ -101,20 +101,20 @@ impl ActorStep<'_> {
         }
         self.reads.open.insert(round.origin, (round, confirmed));
         if is_request {
-            let voters = zab.voter_config(state).voters();
-            let followers = state.partners().intersection(&voters);
-            for peer in followers.difference(&confirmed).iter() {
+            for peer in self.unconfirmed_followers(&confirmed).iter() {
                 self.send_round_step(peer, round, RoundStep::Query);
             }
         }
     }
 
+    /// Leader: returns the voters that follow it and are not in `confirmed`.
+    pub(super) fn unconfirmed_followers(&self, confirmed: &ServerSet) -> ServerSet {
+        let state = &*self.replication.state;
+        let voters = self.replication.actor.voter_config(state).voters();
+        state.partners().intersection(&voters).difference(confirmed)
+    }
+
     fn send_round_step(&mut self, to: ServerId, round: RoundId, step: RoundStep) {
-        if to == self.replication.me {
-            self.on_round_step(to, round, step);
-        } else {
-            let message = Msg::Peer(PeerMsg::ReadIndex(round, step));
-            self.replication.out.send(to.into(), message);
-        }
+        self.send_to_peer(to, PeerMsg::ReadIndex(round, step));
     }
 }

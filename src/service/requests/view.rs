@@ -14,8 +14,7 @@ use crate::requests::classify::{Disposition, Read};
 use crate::requests::connection::Connection;
 use crate::requests::response::Reader;
 use crate::sessions::local::LocalSessions;
-use crate::sessions::tracker::Expiry;
-use crate::{ClientOutput, Config, Service, ServingRole, requests::size};
+use crate::{ClientOutput, Config, Service, requests::size};
 use jute::{Reply, Request};
 use requests::keeper::features::Features;
 use stateright::actor::Id;
@@ -33,17 +32,12 @@ pub struct View {
     applied: Zxid,
     connections: OrdMap<Id, Connection>,
     local: LocalSessions,
-    activity: Activity,
+    /// The global sessions that were active since the last session tick. Activity is not recorded
+    /// in read-only mode.
+    touched: Option<OrdSet<SessionId>>,
+    /// The connections whose earlier output waits for a lease.
+    pub(crate) blocked: OrdSet<Id>,
     features: Option<Features>,
-}
-
-/// The server's record of recent activity on global sessions.
-enum Activity {
-    Leader(Expiry),
-    /// The sessions that were active since the last session tick.
-    Learner(OrdSet<SessionId>),
-    /// Activity is not recorded in read-only mode.
-    Untracked,
 }
 
 /// A [`View`] for the requests of one connection.
@@ -76,11 +70,8 @@ impl Service {
             applied: self.applied,
             connections: self.connections.clone(),
             local: self.local.clone(),
-            activity: match &self.role {
-                ServingRole::Leader(leading) => Activity::Leader(leading.expiry.clone()),
-                ServingRole::Learner { .. } => Activity::Learner(self.touched.clone()),
-                ServingRole::NotServing => Activity::Untracked,
-            },
+            touched: self.is_serving().then(|| self.touched.clone()),
+            blocked: OrdSet::new(),
             features: config.features(),
         })
     }
@@ -90,7 +81,8 @@ impl View {
     /// Returns the view for the connection `id`. Returns `None` if the connection has no session,
     /// has a pending request, or was inactive since the last session tick.
     pub fn session_view(&self, id: Id) -> Option<SessionView<'_>> {
-        let connection = self.connections.get(&id)?;
+        let connection = self.connections.get(&id);
+        let connection = connection.filter(|_| !self.blocked.contains(&id))?;
         (connection.is_idle() && self.is_touched(connection.session)).then_some(SessionView {
             view: self,
             id,
@@ -100,11 +92,10 @@ impl View {
 
     /// Returns whether another request would leave the session's timeout unchanged.
     fn is_touched(&self, session: SessionId) -> bool {
-        match &self.activity {
+        match &self.touched {
             _ if self.local.contains(session) => self.local.expiry.is_fresh(session),
-            Activity::Leader(expiry) => expiry.is_fresh(session),
-            Activity::Learner(touched) => touched.contains(&session),
-            Activity::Untracked => true,
+            Some(touched) => touched.contains(&session),
+            None => true,
         }
     }
 }

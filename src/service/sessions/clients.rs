@@ -171,8 +171,7 @@ impl Service {
             return;
         };
         let session = connection.session;
-        let may_serve = !self.is_holding()
-            || request == Request::Ping && self.may_answer_ping(env.config, session);
+        let may_serve = !self.is_holding() || request == Request::Ping;
         let mut disposition = Disposition::of(request);
         if env.config.reads_through_quorum {
             disposition = disposition.through_quorum();
@@ -226,14 +225,15 @@ impl Service {
     /// Records activity on a session, which restarts its timeout.
     fn touch(&mut self, config: &Config, session: SessionId) {
         mutant!(config.hooks, return before_touch(self));
-        match &mut self.role {
-            _ if self.local.contains(session) => self.local.expiry.touch(session, 0),
-            ServingRole::Leader(leading) => leading.expiry.touch(session, 0),
-            ServingRole::NotServing if self.hold.is_none() => {}
-            _ if self.touched.contains(&session) => {} // Inserting would copy a shared set.
-            ServingRole::Learner { .. } | ServingRole::NotServing => {
-                self.touched.insert(session);
-            }
+        if self.local.contains(session) {
+            return self.local.expiry.touch(session);
+        }
+        if let ServingRole::Leader(leading) = &mut self.role {
+            leading.expiry.touch(session);
+        }
+        // Inserting a session again would copy a shared set.
+        if (self.is_serving() || self.is_holding()) && !self.touched.contains(&session) {
+            self.touched.insert(session);
         }
     }
 

@@ -4,29 +4,33 @@
 //! queues, and the next serving period continues with them. [`super::reattach`] completes the
 //! writes that were in flight.
 //!
-//! Meanwhile, a leader elsewhere may be counting down the same sessions. A client that holds a lock
-//! must learn of that danger before its session expires, and it takes every response as a sign that
-//! all is well. Two rules therefore limit a hold:
-//!
-//! * The server closes a connection after a third of its session's timeout.
-//! * It responds to a ping only if the session's earlier activity was reported to the leader. The
-//!   client's own read timeout then ends before the session, even if the close never reaches it.
+//! Meanwhile, a leader elsewhere may be counting down the same sessions. The replica's leases make
+//! that safe. The server also closes a connection after a third of its session's timeout, and at
+//! the latest after syncLimit, so that the client can reach that leader.
 //!
 //! Spec: `spec/19-elections-and-clients.md`. Deviations from ZooKeeper: D160 in
 //! `spec/deviations.toml`.
 
-use crate::hooks::condition::Condition::{ActivityIsReported, HoldHasEnded};
+use crate::hooks::condition::Condition::HoldHasEnded;
 use crate::requests::connection::{Attachment, SessionStage};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};
 use stateright::actor::Id;
+use std::time::Duration;
 use zab::mutant;
-use znode::SessionId;
 
 /// A connection is held for its session's timeout divided by this.
-const TIMEOUT_DIVISOR: u128 = 3;
+const TIMEOUT_DIVISOR: u32 = 3;
 /// The session tick of a hold at which the server stops holding handshakes. That is longer than a
 /// normal election, and leaves the client time to try other servers.
 const HANDSHAKE_TICKS: u32 = 2;
+
+/// Returns whether a connection with this session timeout has waited too long for a leader.
+pub(crate) fn has_ended(config: &Config, held: Duration, timeout_ms: i32) -> bool {
+    let timeout = Duration::from_millis(timeout_ms.unsigned_abs().into());
+    let has_ended = held > timeout / TIMEOUT_DIVISOR || held >= config.max_hold;
+    mutant!(config.hooks, has_ended = condition(HoldHasEnded));
+    has_ended
+}
 
 impl Service {
     /// Returns whether the server is waiting for a leader with its connections open.
@@ -95,28 +99,15 @@ impl Service {
         None
     }
 
-    /// Returns whether the server may respond to a ping of `session` during a hold.
-    ///
-    /// The last Touch message may have been lost together with the leader. The ping itself is
-    /// unreported activity, so a session gets at most one response.
-    pub(crate) fn may_answer_ping(&self, config: &Config, session: SessionId) -> bool {
-        let is_reported =
-            !self.touched.contains(&session) && !self.touched_before.contains(&session);
-        mutant!(config.hooks, is_reported = condition(ActivityIsReported));
-        is_reported
-    }
-
     /// Counts a session tick of a hold, and closes the connections whose time has run out.
     pub(crate) fn on_hold_tick(&mut self, env: &mut Env) {
         let Some(hold) = &mut self.hold else { return };
         hold.ticks += 1;
         let ticks = hold.ticks;
-        let held_ms = u128::from(ticks) * env.config.session_tick.as_millis();
+        let held = env.config.session_tick.saturating_mul(ticks);
         for (id, connection) in self.connections.clone() {
             let timeout_ms = self.timeout_ms(connection.session).unwrap_or(0);
-            let has_ended = held_ms * TIMEOUT_DIVISOR > u128::from(timeout_ms.unsigned_abs());
-            mutant!(env.config.hooks, has_ended = condition(HoldHasEnded));
-            if has_ended {
+            if has_ended(env.config, held, timeout_ms) {
                 self.close(env, id);
             }
         }

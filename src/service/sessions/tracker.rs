@@ -72,16 +72,21 @@ impl Expiry {
         }
     }
 
-    /// Restarts a session's timeout as of `ticks_ago` ticks ago, unless that would shorten it.
+    /// Returns whether a session is tracked.
+    pub(crate) fn contains(&self, session: SessionId) -> bool {
+        self.sessions.contains_key(&session)
+    }
+
+    /// Restarts a session's timeout.
+    ///
     /// Unknown sessions are ignored, because they have been closed in the meantime.
-    pub fn touch(&mut self, session: SessionId, ticks_ago: u32) {
+    pub fn touch(&mut self, session: SessionId) {
         let Some(&Position { slot, timeout }) = self.sessions.get(&session) else {
             return;
         };
-        let again = timeout.saturating_sub(ticks_ago);
-        if again > self.left(slot) {
+        if timeout > self.left(slot) {
             self.leave(session, slot);
-            let slot = (self.now + again) % self.size;
+            let slot = (self.now + timeout) % self.size;
             self.put(session, Position { slot, timeout });
         }
     }
@@ -169,10 +174,10 @@ mod tests {
         for _ in 0..50 {
             assert!(expiry.tick().is_empty());
             assert!(expiry.tick().is_empty());
-            expiry.touch(SessionId(1), 0);
+            expiry.touch(SessionId(1));
         }
         expiry.remove(SessionId(1));
-        expiry.touch(SessionId(1), 0);
+        expiry.touch(SessionId(1));
         for _ in 0..50 {
             assert!(expiry.tick().is_empty());
         }
@@ -217,11 +222,8 @@ mod tests {
                         left.insert(session, (timeout + 1, timeout + 1));
                     }
                     1 => {
-                        let ticks_ago = timeout;
-                        expiry.touch(session, ticks_ago);
-                        left.entry(session).and_modify(|(left, timeout)| {
-                            *left = timeout.saturating_sub(ticks_ago).max(*left);
-                        });
+                        expiry.touch(session);
+                        left.entry(session).and_modify(|(left, timeout)| *left = *timeout);
                     }
                     2 => {
                         expiry.remove(session);

@@ -11,7 +11,7 @@ pub(super) fn advance(harness: &mut Harness, ms: i64) {
     harness.read_clocks();
     harness.at(LEADER, |service, env| {
         // Keep all sessions alive.
-        service.on_touch(service.tree().sessions().keys().copied().collect(), 0);
+        service.on_touch(service.tree().sessions().keys().copied().collect());
         service.on_session_timeout(env);
     });
     harness.settle();

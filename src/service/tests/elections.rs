@@ -132,7 +132,7 @@ fn reads_wait_for_a_leader_and_idle_connections_cause_no_transaction() {
 }
 
 #[test]
-fn hold_answers_one_ping_and_ends_after_a_third_of_the_timeout() {
+fn hold_answers_pings_and_ends_after_a_third_of_the_timeout() {
     let mut harness = Harness::new(2);
     let request = ConnectRequest {
         timeout_ms: 12_000,
@@ -143,13 +143,12 @@ fn hold_answers_one_ping_and_ends_after_a_third_of_the_timeout() {
     harness.receive(id);
     harness.session_ticks(2);
     lose_leader(&mut harness, 0);
-    (0..2).for_each(|_| harness.send(id, -2, Request::Ping));
+    harness.send(id, -2, Request::Ping);
     assert_eq!(results(&mut harness, id), [(-2, Ok(Response::Empty))]);
     harness.session_ticks(4);
     assert_eq!(harness.receive(id), []);
     // A serving period without a tick reports nothing to the leader, so the count continues.
     follow(&mut harness, 2, 1);
-    assert_eq!(results(&mut harness, id), [(-2, Ok(Response::Empty))]);
     lose_leader(&mut harness, 0);
     harness.session_ticks(1);
     assert_eq!(harness.receive(id), [ClientOutput::Close]);

@@ -1,6 +1,8 @@
-//! Tests of several complete replicas, connected without faults or delays.
+//! Tests of several complete replicas, connected without delays.
 //!
-//! The whole-server simulation tests the same code with faults.
+//! The whole-server simulation tests the same code with many more faults.
+
+mod leases;
 
 use super::*;
 use crate::replica::{State, Timer};
@@ -31,6 +33,12 @@ struct Ensemble {
     outputs: Vec<(Id, ClientOutput)>,
     /// Whether a server has followed a leader without serving clients yet.
     has_synchronized: bool,
+    configure: Option<fn(&mut Config, &mut zab::Config)>,
+    /// The servers that a partition separates from the others.
+    isolated: Vec<u8>,
+    /// The server that is paused, and the inputs that wait for it.
+    paused: Option<u8>,
+    delayed: Vec<Input>,
 }
 
 impl Ensemble {
@@ -45,7 +53,7 @@ impl Ensemble {
     /// Starts or restarts a server with the configured `members`. It takes frequent snapshots.
     fn start(&mut self, sid: u8, members: &str, disk: Storage<ZooKeeper>) {
         let members = Members::parse(members).unwrap();
-        let zab = zab::Config {
+        let mut zab = zab::Config {
             heartbeat: Duration::from_millis(20),
             peer_timeout: Duration::from_millis(300),
             establish_timeout: Duration::from_millis(500),
@@ -54,13 +62,16 @@ impl Ensemble {
             ..zab::Config::new(members.membership().clone())
         };
         self.starts += 1;
-        let config = Config {
+        let mut config = Config {
             snap_count: 25,
             members: Some(members),
             reconfig: true,
             read_only_mode: true,
             ..Config::new(ServerId(sid), self.starts, Duration::from_millis(200))
         };
+        if let Some(configure) = self.configure {
+            configure(&mut config, &mut zab);
+        }
         let server = Server {
             replica: Replica::new(Zab::new(zab), config),
             state: None,
@@ -83,7 +94,18 @@ impl Ensemble {
             let Some(server) = self.servers.get_mut(&sid) else {
                 continue;
             };
+            if self.paused == Some(sid) {
+                self.delayed.push(input);
+                continue;
+            }
             let mut out = Out::new();
+            if server.state.is_some() {
+                let time = Time {
+                    stamp_ms: 0,
+                    elapsed_ms: self.now.as_millis() as i64,
+                };
+                Input::Clock(time).run(&server.replica, &mut server.state, &mut out);
+            }
             input.run(&server.replica, &mut server.state, &mut out);
             for command in out {
                 match command {
@@ -93,7 +115,9 @@ impl Ensemble {
                     Command::Send(id, Msg::ToClient(output)) => self.outputs.push((id, output)),
                     Command::Send(to, Msg::Peer(message)) => {
                         let to = ServerId::from_actor(to).unwrap().0;
-                        inputs.push_back((to, Input::Peer(ServerId(sid), message)));
+                        if self.isolated.contains(&sid) == self.isolated.contains(&to) {
+                            inputs.push_back((to, Input::Peer(ServerId(sid), message)));
+                        }
                     }
                     Command::SetTimer(timer, range) => {
                         server.timers.insert(timer, self.now + range.start);
@@ -105,6 +129,15 @@ impl Ensemble {
                 }
             }
             self.check_mode(sid);
+        }
+    }
+
+    /// Lets the paused server continue.
+    fn resume(&mut self) {
+        if let Some(sid) = self.paused.take() {
+            for input in std::mem::take(&mut self.delayed) {
+                self.run(sid, input);
+            }
         }
     }
 
@@ -171,8 +204,15 @@ impl Ensemble {
 
     /// Opens a session for the superuser on a server, and returns the connection.
     fn connect(&mut self, sid: u8, client: u64) -> u64 {
+        self.connect_for(sid, client, connect_request().timeout_ms)
+    }
+
+    fn connect_for(&mut self, sid: u8, client: u64, timeout_ms: i32) -> u64 {
         let input = ClientInput::Connect {
-            request: connect_request(),
+            request: ConnectRequest {
+                timeout_ms,
+                ..connect_request()
+            },
             from: IpAddr::V4(Ipv4Addr::LOCALHOST),
             auth_ids: vec![AuthId::new("super", "")],
         };

@@ -347,7 +347,7 @@ fn last_moment_activity_on_a_follower_keeps_the_session() {
 }
 
 #[test]
-fn repeated_touch_does_not_extend_the_timeout() {
+fn activity_on_a_follower_extends_the_timeout_once() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
     harness.session_ticks(4);
@@ -393,28 +393,6 @@ fn expiry_deletes_an_uncommitted_ephemeral() {
         _ => None,
     });
     assert_eq!(named.collect::<Vec<_>>(), [["/e"]]);
-}
-
-#[test]
-fn session_survives_a_lost_touch() {
-    let mut harness = Harness::new(2);
-    let client = harness.connect(2, 1);
-    for xid in 1..=5 {
-        assert_eq!(
-            harness.call(&client, xid, Request::Ping),
-            Ok(Response::Empty)
-        );
-        for is_lost in [true, false, false] {
-            harness.at(2, |service, env| service.on_session_timeout(env));
-            if is_lost {
-                harness.in_flight.clear();
-            }
-            harness.settle();
-            harness.at(1, |service, env| service.on_session_timeout(env));
-            harness.settle();
-        }
-    }
-    assert_eq!(harness.service(1).tree().sessions().len(), 1);
 }
 
 #[test]

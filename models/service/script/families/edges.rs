@@ -6,7 +6,7 @@
 use super::super::Access::{Public, Restricted};
 use super::super::Op::{self, Children, Close, Create, Delete, Exists, Get, Permit, Set, Sync};
 use super::super::{
-    EPHEMERAL, Feature, PERSISTENT, SEQUENTIAL, Scenario, Script, Sessions, Ticks, client,
+    EPHEMERAL, Feature, PERSISTENT, SEQUENTIAL, Scenario, Script, Sessions, client,
     without_reconnect,
 };
 use super::{
@@ -25,7 +25,7 @@ pub fn crowds() -> Vec<Scenario> {
         (first, second) in [(5, 8), (8, 5)] => {
             let asks = |server, ms| Script { timeouts_ms: [ms; 2], ..without_reconnect(server, 1) };
             let scripts = [sending(asks(server, first), &[other(Request::Ping)]), asks(0, second)];
-            Scenario { sessions, ticks: Some(Ticks::Reliable), ..of(scripts) }
+            Scenario { sessions, has_ticks: true, ..of(scripts) }
         }
     )
 }

@@ -148,21 +148,13 @@ impl Ensemble {
 
     /// Sends a request, which a view may serve instead of the service.
     fn call(&mut self, index: usize, kind: Kind, request: Request) -> Verdict {
-        let it = &self.connections[index];
-        let process = &self.servers[it.server].process;
-        // A response would extend the client's lease beyond what the leader knows.
-        let is_unknown = [&process.unreported, &process.reported]
-            .iter()
-            .any(|all| all.contains(&it.caller.session));
         let xid = self.record(index, kind, &request);
         let (at, count) = (
             self.connections[index].server,
             self.connections[index].pending.len(),
         );
         let server = &self.servers[at];
-        let must_wait = !server.is_serving()
-            && !server.is_read_only()
-            && (request != Request::Ping || is_unknown);
+        let must_wait = !server.is_serving() && !server.is_read_only() && request != Request::Ping;
         let (id, view) = (
             connection(index),
             server.node.service.view(&server.node.config),

@@ -47,8 +47,6 @@ pub struct Process {
     pub active_at: BTreeMap<SessionId, i32>,
     /// The sessions whose activity the next tick must report.
     pub unreported: BTreeSet<SessionId>,
-    /// The sessions in the last report, which may have been lost.
-    pub reported: BTreeSet<SessionId>,
     /// The local sessions that have no reason to end or to become global.
     pub local: BTreeSet<SessionId>,
 }
@@ -112,7 +110,8 @@ impl Ensemble {
         process.active_at.insert(session, self.now);
         if node.copy.role == BelievedRole::Leading {
             self.refreshed_at.insert(session, self.now);
-        } else if !node.service.local_sessions().contains(session) {
+        }
+        if !node.service.local_sessions().contains(session) {
             process.unreported.insert(session);
         }
     }

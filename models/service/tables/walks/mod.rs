@@ -150,6 +150,7 @@ impl Ensemble {
             local_sessions_upgrading: settings.sessions == Sessions::Upgraded,
             extended_types: settings.feature.is_some(),
             container_check_ms: (2 * TICK_MS).into(),
+            max_hold: Duration::from_millis(5 * TICK_MS as u64),
             hold_connections: !rng.one_in(5),
             leader_serves: !rng.one_in(8),
             read_only_mode: rng.one_in(2),

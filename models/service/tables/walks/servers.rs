@@ -156,7 +156,7 @@ impl Ensemble {
     fn end_hold(&mut self, at: usize) {
         let process = &mut self.servers[at].process;
         process.held_ticks = None;
-        (process.unreported, process.reported, process.local) = Default::default();
+        (process.unreported, process.local) = Default::default();
         self.connections_of(at)
             .for_each(|it| it.expect(Closing::Required));
     }
@@ -326,9 +326,10 @@ impl Ensemble {
             );
         }
         if is_serving {
-            process.reported = std::mem::take(&mut process.unreported);
+            process.unreported.clear();
         }
         let held = process.held_ticks.unwrap_or(0);
+        let is_at_limit = (held * TICK_MS) as u128 >= server.node.config.max_hold.as_millis();
         let (expired, kept): (Vec<_>, Vec<_>) =
             server.node.service.local_sessions().ids().partition(|it| {
                 let idle = self.now - server.process.active_at.get(it).unwrap_or(&0);
@@ -338,7 +339,11 @@ impl Ensemble {
             let timeout_ms = server.timeout_ms(it.caller.session).unwrap_or(0);
             let has_ended = match it.stage {
                 Stage::Held => held >= HANDSHAKE_TICKS,
-                _ => expired.contains(&it.caller.session) || 3 * held * TICK_MS > timeout_ms,
+                _ => {
+                    expired.contains(&it.caller.session)
+                        || 3 * held * TICK_MS > timeout_ms
+                        || is_at_limit
+                }
             };
             if has_ended {
                 it.expect(Closing::Required);

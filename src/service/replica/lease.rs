@@ -1,0 +1,221 @@
+//! Session leases: a server sends to a client only while the session is certain to stay open.
+//!
+//! A client that holds a lock takes every message from its server as evidence that its session is
+//! open. It disconnects only after its *read timeout*, which is two thirds of the session timeout.
+//! The server may pause or lose its network right after any message, so it must know beforehand
+//! that the session outlasts that read timeout.
+//!
+//! A [renewal](super::renewal) provides this knowledge. The connection's *lease* starts when the
+//! server requests the renewal, and lasts for about a third of the session timeout. All output for
+//! clients passes through this module. Without a lease, it is *withheld* until the next renewal.
+//!
+//! Spec: `spec/22-leases.md`. Deviations from ZooKeeper: D161 in `spec/deviations.toml`.
+
+use super::ActorStep;
+use crate::hooks::condition::Condition::LeaseIsValid;
+use crate::{ClientInput, ClientOutput, Config, Msg};
+use jute::Request;
+use stateright::actor::Id;
+use std::time::Duration;
+use types::persistent::{OrdMap, OrdSet, Vector};
+use zab::mutant;
+use znode::{ErrorCode, SessionId};
+
+/// The leases of one server's connections.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Leases {
+    by_connection: OrdMap<Id, Lease>,
+    withheld: OrdMap<Id, Withheld>,
+    /// The keys of `withheld`, in a form that views can share.
+    pub(super) blocked: OrdSet<Id>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Lease {
+    /// The time at which the last granted renewal was requested, according to `Clock::now_ms`.
+    start_ms: i64,
+    /// The session and its timeout, as in the response to the handshake.
+    session: SessionId,
+    timeout_ms: i32,
+    scope: Scope,
+}
+
+/// Determines whether a connection needs its lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Scope {
+    /// The connection has no session that another server could expire.
+    Local,
+    /// The connection has a global session, and needs its lease.
+    Global,
+    /// The client has sent closeSession, so it no longer relies on its session.
+    Closing,
+}
+
+/// The output of one connection that waits for a lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Withheld {
+    outputs: Vector<ClientOutput>,
+    /// The size of the watch events among them. The runtime's backpressure limits the responses.
+    event_bytes: usize,
+    /// The session, if its client has been active. Events alone must not cause a renewal, because
+    /// they would keep the session of a failed client open.
+    active: Option<SessionId>,
+}
+
+impl Lease {
+    /// Returns the time until a third of the timeout and `grace` have passed since the start.
+    fn remaining(&self, now_ms: i64, grace: Duration) -> Duration {
+        let timeout = Duration::from_millis(self.timeout_ms.unsigned_abs().into());
+        let age = Duration::from_millis(now_ms.abs_diff(self.start_ms));
+        (timeout / 3 + grace).saturating_sub(age)
+    }
+
+    /// Returns whether the connection may get output.
+    ///
+    /// The leader waits for one tick more than the timeout. A quarter of that tick lets a lease
+    /// cover the client's next ping, a quarter is for the runtime, and half is for the network.
+    fn is_valid(&self, config: &Config, now_ms: i64) -> bool {
+        let is_valid = !self.remaining(now_ms, config.session_tick / 4).is_zero();
+        mutant!(config.hooks, is_valid = condition(LeaseIsValid));
+        is_valid || self.scope != Scope::Global
+    }
+
+    /// Returns the runtime's deadline for writing to the socket.
+    fn deadline(&self, config: &Config, now_ms: i64) -> Msg {
+        let remaining = self.remaining(now_ms, config.session_tick / 2);
+        Msg::Lease((self.scope == Scope::Global).then_some(remaining))
+    }
+}
+
+impl Leases {
+    /// Returns the sessions of the active clients whose output waits for a renewal.
+    pub(super) fn awaited(&self) -> Vec<SessionId> {
+        self.withheld.values().filter_map(|it| it.active).collect()
+    }
+
+    fn remove(&mut self, id: Id) -> Option<Withheld> {
+        self.by_connection.remove(&id);
+        self.blocked.remove(&id);
+        self.withheld.remove(&id)
+    }
+}
+
+impl ActorStep<'_> {
+    /// Passes a client's input to the service, and starts or ends the connection's lease.
+    pub(super) fn on_client(&mut self, id: Id, input: ClientInput) {
+        match &input {
+            // The transaction that opens or resumes the session is the first renewal.
+            ClientInput::Connect { .. } => {
+                self.leases.by_connection.entry(id).or_insert(Lease {
+                    start_ms: self.service.now_ms(),
+                    session: SessionId::default(),
+                    timeout_ms: 0,
+                    scope: Scope::Local,
+                });
+            }
+            ClientInput::Request {
+                request: Request::CloseSession,
+                ..
+            } => self.change_lease(id, |lease| lease.scope = Scope::Closing),
+            ClientInput::Disconnected => drop(self.leases.remove(id)),
+            ClientInput::Request { .. } | ClientInput::Auth { .. } => {}
+        }
+        self.service.on_client(&mut self.env, id, input);
+    }
+
+    /// Extends the lease of a session, because the renewal requested at `start_ms` was granted.
+    pub(super) fn extend_lease(&mut self, session: SessionId, start_ms: i64) {
+        if let Some(&id) = self.service.sessions.get(&session) {
+            self.change_lease(id, |lease| lease.start_ms = lease.start_ms.max(start_ms));
+        }
+    }
+
+    /// Sends or withholds an output. Returns the session if it now needs a renewal.
+    pub(super) fn send_to_client(&mut self, id: Id, output: ClientOutput) -> Option<SessionId> {
+        if matches!(output, ClientOutput::Close) {
+            self.close(id);
+            return None;
+        }
+        if let ClientOutput::Connected(response) = &output {
+            let lease = self.leases.by_connection.get_mut(&id)?;
+            lease.session = response.session;
+            lease.timeout_ms = response.timeout_ms;
+            self.renewals.forget(response.session);
+        }
+        let mut lease = *self.leases.by_connection.get(&id)?;
+        if lease.scope == Scope::Local && self.is_global(lease.session, &output) {
+            lease.scope = Scope::Global;
+            self.change_lease(id, |it| *it = lease);
+        }
+        // A valid lease has no withheld output, so this cannot overtake any.
+        if lease.is_valid(self.env.config, self.service.now_ms()) {
+            self.replication.out.send(id, Msg::ToClient(output));
+            return None;
+        }
+        self.withhold(id, lease.session, output)
+    }
+
+    /// Returns whether the session that gets `output` is global. One step can apply both its start
+    /// and its end, so the tree alone cannot decide this.
+    fn is_global(&self, session: SessionId, output: &ClientOutput) -> bool {
+        let is_accepted = matches!(output, ClientOutput::Connected(it)
+            if it.timeout_ms > 0 && it.read_only != Some(true));
+        is_accepted && !self.service.local.contains(session)
+            || self.service.tree.sessions().contains_key(&session)
+    }
+
+    fn withhold(&mut self, id: Id, session: SessionId, output: ClientOutput) -> Option<SessionId> {
+        self.leases.blocked.insert(id);
+        let withheld = self.leases.withheld.entry(id).or_default();
+        let is_active = if let ClientOutput::Event(event) = &output {
+            withheld.event_bytes += size_of_val(&output) + event.path.len();
+            self.service.touched.contains(&session) || self.renewals.is_due(session)
+        } else {
+            true
+        };
+        withheld.outputs.push_back(output);
+        if withheld.event_bytes > self.env.config.max_withheld_event_bytes {
+            let problem = "closing connection: too many watch events wait for a session renewal";
+            self.env.warn(problem, format_args!("session {session}"));
+            self.service.forget_connection(self.env.config, id);
+            self.close(id);
+            return None;
+        }
+        (is_active && withheld.active.replace(session).is_none()).then_some(session)
+    }
+
+    /// Changes a lease, reports it to the runtime, and sends the output that it now allows.
+    fn change_lease(&mut self, id: Id, change: impl FnOnce(&mut Lease)) {
+        let Some(lease) = self.leases.by_connection.get_mut(&id) else {
+            return;
+        };
+        change(lease);
+        let now_ms = self.service.now_ms();
+        let out = &mut *self.replication.out;
+        out.send(id, lease.deadline(self.env.config, now_ms));
+        if lease.is_valid(self.env.config, now_ms)
+            && let Some(withheld) = self.leases.withheld.remove(&id)
+        {
+            self.leases.blocked.remove(&id);
+            for output in withheld.outputs {
+                out.send(id, Msg::ToClient(output));
+            }
+        }
+    }
+
+    /// Closes a connection, and discards its withheld output, because the close might not follow
+    /// that output in time. A failed authentication is sent, because it stops the client anyway.
+    fn close(&mut self, id: Id) {
+        let out = &mut *self.replication.out;
+        let withheld = self.leases.remove(id);
+        if let Some(first) = withheld.and_then(|mut it| it.outputs.pop_front())
+            && let ClientOutput::Reply { reply, .. } = &first
+            && let Err(ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) =
+                reply.result
+        {
+            out.send(id, Msg::Lease(None));
+            out.send(id, Msg::ToClient(first));
+        }
+        out.send(id, Msg::ToClient(ClientOutput::Close));
+    }
+}

@@ -1,0 +1,223 @@
+//! Tests of session leases, with a client that holds a lock and pings like ZooKeeper's libraries.
+
+use super::*;
+
+const TIMEOUT_MS: u64 = 1200;
+const STEP_MS: u64 = 10;
+
+/// An ensemble with an observer, and a client of the server `sid` that watches the root.
+struct Run {
+    ensemble: Ensemble,
+    sid: u8,
+    connection: u64,
+    session: SessionId,
+    sent_at: Duration,
+    received_at: Duration,
+    is_closed: bool,
+}
+
+impl Run {
+    fn new(mode: Mode, timeout_ms: u64) -> Self {
+        let mut ensemble = Ensemble {
+            configure: Some(|service, zab| {
+                service.read_only_mode = false;
+                service.max_session_timeout_ms = 60_000;
+                service.max_withheld_event_bytes = 10 * size_of::<ClientOutput>();
+                // The leases must not depend on the detection of a failure.
+                zab.peer_timeout *= if service.sid.0 == 3 { 100 } else { 1 };
+            }),
+            ..Ensemble::default()
+        };
+        let members = format!("{THREE}\n{OBSERVER}");
+        (1..=4).for_each(|sid| ensemble.start(sid, &members, Storage::default()));
+        ensemble.advance(1000);
+        assert_eq!(ensemble.leader(), 3);
+        let sid = (1..=4).find(|sid| ensemble.mode(*sid) == mode).unwrap();
+        let connection = ensemble.connect_for(sid, 1, timeout_ms as i32);
+        let session = *ensemble.service(sid).sessions.keys().next().unwrap();
+        let watch = Request::AddWatch {
+            path: "/".to_owned(),
+            mode: 0,
+        };
+        ensemble.call(sid, connection, watch);
+        ensemble.outputs.clear();
+        Self {
+            sent_at: ensemble.now,
+            received_at: ensemble.now,
+            ensemble,
+            sid,
+            connection,
+            session,
+            is_closed: false,
+        }
+    }
+
+    fn send(&mut self, request: Request) {
+        self.sent_at = self.ensemble.now;
+        self.ensemble.send(self.sid, self.connection, request);
+    }
+
+    fn receive(&mut self) -> Vec<ClientOutput> {
+        let all = self.ensemble.outputs.drain(..);
+        let own = all.filter(|(id, _)| *id == Id::from(self.connection as usize));
+        own.map(|(_, output)| output).collect()
+    }
+
+    fn has_expired(&self) -> bool {
+        let sessions = |sid| self.ensemble.service(sid).tree().sessions();
+        (1..=4).any(|sid| !sessions(sid).contains_key(&self.session))
+    }
+
+    /// Runs the client for `ms`. Asserts that its read timeout ends before its session, so that it
+    /// does not need to receive the close.
+    fn ping_for(&mut self, ms: u64) {
+        let third = Duration::from_millis(TIMEOUT_MS / 3);
+        for _ in 0..ms / STEP_MS {
+            self.ensemble.advance(STEP_MS);
+            let now = self.ensemble.now;
+            if now >= self.sent_at + third {
+                self.send(Request::Ping);
+            }
+            for output in self.receive() {
+                match output {
+                    ClientOutput::Close => self.is_closed = true,
+                    _ => self.received_at = now,
+                }
+            }
+            assert!(!self.has_expired() || now > self.received_at + 2 * third);
+        }
+    }
+
+    /// Lets another client cause `count` watch events.
+    fn change_root(&mut self, count: usize) {
+        let other = self
+            .ensemble
+            .connect(3, self.ensemble.now.as_millis() as u64);
+        (0..count).for_each(|_| self.ensemble.send(3, other, set("/", "x", -1)));
+    }
+}
+
+const MODES: [Mode; 3] = [Mode::Follower, Mode::Observer, Mode::Leader];
+
+#[test]
+fn client_of_a_healthy_quorum_never_waits() {
+    for mode in MODES {
+        let mut run = Run::new(mode, TIMEOUT_MS);
+        for _ in 0..100 {
+            run.ping_for(70);
+            assert_eq!(run.received_at, run.sent_at);
+            run.change_root(1);
+            assert!(matches!(run.receive()[..], [ClientOutput::Event(_)]));
+        }
+        assert!(!run.is_closed && !run.has_expired());
+    }
+}
+
+#[test]
+fn read_timeout_ends_before_the_session_behind_flapping_links_and_pauses() {
+    for mode in MODES {
+        for down_ms in [150, 340, 770] {
+            for (pauses, up_ms) in [(false, 0), (false, 30), (true, 0), (true, 30)] {
+                let mut run = Run::new(mode, TIMEOUT_MS);
+                for _ in 0..3000 / down_ms {
+                    run.ensemble.isolated = vec![run.sid];
+                    run.ensemble.paused = pauses.then_some(run.sid);
+                    run.ping_for(down_ms);
+                    run.ensemble.resume();
+                    run.ping_for(STEP_MS);
+                    run.ensemble.isolated.clear();
+                    run.ping_for(up_ms);
+                }
+                assert!(up_ms > 0 || run.has_expired() && run.is_closed);
+            }
+        }
+    }
+}
+
+#[test]
+fn deposed_leader_grants_nothing_to_its_observer() {
+    let mut run = Run::new(Mode::Observer, TIMEOUT_MS);
+    run.ensemble.isolated = vec![3, 4];
+    run.ping_for(3000);
+    assert_eq!(
+        run.ensemble.service(4).leader(ServerId(4)),
+        Some(ServerId(3))
+    );
+    assert!(run.has_expired() && run.is_closed);
+}
+
+#[test]
+fn connection_of_a_long_session_is_held_only_for_sync_limit() {
+    let mut run = Run::new(Mode::Follower, 60_000);
+    run.ensemble.advance(200);
+    run.ensemble.isolated = vec![run.sid];
+    run.ensemble.advance(1000);
+    assert_eq!(run.receive(), []);
+    run.ensemble.advance(400);
+    assert_eq!(run.receive(), [ClientOutput::Close]);
+}
+
+#[test]
+fn event_for_a_silent_client_waits_and_no_read_overtakes_it() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    run.ensemble.advance(700);
+    run.change_root(1);
+    run.ensemble.isolated = vec![run.sid];
+    run.send(get("/", false));
+    assert_eq!(run.receive(), []);
+    let (replica, state) = run.ensemble.server(run.sid);
+    let view = state.view(replica.config()).unwrap();
+    assert!(
+        view.session_view(Id::from(run.connection as usize))
+            .is_none()
+    );
+    run.ensemble.isolated.clear();
+    run.ensemble.advance(20);
+    let outputs = run.receive();
+    assert!(matches!(
+        outputs[..],
+        [ClientOutput::Event(_), ClientOutput::Reply { .. }]
+    ));
+}
+
+#[test]
+fn events_do_not_keep_a_session_open() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    for _ in 0..5 {
+        run.ensemble.advance(300);
+        run.change_root(1);
+    }
+    assert!(run.has_expired());
+}
+
+#[test]
+fn too_many_withheld_events_close_the_connection() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    run.ensemble.advance(700);
+    run.change_root(11);
+    assert_eq!(run.receive(), [ClientOutput::Close]);
+}
+
+#[test]
+fn close_session_needs_no_lease() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    run.ensemble.advance(700);
+    run.send(Request::CloseSession);
+    assert!(matches!(
+        run.receive()[..],
+        [ClientOutput::Reply { .. }, ClientOutput::Close]
+    ));
+}
+
+#[test]
+fn session_survives_a_lost_touch() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    run.ensemble.advance(400);
+    run.ensemble.isolated = vec![run.sid];
+    run.send(Request::Ping);
+    assert_eq!(run.receive().len(), 1);
+    run.ensemble.advance(200);
+    run.ensemble.isolated.clear();
+    run.ensemble.advance(TIMEOUT_MS);
+    assert!(!run.has_expired());
+}
