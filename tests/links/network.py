@@ -15,7 +15,7 @@ def new_namespace():
 
     A device that is given to the process any earlier ends up in the router's namespace.
     """
-    holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep 3600"], stdout=subprocess.PIPE)
+    holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep 86400"], stdout=subprocess.PIPE)
     if not holder.stdout.readline():
         raise RuntimeError("could not create a network namespace")
     return holder
