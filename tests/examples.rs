@@ -96,7 +96,7 @@ impl Ensemble {
     }
 
     fn options(&self, id: u8) -> Options {
-        Options::new(id, &self.1, self.directory(id)).timeout(Duration::from_secs(60))
+        Options::new(u64::from(id), &self.1, self.directory(id)).timeout(Duration::from_secs(60))
     }
 
     fn start(&self, id: u8) -> Node<Journal> {

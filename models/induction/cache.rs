@@ -71,10 +71,10 @@ impl StepCache {
 
     /// Returns the step that an input causes, or `None` if the input has no effect.
     pub fn step(&mut self, server: Number, input: Input) -> Option<Arc<Step>> {
-        if let Some(known) = self.steps.get(&(server, input)) {
+        if let Some(known) = self.steps.get(&(server, input.clone())) {
             return known.clone();
         }
-        let step = self.new_step(server, input).map(Arc::new);
+        let step = self.new_step(server, input.clone()).map(Arc::new);
         self.steps.insert((server, input), step.clone());
         step
     }
@@ -127,7 +127,7 @@ impl StepCache {
             Input::Arrives(number) => handle(server, &[Deliver(self.envelope(number))]),
             Input::Elected(leader) => handle(server, &[Local(Msg::Elected(leader))]),
             // A transaction is the id of the leader that proposed it.
-            Input::Write => handle(server, &[Local(Msg::Propose(vec![id.0]))]),
+            Input::Write => handle(server, &[Local(Msg::Propose(vec![id.0 as u8]))]),
             Input::Fires(timer) => handle(server, &[Timeout(timer)]),
             Input::AllTimeouts => {
                 let timers = others(id).map(Timer::Peer).chain([Timer::Establish]);

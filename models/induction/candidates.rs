@@ -69,7 +69,7 @@ impl Candidates {
                 step::snapshots(server, &mut inputs);
             }
             for input in inputs.drain(..) {
-                let Some(step) = cache.step(number, input) else {
+                let Some(step) = cache.step(number, input.clone()) else {
                     continue;
                 };
                 report.steps += 1;
@@ -115,7 +115,7 @@ impl StepCheck<'_> {
         };
         let known = later.iter().position(|later| later.facts.ghost == next);
         let index = known.unwrap_or_else(|| {
-            let facts = Facts::of(cache.universe, next);
+            let facts = Facts::of(cache.universe, next.clone());
             self.check_others(cache, context, &facts);
             let is_thorough = context.options.is_thorough;
             let all = is_thorough.then(|| Candidates::of(cache, next));
@@ -127,7 +127,7 @@ impl StepCheck<'_> {
 
     /// Returns the ghost state after the step.
     fn next_ghost(&self, cache: &StepCache) -> Ghost {
-        let (server, mut ghost) = (cache.server(self.number), self.before.facts.ghost);
+        let (server, mut ghost) = (cache.server(self.number), self.before.facts.ghost.clone());
         if let Input::Crash(left) = self.input {
             for disk in &server.unsaved[..left.kept.into()] {
                 ghost = ghost.with_disk(server.id, disk);
@@ -182,7 +182,7 @@ impl StepCheck<'_> {
     fn found(&mut self, cache: &StepCache, violated: &'static str, subject: Option<&dyn Display>) {
         let (before, then) = (&self.before.facts.ghost, self.next_ghost(cache));
         self.report.found(violated, || {
-            let step = explain::step(cache, self.number, self.input, self.step);
+            let step = explain::step(cache, self.number, self.input.clone(), self.step);
             explain::after_step(violated, before, &step, &then, subject)
         });
     }

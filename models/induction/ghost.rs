@@ -16,7 +16,7 @@ use zab::{Role, Stage, StateSummary, Storage};
 pub const MAX_EPOCHS: usize = 4;
 
 /// The ghost state of the ensemble.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ghost {
     /// The start of each epoch, indexed by epoch minus 1, or `None` if it has not started.
     pub epochs: [Option<EpochStart>; MAX_EPOCHS],
@@ -38,7 +38,7 @@ pub struct ServerGhost {
 }
 
 /// A server's proposal to lead its accepted epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EpochProposal {
     /// The last zxid of the server when it proposed the epoch.
     pub end: Zxid,
@@ -58,7 +58,7 @@ pub struct EpochStart {
 }
 
 pub fn index(id: ServerId) -> usize {
-    usize::from(id.0) - 1
+    id.0 as usize - 1
 }
 
 fn slot(epoch: Epoch) -> Option<usize> {
@@ -101,7 +101,7 @@ impl Ghost {
     }
 
     pub fn proposal(&self, id: ServerId) -> Option<EpochProposal> {
-        self.proposals[index(id)]
+        self.proposals[index(id)].clone()
     }
 
     /// Returns the summary of a history that ends at `last_zxid` in the current epoch of server
@@ -161,7 +161,7 @@ impl Ghost {
     /// Returns the payload of a transaction, which is the id of the leader that proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
         self.epoch_start(zxid.epoch())
-            .map_or(0, |start| start.leader.0)
+            .map_or(0, |start| start.leader.0 as u8)
     }
 
     /// Returns every zxid at which a history can end.
@@ -253,7 +253,7 @@ impl Ghost {
 
     /// Returns the ghost state after `disk` has become durable at server `id`.
     pub fn with_disk(&self, id: ServerId, disk: &Storage<Writes>) -> Self {
-        let mut next = *self;
+        let mut next = self.clone();
         if disk.accepted_epoch > next.server(id).accepted {
             next.server_mut(id).accepted = disk.accepted_epoch;
             next.proposals[index(id)] = None;
@@ -322,7 +322,7 @@ impl Ghost {
     /// Permutes the server ids. `names[i]` is the new id of server `i + 1`.
     pub fn renamed(&self, names: &[ServerId; 3]) -> Self {
         let name = |id: ServerId| names[index(id)];
-        let mut next = *self;
+        let mut next = self.clone();
         for start in next.epochs.iter_mut().flatten() {
             start.leader = name(start.leader);
         }

@@ -39,8 +39,9 @@ impl Universe {
         for id in SERVERS {
             extend(&|ghost| self.with_server(ghost, id))?;
         }
-        let keep =
-            |ghost: &Ghost, holds| Vec::from_iter((holds && is_canonical(ghost)).then_some(*ghost));
+        let keep = |ghost: &Ghost, holds| {
+            Vec::from_iter((holds && is_canonical(ghost)).then_some(ghost.clone()))
+        };
         // Proposals are compared last. A ghost state that is not canonical without proposals is
         // therefore not canonical with them.
         extend(&|ghost| keep(ghost, lemmas::holds_without_proposals(ghost)))?;
@@ -53,13 +54,13 @@ impl Universe {
 
     /// Extends a ghost state with every possible start and history of `epoch`, including no start.
     fn with_epoch(self, ghost: &Ghost, epoch: Epoch) -> Vec<Ghost> {
-        let (mut all, slot) = (vec![*ghost], epoch.0 as usize - 1);
+        let (mut all, slot) = (vec![ghost.clone()], epoch.0 as usize - 1);
         for initial in ghost.ends() {
             let capacity = (self.max_history - ghost.back_from(initial).count()) as u32;
             for leader in SERVERS {
                 let proposed = (1..=capacity).map(|counter| Zxid::new(epoch, counter));
                 for end in std::iter::once(initial).chain(proposed) {
-                    let mut next = *ghost;
+                    let mut next = ghost.clone();
                     next.epochs[slot] = Some(EpochStart {
                         leader,
                         initial,
@@ -79,7 +80,7 @@ impl Universe {
     fn with_server(self, ghost: &Ghost, id: ServerId) -> Vec<Ghost> {
         let mut all = Vec::new();
         for accepted in (ghost.server(id).current().0..=self.epochs).map(Epoch) {
-            let mut next = *ghost;
+            let mut next = ghost.clone();
             next.server_mut(id).accepted = accepted;
             all.push(next);
         }
@@ -92,7 +93,7 @@ impl Universe {
                 let held = ghost.written(epoch).filter(|_| has_promised);
                 for held in held.map(Some).chain([None]) {
                     next.server_mut(id).held[epoch.0 as usize - 1] = held;
-                    all.push(next);
+                    all.push(next.clone());
                 }
             }
         }
@@ -103,7 +104,7 @@ impl Universe {
 /// Returns the smallest ghost state among all permutations of server ids.
 pub fn canonical(ghost: &Ghost) -> Ghost {
     let renamed = RENAMINGS.iter().map(|names| ghost.renamed(names));
-    renamed.fold(*ghost, Ghost::min)
+    renamed.fold(ghost.clone(), Ghost::min)
 }
 
 fn is_canonical(ghost: &Ghost) -> bool {
@@ -113,14 +114,14 @@ fn is_canonical(ghost: &Ghost) -> bool {
 /// Extends a ghost state with every possible proposal of server `id` and every set of promises
 /// for it.
 fn with_proposal(ghost: &Ghost, id: ServerId) -> Vec<Ghost> {
-    let (mut all, epoch) = (vec![*ghost], ghost.server(id).accepted);
+    let (mut all, epoch) = (vec![ghost.clone()], ghost.server(id).accepted);
     if ghost.is_ended(id, epoch) {
         return all;
     }
     let sets = subsets(others(id).filter(|other| ghost.server(*other).accepted >= epoch));
     for end in ghost.ends().filter(|end| end.epoch() < epoch) {
-        for &promised_by in &sets {
-            let mut next = *ghost;
+        for promised_by in sets.clone() {
+            let mut next = ghost.clone();
             next.proposals[index(id)] = Some(EpochProposal { end, promised_by });
             all.push(next);
         }

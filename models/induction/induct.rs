@@ -41,7 +41,7 @@ pub fn check(options: Options<'_>) -> Report {
     };
     let context = &Context {
         options,
-        ghosts: ghosts.iter().copied().collect(),
+        ghosts: ghosts.iter().cloned().collect(),
     };
     let threads = options.threads.max(1);
     let new = || StepCache::new(options);
@@ -67,7 +67,7 @@ fn check_batch(ghosts: &[Ghost], cache: &mut StepCache, context: &Context<'_>) -
     let mut report = Report::default();
     let is_cancelled = context.options.is_cancelled;
     for ghost in ghosts.iter().take_while(|_| !is_cancelled()) {
-        Candidates::of(cache, *ghost).check(cache, context, &mut report);
+        Candidates::of(cache, ghost.clone()).check(cache, context, &mut report);
     }
     report
 }
@@ -76,7 +76,7 @@ fn check_batch(ghosts: &[Ghost], cache: &mut StepCache, context: &Context<'_>) -
 /// check, the induction could hold vacuously.
 fn check_base_case(cache: &mut StepCache, context: &Context<'_>) -> Report {
     let (mut report, ghost) = (Report::default(), Ghost::default());
-    let all = Candidates::of(cache, ghost);
+    let all = Candidates::of(cache, ghost.clone());
     for id in SERVERS {
         let start = runtime(&cache.zab, id, true).start(&Storage::default());
         let start = start.expect("a server can start from an empty disk");

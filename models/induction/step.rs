@@ -11,7 +11,7 @@ use zab::{Config, Elections, Timer, Zab};
 pub type Number = u32;
 
 /// An input to a server.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Input {
     /// The interned message with this number arrives.
     Arrives(Number),
@@ -66,6 +66,9 @@ pub fn snapshots(server: &Server, all: &mut Vec<Input>) {
     let sets = subsets(others(server.id).filter(|_| state.broadcast().is_some()));
     let entries = history.after(history.snapshot().zxid);
     for entry in entries.take_while(|entry| entry.zxid <= state.committed) {
-        all.extend(sets.iter().map(|set| Input::Snapshot(entry.zxid, *set)));
+        all.extend(
+            sets.iter()
+                .map(|set| Input::Snapshot(entry.zxid, set.clone())),
+        );
     }
 }

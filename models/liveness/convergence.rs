@@ -462,7 +462,7 @@ impl Scheduler<'_> {
             return false;
         }
         let (graph, up) = (schedule.graph(), ensemble.those(|_, _| true));
-        let connected = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
+        let connected = |id: ServerId| graph.links(id, up.clone()).union(&ServerSet::of(id));
         let can_lead = |id: ServerId, state: &State<Writes>| {
             graph == LinkGraph::COMPLETE || model.zab.voter_config(state).is_quorum(&connected(id))
         };
@@ -491,7 +491,7 @@ impl Scheduler<'_> {
         let is_done = match schedule {
             Schedule::Reconfiguring => {
                 voters.next.is_none()
-                    && Some(voters.now.voters) == self.target()
+                    && Some(voters.now.voters.clone()) == self.target()
                     && voters.votes(leader)
             }
             _ => !schedule.writes() || has_write(leads),

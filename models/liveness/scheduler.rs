@@ -190,7 +190,7 @@ pub struct Member {
 type Inbox = Vec<Interned<Envelope>>;
 
 /// The inputs from the environment to one server at the start of a round.
-#[derive(Clone, Copy, Hash)]
+#[derive(Clone, Hash)]
 struct Inputs {
     start: bool,
     stop: bool,
@@ -209,7 +209,7 @@ struct Inputs {
 }
 
 /// One step of a server in a round.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 enum Event {
     Start,
     Stop,
@@ -388,7 +388,7 @@ impl Scheduler<'_> {
     }
 
     fn server_round(&self, id: ServerId, member: &Member, inputs: Inputs) -> &'static ServerRound {
-        let rest = fingerprint(&(id, member.timers, member.inbox.address(), inputs));
+        let rest = fingerprint(&(id, member.timers, member.inbox.address(), inputs.clone()));
         let key = (member.process.address() as u64, rest);
         self.cache.server_rounds.get(key, || {
             let runner = RoundRunner::run(self.model, id, member, inputs);
@@ -417,7 +417,8 @@ impl Scheduler<'_> {
         members.map(move |(id, member)| {
             let state = member.process.state.as_ref();
             let faulty = self.schedule.faulty();
-            let links = (self.model.setting.links || faulty.is_some()).then(|| graph.links(id, up));
+            let links =
+                (self.model.setting.links || faulty.is_some()).then(|| graph.links(id, up.clone()));
             let stays_down = self.schedule.starts_no_server() || self.schedule.stops(id);
             let is_stranded =
                 leader.is_some_and(|(_, leads)| self.is_stranded(id, &member.process, leads));
@@ -431,7 +432,9 @@ impl Scheduler<'_> {
                 writes: writer
                     .filter(|(leader, _)| *leader == id)
                     .map_or([None; 2], |(_, writes)| writes),
-                links: links.filter(|_| state.is_some_and(|state| state.links() != links)),
+                links: links
+                    .clone()
+                    .filter(|_| state.is_some_and(|state| state.links() != links)),
             };
             (id, member, inputs)
         })
@@ -570,7 +573,7 @@ impl<'a> RoundRunner<'a> {
             Timer::Probe,
             Timer::Fetch,
         ];
-        let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(id)));
+        let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(u64::from(id))));
         let long = [Timer::Establish, Timer::Commit]
             .into_iter()
             .chain(peer_timers);
@@ -632,7 +635,7 @@ impl<'a> RoundRunner<'a> {
             Event::Start => model.start(id, &process.disk),
             Event::Stop => Some(Step::of(Process::down(process.disk.clone()))),
             Event::Saved => handle(Input::Local(Msg::Saved(1))),
-            Event::Links(links) => handle(Input::Local(Msg::Links(links))),
+            Event::Links(ref links) => handle(Input::Local(Msg::Links(links.clone()))),
             Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
             Event::Report(report) => handle(Input::Local(report.input())),
             Event::Write(txn) => handle(Input::Local(Msg::Propose(vec![txn]))),

@@ -106,7 +106,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
 /// Returns the converged ensemble with one more write that only the leader has.
 fn with_a_write_at(model: &Environment, ensemble: &RoundState, leader: ServerId) -> RoundState {
     let mut ensemble = ensemble.clone();
-    let member = &mut ensemble.members[usize::from(leader.0) - 1];
+    let member = &mut ensemble.members[leader.0 as usize - 1];
     let process = &member.process.get().process;
     let written = model.handle(leader, process, &[Input::Local(Msg::Propose(vec![1]))]);
     let (step, has_effect) = written.expect("the leader is up");
@@ -145,7 +145,7 @@ fn lead_five(mutant: Mutant) -> Result<(u16, usize), String> {
             let walk = within(graph).walk(ensemble.clone());
             let (length, end) = walk.ok_or_else(what)?;
             let has_leader = end.up().any(|(_, state)| state.is_leading());
-            let can_lead = |id| graph.links(id, all).len() >= 2;
+            let can_lead = |id| graph.links(id, all.clone()).len() >= 2;
             assert_eq!(has_leader, world.ids().any(can_lead), "{}", what());
             worst = worst.max(length);
             led += usize::from(has_leader);
@@ -216,7 +216,7 @@ fn admits_third_server(mutant: Mutant) -> bool {
         let started = model
             .start(ServerId(id), &disk)
             .expect("the disk is complete");
-        ensemble.members[usize::from(id) - 1].process = model.intern_process(started.process);
+        ensemble.members[id as usize - 1].process = model.intern_process(started.process);
     }
     while !ensemble
         .up()

@@ -95,7 +95,7 @@ impl Roles for Replicated {
     type Rule = ();
 
     fn new(bounds: &Bounds, _: Option<()>) -> Self {
-        let voters = (1..=bounds.servers).map(ServerId).collect();
+        let voters = (1..=bounds.servers).map(|id| ServerId(id.into())).collect();
         let config = zab::Config {
             retain: 0,
             learner_log_bytes: 0,
@@ -157,14 +157,14 @@ impl Replicated {
         self.setup = Some(Arc::clone(setup));
         let (mut servers, mut queue) = (Vec::new(), VecDeque::new());
         // The last server starts first, so its vote is the first that the others receive.
-        for me in (1..=self.size).rev().map(ServerId) {
+        for me in (1..=self.size).rev().map(|id| ServerId(id.into())) {
             let (server, effects) = self.start(me, Disk::default());
             queue.extend(effects.into_iter().map(|effect| (me, effect)));
             servers.insert(0, server);
         }
         while let Some((from, effect)) = queue.pop_front() {
             if let Effect::Send(to, message) = effect {
-                let server = &mut servers[usize::from(to.0 - 1)];
+                let server = &mut servers[(to.0 - 1) as usize];
                 let effects = self.step(to, server, Input::Peer(from, message));
                 queue.extend(effects.into_iter().map(|effect| (to, effect)));
             }
@@ -305,11 +305,11 @@ impl Replicated {
 
 /// The environment numbers its actors from 0, and Zab numbers its servers from 1.
 pub fn server_id(id: Id) -> ServerId {
-    ServerId(number(id) as u8)
+    ServerId(number(id) as u64)
 }
 
 fn actor_id(id: ServerId) -> Id {
-    Id::from(usize::from(id.0 - 1))
+    Id::from((id.0 - 1) as usize)
 }
 
 impl Observed {

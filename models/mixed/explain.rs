@@ -39,7 +39,7 @@ impl fmt::Display for Action {
                     write!(f, "server {to} receives from {sender} {from}")
                 }
             },
-            Self::Elect(id, followers) => write!(f, "server {id} is elected by {followers:?}"),
+            Self::Elect(id, ref followers) => write!(f, "server {id} is elected by {followers:?}"),
             Self::Join(id, leader) => write!(f, "server {id} joins server {leader}"),
             Self::Write(id) => write!(f, "server {id} proposes a write"),
             Self::Restart(id, true) => write!(f, "server {id} crashes and restarts as keepright"),
@@ -147,7 +147,8 @@ impl Checked for Model {
         let lanes = SERVERS.map(|id| format!("server {id}")).into();
         trace::diagram(self, path, lanes, |row, state, taken| {
             row.states = state.world.servers.values().map(|it| it.lane()).collect();
-            row.marks.extend(taken.map(|(_, action)| action.mark()));
+            row.marks
+                .extend(taken.map(|(_, action)| action.clone().mark()));
         })
     }
 }
@@ -164,6 +165,6 @@ impl Action {
             Self::Elect(id, _) | Self::Join(id, _) => (id, Mark::Timeout),
             Self::Restart(id, _) => (id, Mark::Fault),
         };
-        (usize::from(id.0 - 1), mark)
+        ((id.0 - 1) as usize, mark)
     }
 }

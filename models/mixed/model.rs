@@ -44,7 +44,7 @@ struct Budget {
     crashes: u8,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// The next step in turn.
     Continue(Internal),
@@ -145,11 +145,12 @@ impl stateright::Model for Model {
         if left.overtakes > 0 {
             actions.extend(steps.map(Action::Overtake));
         }
-        let voters = self.setup.zookeeper.voters;
+        let voters = self.setup.zookeeper.voters.clone();
         for (&id, server) in &world.servers {
             let others = voters.difference(&ServerSet::of(id));
             if left.leaders > 0 {
-                let mut groups = Vec::from_iter(others.iter().map(ServerSet::of).chain([others]));
+                let mut groups =
+                    Vec::from_iter(others.iter().map(ServerSet::of).chain([others.clone()]));
                 if server.is_keepright() && self.setup.bug == Some(Bug::HasOtherVoters) {
                     groups.push(ServerSet::EMPTY);
                 }

@@ -27,7 +27,7 @@ pub struct Setup {
 
 impl Setup {
     pub fn new(zookeeper: ZooKeeper, bug: Option<Bug>) -> Self {
-        let mut config = zab::Config::new(Membership::majority(zookeeper.voters));
+        let mut config = zab::Config::new(Membership::majority(zookeeper.voters.clone()));
         config.provisional_snapshots = true;
         if zookeeper.elects {
             config.flow_control = Some(zab::FlowControl::default());

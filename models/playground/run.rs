@@ -137,7 +137,7 @@ impl Run {
                 return Ok(next.with_transition(step, description));
             }
             Step::Disconnect(one, other) | Step::Reconnect(one, other) => {
-                let is_link = one < other && usize::from(other.0) <= frame.world.nodes.len();
+                let is_link = one < other && other.0 as usize <= frame.world.nodes.len();
                 if !is_link || one.0 == 0 {
                     return Err(Error::UnknownLink(one, other));
                 }

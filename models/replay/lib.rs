@@ -202,7 +202,7 @@ impl Run {
         }
         let (at, is_last) = (record.at, record.is_last);
         let links = match record.input {
-            Input::Links(links) => Some(links),
+            Input::Links(ref links) => Some(links.clone()),
             _ => None,
         };
         let is_wanted = self.trace.as_ref().is_some_and(|trace| trace.wants(number));
@@ -341,7 +341,7 @@ fn note(text: &str) -> String {
 /// Returns the reason why a step started an election, if it did.
 fn election_reason(out: &Out<Replica>) -> Option<ElectionReason> {
     out.iter().find_map(|command| match command {
-        Command::Send(_, Msg::Outcome(StepOutcome::StartedElection(why))) => Some(*why),
+        Command::Send(_, Msg::Outcome(StepOutcome::StartedElection(why))) => Some(why.clone()),
         _ => None,
     })
 }

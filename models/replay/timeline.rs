@@ -155,7 +155,7 @@ impl Timeline {
             self.count(info, state);
         }
         self.set_status(info, Status::of(info.state));
-        if let Some(links) = info.links {
+        if let Some(links) = info.links.clone() {
             self.links.insert(info.server, links);
             self.report_links(info);
         }
@@ -221,7 +221,10 @@ impl Timeline {
                 (Impact::Info, format!("starts with {disk}"))
             }
             (_, Status::Looking) => {
-                let why = info.why.map_or_else(String::new, |why| format!(": {why}"));
+                let why = info
+                    .why
+                    .clone()
+                    .map_or_else(String::new, |why| format!(": {why}"));
                 (Impact::Failure, format!("starts an election{why}"))
             }
             (Some(Status::Paused), _) => (Impact::Info, "resumes".to_owned()),

@@ -28,7 +28,7 @@ const MAX_ROWS: usize = 500;
 pub struct Trace {
     format: &'static str,
     version: u32,
-    servers: Vec<u8>,
+    servers: Vec<u64>,
     steps: Vec<Step>,
     #[serde(skip)]
     window: RangeInclusive<u64>,
@@ -44,7 +44,7 @@ pub struct Step {
     number: u64,
     /// The time on the server's clock, in nanoseconds since the Unix epoch.
     at: u64,
-    server: u8,
+    server: u64,
     /// A description of the step.
     description: String,
     /// The message that the step received, if any.
@@ -64,7 +64,7 @@ pub struct Step {
 /// A received message.
 #[derive(Serialize)]
 struct Received {
-    from: u8,
+    from: u64,
     /// The step in which the message was first sent, or `None` if no journal shows that.
     sent: Option<u64>,
     message: String,
@@ -174,7 +174,7 @@ impl Trace {
         bounds(&self.steps)
     }
 
-    fn lane(&self, server: u8) -> Option<usize> {
+    fn lane(&self, server: u64) -> Option<usize> {
         self.servers.iter().position(|known| *known == server)
     }
 

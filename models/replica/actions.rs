@@ -95,7 +95,7 @@ impl Model {
             if scenario.start == Start::Empty {
                 all.extend(self.contacts(world, id).map(|it| Action::At(it, None)));
             }
-            let may_isolate = world.isolated.is_none() && scenario.faulty.contains(&id.0);
+            let may_isolate = world.isolated.is_none() && scenario.faulty.contains(&(id.0 as u8));
             if may_isolate && budget.allows(Fault::Partition) {
                 all.push(Action::Isolate(id));
             }
@@ -202,12 +202,12 @@ impl Model {
         fire(has_gap, Timer::Zab(zab::Timer::Fetch), resend);
         fire(timers.accept, Timer::Accept, None);
         fire(timers.retransmit, Timer::Retransmit, resend);
-        let ticks = timers.session && scenario.ticking.contains(&id.0);
+        let ticks = timers.session && scenario.ticking.contains(&(id.0 as u8));
         fire(ticks, Timer::Session, Some(Fault::Tick));
         if !server.unsaved.is_empty() {
             all.push((Event::Input(Input::Saved(1)), None));
         }
-        if scenario.faulty.contains(&id.0) {
+        if scenario.faulty.contains(&(id.0 as u8)) {
             all.push((Event::Crash, Some(Fault::Crash)));
         }
         if id == ServerId(1) {

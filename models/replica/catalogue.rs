@@ -89,7 +89,7 @@ pub(crate) const fn clients(clients: &'static [Script]) -> script::Scenario {
 }
 
 const fn move_to(id: u8) -> Op {
-    MoveLeader(Some(ServerId(id)))
+    MoveLeader(Some(ServerId(id as u64)))
 }
 
 /// The default field values: three voters, a timely network, and no faults.
@@ -276,7 +276,7 @@ pub const ALL: &[Scenario] = &[
         reports: || {
             let leader = ServerSet::of(ServerId(3));
             vec![
-                Input::Congested(leader),
+                Input::Congested(leader.clone()),
                 Input::Congested(ServerSet::of(ServerId(2))),
                 Input::Transferring(leader),
                 Input::Links(ServerSet::EMPTY),
@@ -656,7 +656,13 @@ fn move_server_1(config: &mut service::Config) {
 
 /// Returns the peer address of the server `id` in a member list.
 fn address(list: &str, id: u8) -> Option<Address> {
-    Address::all_of(Members::parse(list).ok()?.servers().get(&ServerId(id))?).next()
+    Address::all_of(
+        Members::parse(list)
+            .ok()?
+            .servers()
+            .get(&ServerId(u64::from(id)))?,
+    )
+    .next()
 }
 
 /// Returns the peer address of the server `id` in the member list that clients can read.

@@ -114,7 +114,7 @@ impl Model {
             Request::Ping => 2,
             Request::Choice(index) => 3 + u32::from(index),
         };
-        let what = [client as u32, server.0.into(), code];
+        let what = [client as u32, server.0 as u32, code];
         let numbers = [observer.number()].into_iter().chain(what);
         cache.requests.get(key(numbers), || {
             let mut clients = observer.clients.get().clone();

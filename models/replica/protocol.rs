@@ -63,7 +63,7 @@ impl Model {
             record.number(),
             before.number(),
             after.number(),
-            id.0.into(),
+            id.0 as u32,
         ];
         let changed = self.protocol.records.get(key(numbers), || {
             let mut next = record.get().clone();

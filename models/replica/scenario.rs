@@ -117,7 +117,7 @@ pub(crate) mod kinds {
 impl Scenario {
     /// Returns the ids of the servers.
     pub(crate) fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (1..=self.servers).map(ServerId)
+        (1..=self.servers).map(|id| ServerId(id.into()))
     }
 
     /// Returns whether the network can lose, duplicate, delay and reorder this message.
@@ -137,7 +137,10 @@ impl Scenario {
             },
             _ => kinds::SERVICE,
         };
-        self.unreliable & kind != 0 && self.only_at.is_none_or(|id| [from.0, to.0].contains(&id))
+        self.unreliable & kind != 0
+            && self
+                .only_at
+                .is_none_or(|id| [from.0, to.0].contains(&id.into()))
     }
 
     /// Returns the configuration of the server `id` in one of its incarnations. A session tick is

@@ -137,7 +137,7 @@ impl Envelope {
 
 /// Returns the position of a server in the lists of a [`World`].
 pub(crate) fn index(id: ServerId) -> usize {
-    usize::from(id.0) - 1
+    id.0 as usize - 1
 }
 
 /// Packs at most six numbers of interned values into a key, without loss.

@@ -249,7 +249,7 @@ impl Run<'_> {
                     let why = format!("server {id} sends {message} before it is durable");
                     self.violations.push(Violation { id: ZAB, why });
                 }
-                if (1..=model.scenario().servers).contains(&to.0) {
+                if (1..=u64::from(model.scenario().servers)).contains(&to.0) {
                     let input = Input::Peer(server.id, message);
                     self.sent.push(model.input(to, input));
                 }

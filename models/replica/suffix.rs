@@ -71,7 +71,7 @@ impl Model {
             _ => Network::Timely,
         };
         let first = scenario.ids();
-        for id in first.filter(|id| scenario.start != Start::Without(id.0)) {
+        for id in first.filter(|id| scenario.start != Start::Without(id.0 as u8)) {
             self.occur(&mut world, self.envelope(id, Event::Start), network);
         }
         if network == Network::Timely {
@@ -100,7 +100,7 @@ impl Model {
             self.run_servers(world, 0);
         }
         for (client, script) in workload.clients.iter().enumerate() {
-            let server = ServerId(script.server);
+            let server = ServerId(u64::from(script.server));
             self.run(world, Action::Client(client, server, Request::Connect));
             if !world.status(client).is_open {
                 let why = format!("client {} gets no session from server {server}", client + 1);
@@ -121,7 +121,7 @@ impl Model {
             for id in scenario.ids() {
                 self.run(world, Action::At(self.envelope(id, Event::Crash), None));
             }
-            self.corrupt(world, ServerId(victim));
+            self.corrupt(world, ServerId(u64::from(victim)));
         }
     }
 
@@ -143,7 +143,8 @@ impl Model {
 
     /// Returns whether a server has started with a corrupt tree that no snapshot has replaced yet.
     pub(crate) fn is_corrupt(&self, id: ServerId, state: &State) -> bool {
-        self.scenario().start == Start::Corrupt(id.0) && state.service().tree().contains(STRAY)
+        self.scenario().start == Start::Corrupt(id.0 as u8)
+            && state.service().tree().contains(STRAY)
     }
 
     /// Runs the fault-free suffix of `world`. Returns `None` if it reaches its goal.
@@ -372,9 +373,9 @@ impl Model {
             }
         }
         if let Start::Corrupt(id) = self.scenario().start
-            && world
-                .state(ServerId(id))
-                .is_some_and(|it| it.service().is_serving() && self.is_corrupt(ServerId(id), it))
+            && world.state(ServerId(u64::from(id))).is_some_and(|it| {
+                it.service().is_serving() && self.is_corrupt(ServerId(u64::from(id)), it)
+            })
         {
             return Some(format!("server {id} serves its corrupt tree"));
         }

@@ -71,7 +71,7 @@ impl Model {
         {
             all.push(Action::Client(0, server, Request::Ping));
         } else if time.now < servers * LAST_TICK {
-            let next = ServerId(time.now % servers + 1);
+            let next = ServerId(u64::from(time.now % servers + 1));
             let tick = self.input(next, Input::Timeout(Timer::Session));
             all.push(Action::At(tick, None));
         }

@@ -189,7 +189,7 @@ impl Model {
             && !client.ended
             && state.scenario.clients[number].returns
         {
-            let server = ServerId(state.servers.len() as u8);
+            let server = ServerId(state.servers.len() as u64);
             self.change(state, number, ClientAction::Connect(server));
         }
     }

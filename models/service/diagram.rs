@@ -39,7 +39,7 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
 }
 
 fn lane(id: ServerId) -> usize {
-    usize::from(id.0) - 1
+    id.0 as usize - 1
 }
 
 /// Returns the arrow for a message between a client and its server, which arrives in the same step.

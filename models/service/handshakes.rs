@@ -127,7 +127,8 @@ impl Probe {
             Mode::Default => {}
             Mode::LeaderDoesNotServe => config.leader_serves = false,
             Mode::LocalSessions(id) => {
-                (config.local_sessions, config.sid, config.incarnation) = (true, ServerId(id), 0);
+                (config.local_sessions, config.sid, config.incarnation) =
+                    (true, ServerId(u64::from(id)), 0);
             }
             Mode::ReadOnly(is_enabled, ticks) => {
                 config.read_only_mode = is_enabled;

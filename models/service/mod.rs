@@ -266,7 +266,7 @@ impl Model {
             .enumerate()
             .filter(|(_, script)| script.server > 0)
         {
-            let server = ServerId(script.server.min(self.bounds.servers));
+            let server = ServerId(u64::from(script.server.min(self.bounds.servers)));
             let opening = self.act(&world, Action::Connect { client, server });
             let steps = std::iter::successors(Some(opening), |world| self.quiet_step(world));
             world = steps.take(MAX_OPENING_STEPS).last().unwrap_or(world);
@@ -296,7 +296,7 @@ impl Model {
             ExpiringKind::Container => Lifetime::Container,
             ExpiringKind::Ttl => Lifetime::Ttl(ttl),
         };
-        let ids = (1..=self.bounds.servers).map(ServerId);
+        let ids = (1..=self.bounds.servers).map(|id| ServerId(id.into()));
         let servers = ids.map(|id| self.servers.share(Server::new(id, scenario.settings())));
         let mut world = World {
             servers: servers.collect(),

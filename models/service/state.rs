@@ -325,7 +325,7 @@ impl World {
     /// Returns the state of the server `id`.
     #[inline]
     pub fn server(&self, id: ServerId) -> SharedServer {
-        self.servers[usize::from(id.0) - 1]
+        self.servers[id.0 as usize - 1]
     }
 
     /// Returns the service of the server `id`, or `None` while the server is down.
@@ -350,7 +350,7 @@ impl World {
     /// Returns the ids of all servers.
     #[inline]
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (1..self.servers.len() as u8 + 1).map(ServerId)
+        (1..self.servers.len() as u8 + 1).map(|id| ServerId(id.into()))
     }
 
     /// Adds a datagram to the network, unless it is already there.

@@ -193,7 +193,7 @@ impl Model {
             u64::from(world.variant) << 16 | (client as u64) << 8 | u64::from(argument)
         };
         let key = match action {
-            ClientAction::Connect(server) => key(0, of_script(server.0)),
+            ClientAction::Connect(server) => key(0, of_script(server.0 as u8)),
             ClientAction::Send => key(1, of_script(0)),
             ClientAction::Disconnect(late) => key(2, of_script(late)),
             ClientAction::DeliverLate(index) => key(3, index),
@@ -363,7 +363,7 @@ impl Model {
                 self.change(world, client, ClientAction::Queue(*output));
             }
         }
-        world.servers[usize::from(id.0) - 1] = step.after;
+        world.servers[id.0 as usize - 1] = step.after;
         for envelope in &step.sent {
             world.send(*envelope);
         }

@@ -118,7 +118,7 @@ impl RandomWalk for Model {
 
     fn parties(action: &Action) -> [u8; 2] {
         match action {
-            Action::Deliver(envelope) => [envelope.dst.0, envelope.src.0],
+            Action::Deliver(envelope) => [envelope.dst.0 as u8, envelope.src.0 as u8],
             Action::Connect { server, .. }
             | Action::Send { server, .. }
             | Action::LearnCommit { server, .. }
@@ -130,7 +130,7 @@ impl RandomWalk for Model {
             | Action::Restart(server)
             | Action::Tick(server)
             | Action::Confirm(server)
-            | Action::Retransmit(server) => [server.0, 0],
+            | Action::Retransmit(server) => [server.0 as u8, 0],
             _ => [0, 0],
         }
     }

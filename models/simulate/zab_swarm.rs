@@ -250,11 +250,11 @@ impl RandomWalk for Environment {
 
     fn parties(action: &Action) -> [u8; 2] {
         match *action {
-            Action::Deliver(envelope) => [envelope.dst.0, envelope.src.0],
-            Action::Elect { server, leader } => [server.0, leader.0],
-            Action::PeerTimeout { server, peer } => [server.0, peer.0],
+            Action::Deliver(envelope) => [envelope.dst.0 as u8, envelope.src.0 as u8],
+            Action::Elect { server, leader } => [server.0 as u8, leader.0 as u8],
+            Action::PeerTimeout { server, peer } => [server.0 as u8, peer.0 as u8],
             Action::Outage(_) => [0, 0],
-            _ => [action.server().0, 0],
+            _ => [action.server().0 as u8, 0],
         }
     }
 

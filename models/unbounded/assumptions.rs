@@ -249,7 +249,7 @@ impl Assumptions {
                     message,
                 };
                 for src in (1..=environment.size())
-                    .map(ServerId)
+                    .map(|id| ServerId(id.into()))
                     .filter(|src| *src != id)
                 {
                     envelope.src = src;

@@ -74,11 +74,11 @@ pub fn key<T>(value: Interned<T>, by: u64) -> u64 {
 /// Returns the index of a server in [`Draft::members`].
 #[inline]
 pub fn index_of(id: ServerId) -> usize {
-    usize::from(id.0) - 1
+    id.0 as usize - 1
 }
 
 /// Returns the id of the server at this index of [`Draft::members`].
 #[inline]
 pub fn id_at(index: usize) -> ServerId {
-    ServerId(index as u8 + 1)
+    ServerId(index as u64 + 1)
 }

@@ -53,7 +53,7 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
 
 /// Adds every message that a server sends in any state that it can reach with its current inbox.
 fn send_everything(environment: &Environment, node: &Node, inboxes: &mut [Inbox]) {
-    let index = |id: ServerId| usize::from(id.0) - 1;
+    let index = |id: ServerId| id.0 as usize - 1;
     let inbox = inboxes[index(node.id)].clone();
     let budget = Budget::of(&environment.bounds);
     let (mut seen, mut open) = (HashSet::from([node.process.number()]), vec![node.process]);

@@ -231,7 +231,7 @@ impl Quotient<'_> {
     }
 
     fn observes(&self, id: ServerId) -> bool {
-        self.bounds.shared.reconfigure.is_none() && id.0 > self.bounds.shared.servers
+        self.bounds.shared.reconfigure.is_none() && id.0 > u64::from(self.bounds.shared.servers)
     }
 
     /// Returns whether a LOOKING server can start an epoch by itself.

@@ -155,7 +155,7 @@ impl Quotient<'_> {
             let mut process = old.process.clone().without_dead_fields();
             // A leader responds to every server, whether or not that server is in its active set.
             if let Some(Role::Leading(leader)) = process.role_mut() {
-                let all = (1..=self.environment.size()).map(ServerId);
+                let all = (1..=self.environment.size()).map(|id| ServerId(id.into()));
                 leader.active = all.filter(|other| *other != id).collect();
             }
             let process = self.intern_changed(old, process);

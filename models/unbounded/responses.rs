@@ -79,7 +79,7 @@ impl Quotient<'_> {
         let from = sender(id, &process);
         let only_sends = responses.broken.is_none() && responses.recorded.is_empty();
         let complete = || {
-            for to in (1..=self.environment.size()).map(ServerId) {
+            for to in (1..=self.environment.size()).map(|id| ServerId(id.into())) {
                 let sent: Inbox = sent.iter().copied().filter(|e| e.dst == to).collect();
                 if !sent.is_empty() {
                     let effects = &self.environment.effects;
@@ -107,7 +107,7 @@ impl Quotient<'_> {
     /// Returns the steps that do not depend on the inbox: the responses to a FollowerInfo from any
     /// peer, and the heartbeat and the snapshot offers of a leader.
     fn unprompted(&self, id: ServerId, plain: &Plain) -> Vec<CheckedStep> {
-        let others = (1..=self.environment.size()).map(ServerId);
+        let others = (1..=self.environment.size()).map(|id| ServerId(id.into()));
         let others = others.filter(|other| *other != id);
         let info = |other| Action::Deliver(self.follower_info(other, id, Epoch(0)));
         let leads = matches!(plain.role, RoleSummary::Leading { .. });

@@ -124,7 +124,7 @@ fn leadership2<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         ensure!(
             has_one_leader,
             "epoch {epoch} has been led by {}",
-            servers(*all)
+            servers(all.clone())
         );
     }
     Ok(())

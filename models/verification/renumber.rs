@@ -314,7 +314,7 @@ impl Erased<'_> {
             end.is_none_or(|end| after < end).then(|| EpochRecord {
                 epoch: (self.epoch)(record.epoch),
                 after,
-                ..*record
+                ..record.clone()
             })
         });
         let mut renumbered: Vec<_> = renumbered.collect();

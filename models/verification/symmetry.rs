@@ -139,7 +139,7 @@ impl Rename for Lineage {
             ..*record
         });
         let ensemble = self.ensemble().renamed(names);
-        if ensemble != self.ensemble() || !renamed.clone().eq(self.records().iter().copied()) {
+        if ensemble != self.ensemble() || !renamed.clone().eq(self.records().iter().cloned()) {
             *self = Self::of(renamed.collect()).with_ensemble(ensemble);
         }
     }

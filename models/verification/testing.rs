@@ -27,7 +27,7 @@ impl Payload for Numbers {
 }
 
 pub fn set(ids: &[u8]) -> ServerSet {
-    ids.iter().copied().map(ServerId).collect()
+    ids.iter().copied().map(|id| ServerId(id.into())).collect()
 }
 
 /// Returns the zxid of epoch 1 with this counter.

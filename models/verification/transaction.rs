@@ -70,7 +70,7 @@ pub fn change(txn: u8) -> Option<Change> {
 /// Returns the servers 1 to 6 whose bits are set in `txn`.
 pub fn voters(txn: u8) -> ServerSet {
     let ids = (1..7u8).filter(|id| txn >> id & 1 == 1);
-    ids.map(ServerId).collect()
+    ids.map(|id| ServerId(id.into())).collect()
 }
 
 /// Returns the name of a transaction in traces.
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn membership_changes_are_distinct_from_writes() {
         let voters: ServerSet = [2, 3].map(ServerId).into_iter().collect();
-        let proposal = proposing(voters);
+        let proposal = proposing(voters.clone());
         let membership = Membership::majority(voters);
         assert_eq!(change(proposal), Some(Change::Propose(membership)));
         assert_eq!(change(ACTIVATE), Some(Change::Activate));

@@ -47,11 +47,11 @@ impl<P: Payload> WithHistory for State<P> {
             consultation: self.consultation.clone(),
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
-            links: self.links,
+            links: self.links.clone(),
             disk_health: self.disk_health,
-            transferring: self.transferring,
+            transferring: self.transferring.clone(),
             yields: self.yields,
-            congested: self.congested,
+            congested: self.congested.clone(),
             inflow: Default::default(), // No invariant reads it.
             role: match &self.role {
                 Role::Looking(election) => Role::Looking(election.clone()),
@@ -65,7 +65,7 @@ impl<P: Payload> WithHistory for State<P> {
 fn convert_leader<P: Payload, Q: Payload>(leader: &Leader<P>) -> Leader<Q> {
     Leader {
         round: leader.round,
-        active: leader.active,
+        active: leader.active.clone(),
         serving: leader.serving,
         own_summary: leader.own_summary,
         own_lineage: leader.own_lineage.clone(),

@@ -125,14 +125,14 @@ impl Action {
             Self::Deliver(envelope) => envelope.number().into(),
             Self::Contact { contact, .. } => key(
                 40,
-                u16::from_le_bytes([contact.peer.0, contact.has_data.into()]),
+                u16::from_le_bytes([contact.peer.0 as u8, contact.has_data.into()]),
             ),
             Self::Flush(_) => key(1, 0),
-            Self::Elect { leader, .. } => key(2, leader.0.into()),
+            Self::Elect { leader, .. } => key(2, leader.0 as u16),
             Self::Finalize(_) => key(3, 0),
             Self::Write(_) => key(4, budget.writes.into()),
             Self::Timeout(_) => key(5, 0),
-            Self::PeerTimeout { peer, .. } => key(6, peer.0.into()),
+            Self::PeerTimeout { peer, .. } => key(6, peer.0 as u16),
             Self::Crash { left, .. } => key(7, u16::from_le_bytes([left.kept, left.torn])),
             Self::DiskError { torn, .. } => key(8, torn.into()),
             Self::Wipe(_) => key(9, 0),
@@ -221,7 +221,7 @@ impl OutageOutcome {
 
     pub(super) fn with(self, server: ServerId, left: CrashOutcome) -> Self {
         let mut bytes = self.0.to_le_bytes();
-        bytes[usize::from(server.0) - 1] = left.kept.min(14) << 4 | left.torn.min(15);
+        bytes[server.0 as usize - 1] = left.kept.min(14) << 4 | left.torn.min(15);
         Self(u64::from_le_bytes(bytes))
     }
 

@@ -85,6 +85,6 @@ impl Environment {
     }
 
     fn is_joiner(&self, id: ServerId) -> bool {
-        id.0 > self.bounds.servers + self.bounds.observers
+        id.0 > u64::from(self.bounds.servers + self.bounds.observers)
     }
 }

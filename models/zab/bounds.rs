@@ -297,9 +297,9 @@ impl Bounds {
 
     /// Returns the initial membership.
     pub fn membership(&self) -> Membership {
-        let voters = (1..=self.servers).map(ServerId);
+        let voters = (1..=self.servers).map(|id| ServerId(id.into()));
         let observers = self.servers + 1..=self.servers + self.observers;
-        let observers: ServerSet = observers.map(ServerId).collect();
+        let observers: ServerSet = observers.map(|id| ServerId(id.into())).collect();
         let membership = match self.weights {
             Weights::EQUAL => Membership::majority(voters.collect()),
             Weights(weights) => {

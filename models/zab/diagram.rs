@@ -52,7 +52,7 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
 
 /// Returns the index of a server's lane.
 pub fn lane(id: ServerId) -> usize {
-    usize::from(id.0) - 1
+    id.0 as usize - 1
 }
 
 fn marks(action: Action) -> Vec<(usize, Mark)> {

@@ -50,7 +50,7 @@ impl Environment {
     /// first, the second last to the second, and so on.
     pub fn malformed_votes(&self) -> impl Iterator<Item = Envelope> {
         let vote = Vote {
-            leader: ServerId(u8::MAX),
+            leader: ServerId(u64::from(u8::MAX)),
             current_epoch: Epoch(0),
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
@@ -59,8 +59,8 @@ impl Environment {
         };
         let (round, peer_state) = (Round::first(Epoch(0)), PeerState::Looking(vote));
         (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(move |i| Envelope {
-            src: ServerId(self.bounds.servers - i),
-            dst: ServerId(1 + i),
+            src: ServerId(u64::from(self.bounds.servers - i)),
+            dst: ServerId(u64::from(1 + i)),
             message: Message::Notification(Notification { round, peer_state }),
         })
     }
@@ -128,7 +128,7 @@ impl Environment {
         match state.role() {
             Role::Looking(_) if self.setting.elections == Elections::External => {
                 let joining = self.bounds.reconfigure.map(Reconfiguration::all_voters);
-                let voters = self.zab.config.membership.voters;
+                let voters = self.zab.config.membership.voters.clone();
                 for leader in voters.union(&joining.unwrap_or_default()).iter() {
                     actions.push(Action::Elect { server, leader });
                 }

@@ -14,7 +14,7 @@ impl LinkGraph {
 
     /// Returns all graphs on servers `1..=size`. There are `2^(size * (size - 1))` of them.
     pub fn all(size: u8) -> impl Iterator<Item = Self> {
-        let ids = move || (1..=size).map(ServerId);
+        let ids = move || (1..=size).map(|id| ServerId(id.into()));
         let pairs = ids().flat_map(move |from| ids().map(move |to| (from, to)));
         let edges: Vec<u64> = pairs
             .filter(|(from, to)| from != to)
@@ -92,8 +92,8 @@ mod tests {
         /// Builds an undirected graph on servers `1..=size`. Calls `is_linked` once for each pair.
         pub fn mutual(size: u8, mut is_linked: impl FnMut(ServerId, ServerId) -> bool) -> Self {
             let mut edges = 0;
-            for one in (1..=size).map(ServerId) {
-                for other in (one.0 + 1..=size).map(ServerId) {
+            for one in (1..=size).map(|id| ServerId(id.into())) {
+                for other in (one.0 + 1..=u64::from(size)).map(ServerId) {
                     if is_linked(one, other) {
                         edges |= Self::edge(one, other) | Self::edge(other, one);
                     }
@@ -107,9 +107,9 @@ mod tests {
     fn three_servers_have_64_graphs_of_which_8_are_undirected() {
         let all: Vec<_> = LinkGraph::all(3).collect();
         assert_eq!(all.len(), 64);
-        let others = (1..=3).map(ServerId).collect();
+        let others: ServerSet = (1..=3).map(ServerId).collect();
         let linked = |graph: &LinkGraph| {
-            let links = (1..=3).map(|id| graph.links(ServerId(id), others).len());
+            let links = (1..=3).map(|id| graph.links(ServerId(id), others.clone()).len());
             links.sum::<usize>()
         };
         assert_eq!(all.iter().filter(|graph| linked(graph) == 6).count(), 1);

@@ -168,7 +168,7 @@ impl Environment {
         rules: RemainingFaults,
         all: &mut Vec<Edit<'a>>,
     ) {
-        let slot = usize::from(step.server.0) - 1;
+        let slot = step.server.0 as usize - 1;
         let node = world.nodes[slot];
         let own = if step.view_changes {
             Some(Key::filtered(node, step.after, world, rules))
@@ -179,7 +179,7 @@ impl Environment {
         let remote = None;
         all.extend(own.map(|key| Edit { slot, key, remote }));
         for remote in &step.remote_effects {
-            let slot = usize::from(remote.to.0) - 1;
+            let slot = remote.to.0 as usize - 1;
             let node = world.nodes[slot];
             if !remote.is_repetition(&node.inbox) {
                 let (key, remote) = (Key::Effect(remote.number).of(node, rules), Some(remote));

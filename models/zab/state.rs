@@ -211,7 +211,7 @@ impl World {
     /// Returns a server with the messages in flight to it.
     #[inline]
     pub fn node(&self, id: ServerId) -> Interned<Node> {
-        self.nodes[usize::from(id.0) - 1]
+        self.nodes[id.0 as usize - 1]
     }
 
     /// Returns a server and its disk.
@@ -222,7 +222,7 @@ impl World {
 
     /// Returns a node for replacement. The caller must update the fingerprint.
     pub fn node_mut(&mut self, id: ServerId) -> &mut Interned<Node> {
-        &mut self.nodes[usize::from(id.0) - 1]
+        &mut self.nodes[id.0 as usize - 1]
     }
 
     /// Returns the state of a server, or `None` if it is down.
@@ -237,7 +237,7 @@ impl World {
 
     /// Returns the ids of all servers.
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (1..=self.nodes.len() as u8).map(ServerId)
+        (1..=self.nodes.len() as u8).map(|id| ServerId(id.into()))
     }
 
     /// Returns all messages in flight, ordered by recipient.

@@ -60,7 +60,7 @@ impl Renamings {
             .into_iter()
             .flat_map(Reconfiguration::memberships);
         for set in later.chain([initial.voters, initial.observers]) {
-            let name = |names: &[u8], id: ServerId| ServerId(names[usize::from(id.0) - 1]);
+            let name = |names: &[u8], id: ServerId| ServerId(u64::from(names[id.0 as usize - 1]));
             all.retain(|names| set.iter().all(|id| set.contains(name(names, id))));
         }
         Self::of(all)
@@ -73,8 +73,8 @@ impl Renamings {
 
     /// Maps `id` through permutation number `index`. An id outside the ensemble is unchanged.
     pub fn name(&self, index: usize, id: ServerId) -> ServerId {
-        let name = self.all[index].get(usize::from(id.0).wrapping_sub(1));
-        name.map_or(id, |name| ServerId(*name))
+        let name = self.all[index].get((id.0 as usize).wrapping_sub(1));
+        name.map_or(id, |name| ServerId(u64::from(*name)))
     }
 
     /// Returns the hash of a value under each permutation. A renamed copy of an earlier value has
@@ -103,7 +103,9 @@ impl Renamings {
         self.products[first].get_or_init(|| {
             let product = |second| {
                 let names = self.all[first].iter();
-                let names = Vec::from_iter(names.map(|id| self.name(second, ServerId(*id)).0));
+                let names = Vec::from_iter(
+                    names.map(|id| self.name(second, ServerId(u64::from(*id))).0 as u8),
+                );
                 self.all.binary_search(&names).expect("a permutation")
             };
             (0..self.len()).map(product).collect()

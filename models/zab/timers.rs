@@ -34,8 +34,11 @@ impl Timers {
             Timer::Fetch => 7,
             Timer::Overdue => 8,
             Timer::Peer(ServerId(id)) => {
-                assert!(id <= LAST_ID, "a model has at most {LAST_ID} servers");
-                9 + usize::from(id)
+                assert!(
+                    id <= u64::from(LAST_ID),
+                    "a model has at most {LAST_ID} servers"
+                );
+                9 + id as usize
             }
         }
     }
@@ -172,16 +175,19 @@ mod tests {
     fn timer_fires_after_its_duration() {
         let mut timers = Timers::default();
         timers.set(Timer::Establish, Some(ESTABLISH));
-        timers.set(Timer::Peer(ServerId(LAST_ID)), Some(PEER));
+        timers.set(Timer::Peer(ServerId(u64::from(LAST_ID))), Some(PEER));
         let all = [
             Timer::Establish,
-            Timer::Peer(ServerId(LAST_ID)),
+            Timer::Peer(ServerId(u64::from(LAST_ID))),
             Timer::Finalize,
         ];
         for round in 1..=10 {
             timers.advance(&all);
             assert_eq!(timers.get(Timer::Establish) == 1, round == 10);
-            assert_eq!(timers.get(Timer::Peer(ServerId(LAST_ID))) == 1, round >= 5);
+            assert_eq!(
+                timers.get(Timer::Peer(ServerId(u64::from(LAST_ID)))) == 1,
+                round >= 5
+            );
             assert_eq!(timers.get(Timer::Finalize), 0, "the timer was never set");
         }
         timers.set(Timer::Establish, None);

@@ -202,7 +202,7 @@ impl Environment {
         // The unbounded model reconfigures repeatedly and alternates between the two sets of
         // voters.
         if self.zab.voter_config(state).now.voters == change.voters() {
-            transaction::proposing(self.zab.config.membership.voters)
+            transaction::proposing(self.zab.config.membership.voters.clone())
         } else {
             transaction::proposing(change.voters())
         }
@@ -245,24 +245,26 @@ impl Environment {
             (Vec::new(), self.size())
         };
         sort_inbox(&mut sent);
-        let remote_effects = (1..=recipients).map(ServerId).filter_map(|to| {
-            let for_it = sent.iter().copied().filter(|envelope| envelope.dst == to);
-            let effect = Effect {
-                from: sender(server, after.get()),
-                sent: for_it.collect(),
-            };
-            let changes_sender = after.sender_hash != before.sender_hash;
-            let is_affected = to != server && (changes_sender || !effect.sent.is_empty());
-            is_affected.then(|| {
-                let effect = self.effects.intern(effect, |_| Images::new());
-                RemoteEffect {
-                    to,
-                    changes_sender,
-                    number: effect.number(),
-                    effect,
-                }
-            })
-        });
+        let remote_effects = (1..=recipients)
+            .map(|id| ServerId(id.into()))
+            .filter_map(|to| {
+                let for_it = sent.iter().copied().filter(|envelope| envelope.dst == to);
+                let effect = Effect {
+                    from: sender(server, after.get()),
+                    sent: for_it.collect(),
+                };
+                let changes_sender = after.sender_hash != before.sender_hash;
+                let is_affected = to != server && (changes_sender || !effect.sent.is_empty());
+                is_affected.then(|| {
+                    let effect = self.effects.intern(effect, |_| Images::new());
+                    RemoteEffect {
+                        to,
+                        changes_sender,
+                        number: effect.number(),
+                        effect,
+                    }
+                })
+            });
         LocalStep {
             number: self.steps.fetch_add(1, Relaxed),
             server,

@@ -45,7 +45,6 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
         Ok(config) => {
-            types::ServerId::show_configured(config.configured_ids());
             let warnings = [config.warnings.clone(), config_check::warnings(&config)].concat();
             let errors = config_check::errors(&config);
             (Some(config), errors, warnings)

@@ -50,7 +50,6 @@ pub struct Options {
 /// Describes the consequences, asks for confirmation, and replaces the server's data.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let config = Config::load_with(&options.config, &options.define)?;
-    types::ServerId::show_configured(config.configured_ids());
     let me = config.my_id;
     if !config.membership().voters.contains(me) {
         bail!(

@@ -92,12 +92,9 @@ pub fn status(options: &Options) -> anyhow::Result<ExitCode> {
 /// Fails if another member is a ZooKeeper server of an unsupported version. A member that does not
 /// report its version on its plaintext client port is not checked.
 pub fn check_versions(config: &Config) -> anyhow::Result<()> {
-    let members = config
-        .members
-        .iter()
-        .flat_map(|members| members.configured());
-    let others = members.filter(|(id, _)| *id != config.configured_id);
-    let others = others.map(|(id, line)| (id, line.clone()));
+    let members = config.members.iter().flat_map(|members| members.servers());
+    let others = members.filter(|(id, _)| **id != config.my_id);
+    let others = others.map(|(id, line)| (id.0, line.clone()));
     let others = locate_members(others, config.client_port.unwrap_or_default());
     let servers = crate::runtime()?.block_on(query_all(others, &VERSION_TIMEOUT.into()));
     match servers.iter().find_map(migration::unsupported_version) {

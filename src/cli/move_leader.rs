@@ -74,15 +74,7 @@ pub fn run(options: &Options) -> Result<()> {
         outln!("{old_name} is already the leader");
         return Ok(());
     }
-    // The request cannot distinguish all ids above 255, so it must not name another server.
-    let to = options.id.map(ServerId::from_configured);
-    let mut others = before.servers.iter().filter(|it| it.id != options.id);
-    if to.is_some() && others.any(|it| it.id.map(ServerId::from_configured) == to) {
-        return Err(explain(
-            RequestError::Rejected(ErrorCode::BadArguments),
-            options.id,
-        ));
-    }
+    let to = options.id.map(ServerId);
     let serving = before.servers.iter().filter(|server| server.role.serves());
     let serving: Vec<_> = serving
         .filter_map(|server| server.address.clone())

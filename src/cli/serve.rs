@@ -48,7 +48,6 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         None => environment.load(&options.define),
     };
     let config = load()?;
-    types::ServerId::show_configured(config.configured_ids());
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }

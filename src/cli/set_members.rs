@@ -52,7 +52,7 @@ pub struct Options {
 
 /// Repeats the change until it is complete, is rejected permanently, or the timeout passes.
 pub fn run(options: &Options) -> Result<()> {
-    let wanted = parse(&options.members.join("\n"))?;
+    let wanted = Members::parse(&options.members.join("\n"))?;
     let mut servers = wanted.servers().iter();
     if let Some((id, _)) = servers.find(|(_, line)| line.client.is_none()) {
         bail!("server.{id} has no client port; append ;PORT to its line");
@@ -117,7 +117,7 @@ fn change(
         return Ok(current);
     }
     for (id, address) in client_addresses(&next) {
-        if current.configured().all(|(known, _)| known != id) {
+        if current.servers().keys().all(|known| known.0 != id) {
             ready::check(&address, &QueryOptions::from(REQUEST_TIMEOUT))?;
         }
     }
@@ -139,17 +139,14 @@ fn read(response: Response) -> Result<(Members, i64)> {
     let digits = text.lines().find_map(|line| line.strip_prefix("version="));
     let version = digits.and_then(|digits| i64::from_str_radix(digits, 16).ok());
     let version = version.ok_or_else(|| anyhow!("the server has no member list"))?;
-    Ok((parse(&text)?, version))
-}
-
-fn parse(text: &str) -> Result<Members> {
-    let members = Members::parse(text)?;
-    members.ensure_small_ids()?;
-    Ok(members)
+    Ok((Members::parse(&text)?, version))
 }
 
 fn client_addresses(members: &Members) -> impl Iterator<Item = (u64, Endpoint)> {
-    let lines = members.configured().map(|(id, line)| (id, line.clone()));
+    let lines = members
+        .servers()
+        .iter()
+        .map(|(id, line)| (id.0, line.clone()));
     let located = locate_members(lines, 0).into_iter();
     located.map(|member| (member.id, member.address))
 }

@@ -5,16 +5,17 @@
 use crate::error::{ConfigError, Origin};
 use crate::parser::Parser;
 use crate::values::is_same_host;
-use members::{Endpoint, MAX_SERVER_ID, Members};
+use members::{Endpoint, Members};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use types::ServerId;
 
 /// The command-line key that supplies the server id instead of the `myid` file.
 pub(crate) const MY_ID: &str = "myid";
 
 impl Parser {
-    /// Returns this server's configured id and the member list, which is `None` for a standalone
+    /// Returns this server's id and the member list, which is `None` for a standalone
     /// server. It also checks this server's `server.N` line against the other keys.
     pub(crate) fn ensemble(
         &mut self,
@@ -37,7 +38,7 @@ impl Parser {
         let (alone, servers) = (self.is_standalone(), self.members.servers());
         // A standalone server uses the only line, whatever its id.
         let only = servers.values().next().filter(|_| alone);
-        let Some(own) = self.members.line_of(my_id).or(only).cloned() else {
+        let Some(own) = servers.get(&ServerId(my_id)).or(only).cloned() else {
             let problem =
                 format!("this server has id {my_id} (myid), but there is no server.{my_id}");
             return Err(self.error(&problem, "add that line, or correct myid"));
@@ -52,12 +53,6 @@ impl Parser {
         }
         if let Some(client) = own.client {
             self.use_client_address(my_id, client)?;
-        }
-        if let Err(error) = members.ensure_small_ids()
-            && !alone
-            && self.get_or("reconfigEnabled", false)
-        {
-            self.warnings.push(error.to_string());
         }
         if alone {
             let warning = "there is only one server line, so this server runs standalone";
@@ -135,7 +130,9 @@ impl Parser {
             }
         };
         let number = text.trim().lines().next().unwrap_or_default().trim();
-        if let Ok(id @ ..=MAX_SERVER_ID) = number.parse() {
+        if let Ok(id) = number.parse()
+            && ServerId(id) <= ServerId::MAX
+        {
             return Ok(id);
         }
         if number.parse::<i64>().is_err() || !self.is_standalone() {
@@ -152,6 +149,6 @@ impl Parser {
 
     /// Returns the default id of a standalone server: the id in its only server line, or else 1.
     fn standalone_id(&self) -> u64 {
-        self.members.lowest_id().unwrap_or(1)
+        self.members.servers().keys().next().map_or(1, |id| id.0)
     }
 }

@@ -120,10 +120,8 @@ pub struct Config {
     pub monitoring: Monitoring,
     /// The enabled four-letter commands (`4lw.commands.whitelist`). `*` enables all of them.
     pub four_letter_commands: BTreeSet<String>,
-    /// The id of this server in messages and data files. It is derived from `configured_id`.
+    /// The id of this server, from `myid`.
     pub my_id: ServerId,
-    /// The id of this server in the configuration (`myid`).
-    pub configured_id: u64,
     /// The members of the ensemble, including this server. `None` for a standalone server.
     pub members: Option<Members>,
     /// Warnings about harmless problems in the configuration, for logging.
@@ -137,13 +135,6 @@ impl Config {
             Some(members) => members.membership().clone(),
             None => Membership::majority(ServerSet::of(self.my_id)),
         }
-    }
-
-    /// Returns the configured ids of this server and of the members, for
-    /// [`ServerId::show_configured`].
-    pub fn configured_ids(&self) -> impl Iterator<Item = u64> {
-        let members = self.members.iter().flat_map(Members::configured);
-        members.map(|(id, _)| id).chain([self.configured_id])
     }
 
     /// Returns whether this server runs standalone, without peers.

@@ -153,7 +153,7 @@ impl Parser {
         self.check_unused(key, value)?;
         match key {
             MY_ID if self.origin.line.is_none() => {
-                self.given_id = Some(self.number(key, value, 0, members::MAX_SERVER_ID)?);
+                self.given_id = Some(self.number(key, value, 0, ServerId::MAX.0)?);
             }
             // Servers often share this file, and two servers with the same id endanger the
             // ensemble.
@@ -200,7 +200,7 @@ impl Parser {
             let problem = format!("minSessionTimeout {least} is above maxSessionTimeout {most}");
             return Err(self.error(&problem, "lower the first or raise the second"));
         }
-        let (configured_id, members) = self.ensemble(&data_dir)?;
+        let (my_id, members) = self.ensemble(&data_dir)?;
         self.check_migration(members.as_ref())?;
         let security = self.security()?;
         let peers = self.peers(members.as_ref())?;
@@ -264,8 +264,7 @@ impl Parser {
             slow_fsync_threshold: Duration::from_millis(slow_fsync_ms),
             disk_stall_threshold: Duration::from_millis(self.get_or("diskStallThresholdMs", 500)),
             four_letter_commands: self.enabled_commands(read_only_mode),
-            my_id: ServerId::from_configured(configured_id),
-            configured_id,
+            my_id: ServerId(my_id),
             members,
             warnings: self.warnings.clone(),
         })

@@ -36,7 +36,7 @@ impl Parser {
             let hint = "copy the server.N lines of the ZooKeeper ensemble, or remove this line";
             return fail("a standalone server has no peers", hint);
         };
-        if members.ensure_small_ids().is_err() {
+        if members.servers().keys().any(|id| id.0 > u8::MAX.into()) {
             let hint = "stop all servers, and start keepright in their data directories";
             return fail(
                 "a running ensemble can migrate only with ids up to 255",

@@ -46,7 +46,7 @@ impl std::fmt::Display for EnsembleId {
 }
 
 /// The record of how an epoch started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EpochRecord {
     /// The number of the epoch.
     pub epoch: Epoch,
@@ -81,7 +81,7 @@ impl EpochRecord {
 pub struct Lineage(Arc<(EnsembleId, Vec<EpochRecord>)>);
 
 /// Evidence that one history must not be truncated to match another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Divergence {
     /// The reason why truncation is unsafe.
     pub reason: Reason,
@@ -94,7 +94,7 @@ pub struct Divergence {
 }
 
 /// The reason why two histories have diverged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Reason {
     /// Both servers know an epoch with this number, but the epoch ids differ.
     DuplicateEpoch(Epoch),
@@ -189,7 +189,7 @@ impl Lineage {
     /// epoch provides one.
     pub fn begin(&self, record: EpochRecord) -> Self {
         let mut records = self.up_to(record.after).records().to_vec();
-        records.push(record);
+        records.push(record.clone());
         // An id is inherited even if it is not binding here. Another server may hold a transaction
         // of the first epoch that this server has not received.
         let mut ensemble = self.ensemble();
@@ -214,7 +214,7 @@ impl Lineage {
         if self.spans(last).count() == self.records().len() {
             return self.clone();
         }
-        let spans = self.spans(last).map(|(record, _)| *record);
+        let spans = self.spans(last).map(|(record, _)| record.clone());
         self.with_records(spans.collect())
     }
 
@@ -223,7 +223,7 @@ impl Lineage {
     /// initial history of any other epoch.
     pub fn begun_by(&self, end: Zxid) -> Self {
         let records = self.records().iter().filter(|record| record.after <= end);
-        self.with_records(records.copied().collect())
+        self.with_records(records.cloned().collect())
     }
 
     /// Returns the record of the epoch that wrote the transaction `zxid`, if it is known.
@@ -374,7 +374,10 @@ impl<'a> HistoryId<'a> {
         let after = |history: Self| history.lineage.epoch_after(common, history.last);
         match (after(self), after(other)) {
             (Some(ours), Some(theirs)) if disjoint_quorums(&ours.voters, &theirs.voters) => {
-                diverge(Reason::DisjointQuorums(ours.voters, theirs.voters))
+                diverge(Reason::DisjointQuorums(
+                    ours.voters.clone(),
+                    theirs.voters.clone(),
+                ))
             }
             _ => Ok(()),
         }
@@ -394,9 +397,9 @@ mod tests {
     use super::*;
     use types::ServerId;
 
-    const ALL: [u8; 3] = [1, 2, 3];
+    const ALL: [u64; 3] = [1, 2, 3];
 
-    fn record(epoch: u32, incarnation: u64, after: Zxid, voters: &[u8]) -> EpochRecord {
+    fn record(epoch: u32, incarnation: u64, after: Zxid, voters: &[u64]) -> EpochRecord {
         EpochRecord {
             epoch: Epoch(epoch),
             id: EpochId {
@@ -423,7 +426,7 @@ mod tests {
     #[test]
     fn prefix_may_follow() {
         let first = record(1, 7, Zxid::ZERO, &ALL);
-        let later = [first, record(2, 8, at(1, 3), &ALL)];
+        let later = [first.clone(), record(2, 8, at(1, 3), &ALL)];
         assert_eq!(check((&[first], at(1, 3)), (&later, at(2, 5))), Ok(()));
         assert_eq!(check((&[], Zxid::ZERO), (&later, at(2, 5))), Ok(()));
     }
@@ -433,10 +436,10 @@ mod tests {
         let named = record(1, 7, Zxid::ZERO, &ALL);
         let unnamed = EpochRecord {
             id: EpochId::NONE,
-            ..named
+            ..named.clone()
         };
         let later = |first| [first, record(2, 8, at(1, 2), &ALL)];
-        for (one, other) in [(named, unnamed), (unnamed, named)] {
+        for (one, other) in [(named.clone(), unnamed.clone()), (unnamed, named)] {
             assert_eq!(check((&[one], at(1, 3)), (&later(other), at(2, 1))), Ok(()));
         }
     }
@@ -475,14 +478,14 @@ mod tests {
     #[test]
     fn uncommitted_tail_may_be_truncated() {
         let first = record(1, 7, Zxid::ZERO, &ALL);
-        let later = [first, record(2, 8, at(1, 3), &ALL)];
+        let later = [first.clone(), record(2, 8, at(1, 3), &ALL)];
         assert_eq!(check((&[first], at(1, 4)), (&later, at(2, 5))), Ok(()));
     }
 
     #[test]
     fn initial_history_of_an_epoch_is_not_truncated() {
         let first = record(1, 7, Zxid::ZERO, &ALL);
-        let ours = [first, record(2, 8, at(1, 4), &ALL)];
+        let ours = [first.clone(), record(2, 8, at(1, 4), &ALL)];
         let theirs = [first, record(3, 9, at(1, 3), &ALL)];
         assert_eq!(
             check((&ours, at(2, 1)), (&theirs, at(3, 5))),
@@ -495,7 +498,10 @@ mod tests {
         let first = record(1, 7, Zxid::ZERO, &ALL);
         let (ours, theirs) = (record(2, 8, at(1, 3), &ALL), record(2, 9, at(1, 3), &ALL));
         assert_eq!(
-            check((&[first, ours], at(2, 1)), (&[first, theirs], at(2, 1))),
+            check(
+                (&[first.clone(), ours], at(2, 1)),
+                (&[first, theirs], at(2, 1))
+            ),
             Err(Reason::DuplicateEpoch(Epoch(2)))
         );
     }
@@ -503,7 +509,7 @@ mod tests {
     #[test]
     fn standalone_writes_diverge_from_the_ensemble() {
         let first = record(1, 7, Zxid::ZERO, &ALL);
-        let alone = [first, record(2, 8, at(1, 3), &[1])];
+        let alone = [first.clone(), record(2, 8, at(1, 3), &[1])];
         let together = [first];
         let disjoint_quorums = |verdict| matches!(verdict, Err(Reason::DisjointQuorums(..)));
         assert!(disjoint_quorums(check(
@@ -519,7 +525,7 @@ mod tests {
 
     #[test]
     fn quorums_intersect_after_adding_one_server() {
-        let set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
+        let set = |ids: &[u64]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
         assert!(!disjoint_quorums(&set(&ALL), &set(&[1, 2, 3, 4])));
         assert!(disjoint_quorums(&set(&ALL), &set(&[1, 2, 3, 4, 5])));
         assert!(disjoint_quorums(&set(&ALL), &set(&[1])));
@@ -532,7 +538,7 @@ mod tests {
     #[test]
     fn begun_by_drops_epochs_beyond_the_history() {
         let first = record(1, 7, Zxid::ZERO, &ALL);
-        let lineage = Lineage::of(vec![first, record(2, 8, at(1, 3), &ALL)]);
+        let lineage = Lineage::of(vec![first.clone(), record(2, 8, at(1, 3), &ALL)]);
         assert_eq!(lineage.begun_by(at(1, 3)), lineage);
         assert_eq!(lineage.begun_by(at(1, 2)).records(), [first]);
     }

@@ -61,7 +61,7 @@ impl<'a> VoterConfig<'a> {
     /// Returns the servers that are voters in at least one of the memberships.
     pub fn voters(self) -> ServerSet {
         match self.next {
-            None => self.now.voters,
+            None => self.now.voters.clone(),
             Some((_, next)) => self.now.voters.union(&next.voters),
         }
     }
@@ -77,7 +77,7 @@ impl<'a> VoterConfig<'a> {
     /// join, has left, or has weight 0.
     pub fn observers(self) -> ServerSet {
         match self.next {
-            None => self.now.observers,
+            None => self.now.observers.clone(),
             Some((_, next)) => {
                 let observers = self.now.observers.union(&next.observers);
                 observers.difference(&self.voters())

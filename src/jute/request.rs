@@ -91,7 +91,7 @@ pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Reque
 const EMPTY_LIST: &str = ",";
 
 /// The server id in `moveLeader` that selects any eligible server.
-const ANY_SERVER: i32 = -1;
+const ANY_SERVER: i64 = -1;
 
 /// The xid of every reply to a ping.
 pub const PING_XID: i32 = -2;
@@ -242,10 +242,10 @@ fn decode_body(
         opcode::WHO_AM_I => Request::WhoAmI,
         opcode::CLOSE_SESSION => Request::CloseSession,
         opcode::MOVE_LEADER => Request::MoveLeader {
-            to: match reader.i32()? {
+            to: match reader.i64()? {
                 ANY_SERVER => None,
                 id => Some(ServerId(
-                    u8::try_from(id).map_err(|_| reader.unknown(id, "the id of a server"))?,
+                    u64::try_from(id).map_err(|_| reader.unknown(id, "the id of a server"))?,
                 )),
             },
         },
@@ -484,7 +484,7 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         }
         Request::KeeperWrite(write) => write.encode(writer),
         Request::KeeperRead(read) => read.encode(writer),
-        Request::MoveLeader { to } => writer.i32(to.map_or(ANY_SERVER, |ServerId(id)| id.into())),
+        Request::MoveLeader { to } => writer.i64(to.map_or(ANY_SERVER, |ServerId(id)| id as i64)),
         Request::Ping
         | Request::CloseSession
         | Request::WhoAmI

@@ -28,7 +28,7 @@ const MAX_CALLS: usize = 256;
 pub enum Call {
     Submit(Bytes, Response),
     Read(Query),
-    Leader(Sender<Option<u8>>),
+    Leader(Sender<Option<u64>>),
     Stop,
 }
 
@@ -101,7 +101,7 @@ struct EventLoop {
     last_request: u64,
     timeout: Duration,
     /// The leader that was logged last.
-    leader: Option<u8>,
+    leader: Option<u64>,
 }
 
 impl EventLoop {

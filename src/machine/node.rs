@@ -107,7 +107,7 @@ impl<M: StateMachine> Node<M> {
     ///
     /// # Errors
     /// Fails if the node has stopped.
-    pub fn leader(&self) -> Result<Option<u8>, Error> {
+    pub fn leader(&self) -> Result<Option<u64>, Error> {
         self.call(Call::Leader)
     }
 

@@ -14,7 +14,7 @@ const TLS_PREFIX: &str = "ssl.quorum.";
 /// The settings of a [`Node`](crate::Node).
 #[derive(Clone, Debug)]
 pub struct Options {
-    id: u8,
+    id: u64,
     servers: Vec<String>,
     data_dir: PathBuf,
     settings: Vec<(String, String)>,
@@ -27,7 +27,7 @@ impl Options {
     /// `servers` has the UDP address of each server as `HOST:PORT`. The list must be the same on
     /// all servers, and its length must never change. Each server needs its own `data_dir`.
     pub fn new(
-        id: u8,
+        id: u64,
         servers: impl IntoIterator<Item: Into<String>>,
         data_dir: impl Into<PathBuf>,
     ) -> Self {
@@ -55,7 +55,7 @@ impl Options {
 
     pub(crate) fn config(&self) -> Result<Config, Error> {
         let (id, count) = (self.id, self.servers.len());
-        if !(1..=count).contains(&id.into()) {
+        if !(1..=count).contains(&(id as usize)) {
             let problem = format!("the id is {id}, but the list has the servers 1 to {count}");
             return Err(Error::Options(problem));
         }

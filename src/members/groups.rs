@@ -4,8 +4,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use crate::ids::ConfiguredIds;
-use crate::{MembersError, PeerAddress};
+use crate::{MembersError, PeerAddress, server_id};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use types::ServerId;
@@ -24,13 +23,13 @@ pub struct Groups {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum GroupError {
     #[error("server {0} is listed twice")]
-    Duplicate(u64),
+    Duplicate(ServerId),
     #[error("server {0} is in group {1} as well")]
-    TwoGroups(u64, u64),
+    TwoGroups(ServerId, u64),
     #[error("a group or a weight names server {0}, and there is no server.{0}")]
-    UnknownServer(u64),
+    UnknownServer(ServerId),
     #[error("server {0} votes and is in no group, while there are groups or weights")]
-    NoGroup(u64),
+    NoGroup(ServerId),
     #[error("no server has a weight above 0")]
     NoWeight,
 }
@@ -42,15 +41,14 @@ impl Groups {
         key: &str,
         group: u64,
         members: &str,
-        ids: &mut ConfiguredIds,
     ) -> Result<(), MembersError> {
         // A trailing colon is allowed, as in `server.N` lines.
         for member in members.trim_end_matches(':').split(':') {
-            let sid = ids.add(key, member)?;
+            let sid = server_id(key, member)?;
             let problem = match self.group_of.insert(sid, group) {
                 None => continue,
-                Some(other) if other == group => GroupError::Duplicate(ids.get(sid)),
-                Some(other) => GroupError::TwoGroups(ids.get(sid), other),
+                Some(other) if other == group => GroupError::Duplicate(sid),
+                Some(other) => GroupError::TwoGroups(sid, other),
             };
             let form = "write group.G=N:N:N, and each server in one group only";
             return Err(MembersError::new(format!("{key}: {problem}"), form));
@@ -72,7 +70,6 @@ impl Groups {
     pub(super) fn membership(
         &self,
         servers: &BTreeMap<ServerId, PeerAddress>,
-        ids: &ConfiguredIds,
     ) -> Result<Membership, GroupError> {
         let select = |observer: bool| -> ServerSet {
             let selected = servers.iter().filter(|(_, s)| s.observer == observer);
@@ -81,7 +78,7 @@ impl Groups {
         let (participants, observers) = (select(false), select(true));
         let mut named = self.group_of.keys().chain(self.weights.keys());
         if let Some(sid) = named.find(|sid| !servers.contains_key(sid)) {
-            return Err(GroupError::UnknownServer(ids.get(*sid)));
+            return Err(GroupError::UnknownServer(*sid));
         }
         if self.is_empty() {
             return Ok(Membership::majority(participants).with_observers(observers));
@@ -89,7 +86,7 @@ impl Groups {
         let mut groups: BTreeMap<u64, Vec<(ServerId, Weight)>> = BTreeMap::new();
         for sid in participants.iter() {
             let group = self.group_of.get(&sid);
-            let group = group.ok_or(GroupError::NoGroup(ids.get(sid)))?;
+            let group = group.ok_or(GroupError::NoGroup(sid))?;
             let weight = self.weights.get(&sid).copied().unwrap_or(1);
             groups.entry(*group).or_default().push((sid, weight));
         }
@@ -101,20 +98,17 @@ impl Groups {
     }
 
     /// Formats the groups and weights as configuration lines.
-    pub(super) fn lines(&self, ids: &ConfiguredIds) -> String {
+    pub(super) fn lines(&self) -> String {
         let mut groups: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         for (sid, group) in &self.group_of {
-            groups
-                .entry(*group)
-                .or_default()
-                .push(ids.get(*sid).to_string());
+            groups.entry(*group).or_default().push(sid.to_string());
         }
         let mut text = String::new();
         for (group, members) in groups {
             text += &format!("group.{group}={}\n", members.join(":"));
         }
         for (sid, weight) in &self.weights {
-            text += &format!("weight.{}={weight}\n", ids.get(*sid));
+            text += &format!("weight.{sid}={weight}\n");
         }
         text
     }

@@ -6,21 +6,18 @@
 //!
 //! Spec: `spec/9-reconfiguration.md`.
 //!
-//! Departs from ZooKeeper: D49 in `spec/deviations.toml`.
+//! Departs from ZooKeeper: D47, D49 in `spec/deviations.toml`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 
 mod address;
 mod groups;
-mod ids;
 mod moves;
 
 pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
-pub use ids::MAX_SERVER_ID;
 pub use moves::{Address, Move, Moves};
 
-use ids::ConfiguredIds;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,7 +33,6 @@ const VERSION_DIGITS: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Members {
     servers: BTreeMap<ServerId, PeerAddress>,
-    ids: ConfiguredIds,
     groups: Groups,
     membership: Membership,
     /// The transaction that proposed this list, or `None` if the list is from a configuration file.
@@ -47,7 +43,6 @@ pub struct Members {
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
     servers: BTreeMap<ServerId, PeerAddress>,
-    ids: ConfiguredIds,
     groups: Groups,
 }
 
@@ -89,9 +84,9 @@ impl Draft {
     /// one.
     pub fn on_line(&mut self, key: &str, value: &str) -> Result<(), MembersError> {
         if let Some(id) = key.strip_prefix("server.") {
-            let (id, address) = self.server_line(key, id, value)?;
+            let (id, address) = Self::server_line(key, id, value)?;
             if self.servers.insert(id, address).is_some() {
-                let problem = format!("there is a second line for server.{}", self.ids.get(id));
+                let problem = format!("there is a second line for server.{id}");
                 return Err(MembersError::new(
                     problem,
                     "give each server its own number",
@@ -99,11 +94,10 @@ impl Draft {
             }
         } else if let Some(group) = key.strip_prefix("group.") {
             let group = number(key, group, 0, i64::MAX as u64)?;
-            self.groups.on_group(key, group, value, &mut self.ids)?;
+            self.groups.on_group(key, group, value)?;
         } else if let Some(id) = key.strip_prefix("weight.") {
             let weight = number(key, value, 0, Weight::MAX.into())?;
-            self.groups
-                .on_weight(self.ids.add(key, id)?, weight as Weight);
+            self.groups.on_weight(server_id(key, id)?, weight as Weight);
         } else {
             let problem = format!("`{key}` is not about members");
             let form = "write lines server.N, group.G and weight.N";
@@ -117,21 +111,6 @@ impl Draft {
         &self.servers
     }
 
-    /// Returns the line of the server with this configured id.
-    pub fn line_of(&self, id: u64) -> Option<&PeerAddress> {
-        let server = ServerId::from_configured(id);
-        let line = self.servers.get(&server);
-        line.filter(|_| self.ids.get(server) == id)
-    }
-
-    /// Returns the lowest configured id in the server lines.
-    pub fn lowest_id(&self) -> Option<u64> {
-        self.servers
-            .keys()
-            .map(|server| self.ids.get(*server))
-            .min()
-    }
-
     /// Returns whether the list has groups or weights.
     pub fn has_groups(&self) -> bool {
         !self.groups.is_empty()
@@ -142,21 +121,16 @@ impl Draft {
     /// # Errors
     /// Fails if no server votes, or if the groups and weights do not match the servers.
     pub fn finish(self) -> Result<Members, MembersError> {
-        let Self {
-            servers,
-            ids,
-            groups,
-        } = self;
+        let Self { servers, groups } = self;
         if servers.values().all(|server| server.observer) {
             let hint = "make at least one server a participant";
             return Err(MembersError::new("every server is an observer", hint));
         }
         let hint = "list each participant in exactly one group.G line, and list no other server";
-        let membership = groups.membership(&servers, &ids);
+        let membership = groups.membership(&servers);
         Ok(Members {
             membership: membership.map_err(|error| MembersError::new(error.to_string(), hint))?,
             servers,
-            ids,
             groups,
             version: None,
         })
@@ -164,7 +138,6 @@ impl Draft {
 
     /// Parses the line `key=value`, whose key is `server.` followed by `id`.
     fn server_line(
-        &mut self,
         key: &str,
         id: &str,
         value: &str,
@@ -172,7 +145,7 @@ impl Draft {
         let form = "write server.N=host:port:port[:participant|observer][;[address:]clientPort]";
         let malformed =
             |problem: AddressError| MembersError::new(format!("{key}: {problem}"), form);
-        Ok((self.ids.add(key, id)?, value.parse().map_err(malformed)?))
+        Ok((server_id(key, id)?, value.parse().map_err(malformed)?))
     }
 }
 
@@ -213,7 +186,7 @@ impl Members {
     /// the `server.N=...` lines in `joining`.
     ///
     /// # Errors
-    /// Fails if the list has groups or weights, an id is above 255, an id or line is malformed, a
+    /// Fails if the list has groups or weights, an id or line is malformed, a
     /// joining server has no client port, two servers would share an address, or no voter remains.
     pub fn change(&self, leaving: &[&str], joining: &[&str]) -> Result<Self, MembersError> {
         if !self.groups.is_empty() {
@@ -222,14 +195,11 @@ impl Members {
         }
         let mut draft = Draft {
             servers: self.servers.clone(),
-            ids: self.ids.clone(),
             groups: Groups::default(),
         };
         for id in leaving {
-            let server = draft.ids.add("leaving", id)?;
-            draft.ids.ensure_small()?;
+            let server = server_id("leaving", id)?;
             draft.servers.remove(&server);
-            draft.ids.remove(server);
         }
         for line in joining {
             let (key, value) = line.split_once('=').unwrap_or((line, ""));
@@ -238,33 +208,22 @@ impl Members {
                 let form = "write server.N=host:port:port;clientPort";
                 return Err(MembersError::new(problem, form));
             };
-            let (server, address) = draft.server_line(key.trim(), id, value.trim())?;
-            draft.ids.ensure_small()?;
-            let id = draft.ids.get(server);
+            let (id, address) = Draft::server_line(key.trim(), id, value.trim())?;
             if address.client.is_none() {
                 let problem = format!("server.{id} has no port for clients");
                 return Err(MembersError::new(problem, "add ;port to its line"));
             }
-            draft.servers.remove(&server);
+            draft.servers.remove(&id);
             for (other, theirs) in &draft.servers {
                 if let Some(shared) = address.shared_with(theirs) {
-                    let other = draft.ids.get(*other);
                     let problem = format!("server.{id} and server.{other} share {shared}");
                     let hint = "give each server its own addresses";
                     return Err(MembersError::new(problem, hint));
                 }
             }
-            draft.servers.insert(server, address);
+            draft.servers.insert(id, address);
         }
         draft.finish()
-    }
-
-    /// Checks that a reconfiguration may start from this list or lead to it.
-    ///
-    /// # Errors
-    /// Fails if a server has an id above 255.
-    pub fn ensure_small_ids(&self) -> Result<(), MembersError> {
-        self.ids.ensure_small()
     }
 
     /// Checks that the list is valid for every server, so that a reconfiguration may store it.
@@ -297,16 +256,7 @@ impl Members {
     /// Formats all lines except the version.
     pub fn lines(&self) -> String {
         let line = |(id, server)| format!("server.{id}={server}\n");
-        self.configured().map(line).collect::<String>() + &self.groups.lines(&self.ids)
-    }
-
-    /// Returns the configured id and the addresses of each server, in the order of those ids.
-    pub fn configured(&self) -> impl Iterator<Item = (u64, &PeerAddress)> {
-        let lines = self
-            .servers
-            .iter()
-            .map(|(server, line)| (self.ids.get(*server), line));
-        lines.collect::<BTreeMap<_, _>>().into_iter()
+        self.servers.iter().map(line).collect::<String>() + &self.groups.lines()
     }
 
     /// Returns the servers with their addresses.
@@ -335,6 +285,15 @@ impl fmt::Display for Members {
             Some(Zxid(zxid)) => write!(f, "version={zxid:0VERSION_DIGITS$x}"),
         }
     }
+}
+
+/// Parses a server id that occurs in the line `key`.
+fn server_id(key: &str, text: &str) -> Result<ServerId, MembersError> {
+    let id = number(key, text.trim(), 0, ServerId::MAX.0);
+    id.map(ServerId).map_err(|error| MembersError {
+        is_bound: text.trim().parse::<i64>().is_ok(),
+        ..error
+    })
 }
 
 /// Parses the value of `key` as a decimal number, or as a hexadecimal number with the prefix `0x`.

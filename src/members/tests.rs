@@ -9,7 +9,7 @@ fn three() -> Members {
     Members::parse(THREE).unwrap()
 }
 
-fn ids(members: &Members) -> Vec<u8> {
+fn ids(members: &Members) -> Vec<u64> {
     members.servers().keys().map(|sid| sid.0).collect()
 }
 
@@ -25,13 +25,13 @@ fn servers_leave_and_join_and_one_that_joins_again_has_its_new_line() {
 #[test]
 fn list_keeps_large_ids_in_its_lines_and_groups() {
     let text = "server.7=a:1:2:participant\nserver.1001=b:1:2:participant\n\
-                server.4294967297=c:1:2:participant\ngroup.1=4294967297:7:1001\nweight.1001=2\n";
+                server.4294967297=c:1:2:participant\ngroup.1=7:1001:4294967297\nweight.1001=2\n";
     let members = Members::parse(text).unwrap();
     assert_eq!(members.lines(), text);
-    assert_eq!(ids(&members), [2, 7, 236]);
-    assert!(members.ensure_small_ids().is_err());
+    assert_eq!(ids(&members), [7, 1001, 4_294_967_297]);
+    let changed = three().change(&["3"], &["server.257=d:1:2;9"]).unwrap();
+    assert_eq!(ids(&changed), [1, 2, 257]);
     let problem = |text: String| Members::parse(&text).unwrap_err().problem;
-    assert!(problem(format!("{text}weight.236=1")).contains("ids 1001 and 236"));
     assert!(problem(format!("{text}weight.1002=1")).contains("there is no server.1002"));
 }
 
@@ -44,9 +44,6 @@ fn invalid_changes_are_rejected_with_a_description() {
     assert!(problem(&["x"], &[]).contains("leaving: `x` cannot be used"));
     assert!(problem(&[], &["server.4"]).contains("server.4: "));
     assert!(problem(&[], &["server.4=d:1:2"]).contains("server.4 has no port for clients"));
-    assert!(problem(&[], &["server.256=d:1:2;9"]).contains("ids 1 and 256 cannot"));
-    assert!(problem(&[], &["server.999=d:1:2;9"]).contains("does not support ids above 255"));
-    assert!(problem(&["999"], &[]).contains("does not support ids above 255"));
     assert!(problem(&[], &["server.4=10.0,0.4:1:2;9"]).contains("it has a comma"));
     assert!(problem(&[], &["server.4=[[d]:1:2;9"]).contains("extra bracket"));
     assert!(problem(&[], &["weight.1=2"]).contains("`weight.1=2` is not a server line"));

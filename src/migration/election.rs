@@ -133,7 +133,7 @@ impl Election {
     /// does not open a connection by itself.
     fn query_unreached<P: Payload>(&self, host: &mut impl Host<P>) {
         let members = host.membership().voters.union(&host.membership().observers);
-        let reached = host.state().links().unwrap_or(members);
+        let reached = host.state().links().unwrap_or(members.clone());
         let mut unreached = members.difference(&reached.union(&self.servers()));
         unreached.remove(host.id());
         for id in unreached.iter() {
@@ -196,7 +196,7 @@ impl Election {
         let own = self.own(host);
         let mut recipients = self.servers();
         if own.state == PeerState::Looking {
-            recipients = host.membership().voters;
+            recipients = host.membership().voters.clone();
             recipients.remove(host.id());
         } else if self.has_conflict() {
             return;

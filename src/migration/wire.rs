@@ -202,7 +202,7 @@ impl Decoder {
             other => return Err(reader.unknown(other, "the state of a server").into()),
         };
         // A server that may not be elected sends the lowest number in place of its own values.
-        let leader = ServerId(u8::try_from(reader.i64()?).unwrap_or(u8::MAX));
+        let leader = ServerId(u64::try_from(reader.i64()?).unwrap_or(ServerId::MAX.0));
         let [zxid, round, epoch] =
             [reader.i64()?, reader.i64()?, reader.i64()?].map(|it| it.max(0));
         let summary = StateSummary {
@@ -327,7 +327,7 @@ fn skip_buffer<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
 
 fn server_id(reader: &mut Reader<'_>) -> Result<ServerId, DecodeError> {
     let id = reader.i64()?;
-    (u8::try_from(id).map(ServerId)).map_err(|_| reader.unknown(id, "a server id up to 255"))
+    (u64::try_from(id).map(ServerId)).map_err(|_| reader.unknown(id, "a server id"))
 }
 
 /// Decodes the data of a packet. Returns `None` for a packet that needs no response.
@@ -378,7 +378,7 @@ fn decode_packet(
 /// Encodes the greeting of the server `id`, whose election port is at `address`.
 pub fn greeting(id: ServerId, address: &str) -> Vec<u8> {
     let mut writer = Writer::new();
-    writer.i64(GREETING_VERSION).i64(id.0.into());
+    writer.i64(GREETING_VERSION).i64(id.0 as i64);
     writer.string(address);
     writer.into_bytes()
 }
@@ -389,7 +389,7 @@ pub fn notification(notification: Notification) -> Vec<u8> {
     let mut writer = Writer::message();
     writer
         .i32(notification.state as i32)
-        .i64(notification.leader.0.into())
+        .i64(notification.leader.0 as i64)
         .zxid(notification.summary.last_zxid)
         .i64(notification.round.cast_signed())
         .i64(notification.summary.current_epoch.0.into())
@@ -415,7 +415,7 @@ pub fn packet(packet: &Packet<ZooKeeper>) -> Vec<u8> {
             };
             // The last number is the version of the member list. No leader's is lower.
             let mut data = Writer::new();
-            data.i64(id.0.into()).i32(QUORUM_VERSION).i64(0);
+            data.i64(id.0 as i64).i32(QUORUM_VERSION).i64(0);
             with(kind, start_of(accepted_epoch), data.as_bytes())
         }
         Packet::LeaderInfo(epoch) => {

@@ -86,7 +86,7 @@ impl Identity {
         };
         let valid_until = tls::valid_until(&own.cert);
         let (client, server) = configure(own, if accepts_all { All } else { verifier })?;
-        let reset_key = [b"stateless reset", &[id.0][..], &secret].concat();
+        let reset_key = [b"stateless reset", &id.0.to_be_bytes()[..], &secret].concat();
         Ok(Self {
             client,
             server,

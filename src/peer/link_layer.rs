@@ -155,7 +155,7 @@ impl<M: Wire> LinkLayer<M> {
                 .links()
                 .difference(&lost)
                 .union(&transport.foreign);
-            if state.links() != Some(up) {
+            if state.links() != Some(up.clone()) {
                 return Some(Event::Links(up));
             }
         }
@@ -174,7 +174,7 @@ impl<M: Wire> LinkLayer<M> {
     /// [`Self::deadline`]. The backlog of any server that is not in `partners` is dropped.
     pub fn transmit(&mut self, now: Instant, partners: ServerSet, emit: impl FnMut(Datagrams<'_>)) {
         let mut transport = self.transport();
-        transport.partners = partners;
+        transport.partners = partners.clone();
         let connections = transport.connections.values_mut();
         for it in connections.filter(|it| it.outgoing.bytes() > 0 || it.outgoing.has_transfer()) {
             let is_partner = it.peer.is_some_and(|peer| partners.contains(peer));

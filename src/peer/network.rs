@@ -179,7 +179,7 @@ impl Network {
     /// Only tests call this. It sets the sockets aside, so that sending and receiving need no check.
     pub fn disconnect(self: &Arc<Self>, peers: ServerSet) {
         let (transport, mut partition) = (self.transport.lock(), self.partition.lock());
-        partition.peers = peers;
+        partition.peers = peers.clone();
         let is_cut = |id: &Socket| id.peer().is_some_and(|peer| peers.contains(peer));
         for (id, udp) in std::mem::take(&mut partition.sockets) {
             if is_cut(&id) {
@@ -207,7 +207,7 @@ impl Network {
     /// Sends datagrams. If that fails, they are lost, as in any network.
     pub fn send(self: &Arc<Self>, datagrams: Datagrams<'_>) {
         // The keepalive thread cannot start the task that reads a new socket.
-        if matches!(datagrams.socket, Socket::Dialed(_))
+        if matches!(datagrams.socket, Socket::Dialed(..))
             && Handle::try_current().is_ok()
             && let Err(error) = self.open_socket(datagrams.socket, datagrams.remote)
         {
@@ -276,8 +276,8 @@ impl Network {
         match id {
             Socket::Listening(_) => socket.bind(&address.into())?,
             // Other systems reject the destination that quinn-udp passes with each datagram.
-            Socket::Dialed(_) if cfg!(target_os = "linux") => socket.connect(&address.into())?,
-            Socket::Dialed(_) => {}
+            Socket::Dialed(..) if cfg!(target_os = "linux") => socket.connect(&address.into())?,
+            Socket::Dialed(..) => {}
         }
         self.read_socket(id, Udp::new(socket)?);
         Ok(id)
@@ -364,7 +364,7 @@ impl Network {
             self.wake.notify_one();
         } else if problem.is_none() {
             // The previous sockets stay open until all new ones work.
-            let is_wanted = |id: &Socket| matches!(id, Socket::Dialed(_)) || sockets.contains(id);
+            let is_wanted = |id: &Socket| matches!(id, Socket::Dialed(..)) || sockets.contains(id);
             self.sockets.lock().retain(|id, _| is_wanted(id));
         } else if !is_retry {
             tracing::warn!(problem, "cannot listen on own peer address; retrying");

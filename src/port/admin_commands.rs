@@ -136,7 +136,7 @@ impl ClientPort {
             "min_session_timeout": config.min_session_timeout.as_millis() as u64,
             "max_session_timeout": config.max_session_timeout.as_millis() as u64,
             "client_port_listen_backlog": -1,
-            "server_id": config.configured_id,
+            "server_id": config.my_id.0,
         })
     }
 
@@ -305,7 +305,7 @@ fn leader(status: &Status) -> Result<Value, CommandError> {
     let host = status.servers.get(&leader);
     Ok(json!({
         "is_leader": leader == status.quorum.sid,
-        "leader_id": leader.configured(),
+        "leader_id": leader.0,
         "leader_ip": host.map(|server| &server.peer().host),
     }))
 }
@@ -315,7 +315,7 @@ fn observers(status: &Status) -> Value {
     let shown = status.observers().map(|observer| {
         let server = status.servers.get(&observer);
         let address = server.map(|server| server.peer().to_string());
-        json!({"sid": observer.configured(), "remote_socket_address": address})
+        json!({"sid": observer.0, "remote_socket_address": address})
     });
     let shown: Vec<Value> = shown.collect();
     json!({"synced_observers": shown.len(), "observers": shown})
@@ -362,7 +362,7 @@ fn zab_state(status: &Status) -> Value {
     let zxid = quorum.last;
     let (peers, elections) = addresses(own);
     json!({
-        "myid": quorum.sid.configured(),
+        "myid": quorum.sid.0,
         "is_leader": status.leader() == Some(quorum.sid),
         "quorum_address": {"all_addresses": peers},
         "election_address": {"all_addresses": elections},

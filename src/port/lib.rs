@@ -89,10 +89,10 @@ use view_slot::ViewSlot;
 pub struct ConnectionId(u64);
 
 impl ConnectionId {
-    /// The first id. It is above every server id, so both kinds can be actor ids.
+    /// The first id. A server can have the same actor id, but it exchanges other kinds of messages.
     const FIRST: Self = Self(1 << 32);
 
-    /// Converts an actor id. Returns `None` if the id belongs to a server.
+    /// Converts an actor id. Returns `None` if no connection can have it.
     pub fn from_actor(id: Id) -> Option<Self> {
         let id = usize::from(id) as u64;
         (id >= Self::FIRST.0).then_some(Self(id))

@@ -53,11 +53,7 @@ impl Overview {
     /// Adds this server's own knowledge to the result of querying another member.
     pub fn complete(&self, server: &mut ServerStatus) {
         let (quorum, me) = (&self.status.quorum, self.status.quorum.sid);
-        let Some(id) = server
-            .id
-            .map(ServerId::from_configured)
-            .filter(|id| *id != me)
-        else {
+        let Some(id) = server.id.map(ServerId).filter(|id| *id != me) else {
             return;
         };
         let peer = self.status.peers.get(&id);
@@ -128,7 +124,7 @@ impl ClientPort {
         let status = self.status().await?;
         let mut others = status.servers.clone();
         others.remove(&status.quorum.sid);
-        let others = others.into_iter().map(|(id, line)| (id.configured(), line));
+        let others = others.into_iter().map(|(id, line)| (id.0, line));
         let usual_port = self.endpoint.lock().as_ref().map_or(2181, |own| own.port);
         Some(Overview {
             own: self.own(&status),
@@ -151,7 +147,7 @@ impl ClientPort {
             (None, DiskState::Intact | DiskState::New) => None,
         };
         let mut own = ServerStatus {
-            id: Some(quorum.sid.configured()),
+            id: Some(quorum.sid.0),
             address: self.client_address(status),
             role: match status.stats.mode {
                 Mode::Looking => Role::NotServing,

@@ -66,9 +66,9 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         DiskState::New => line("Disk", NEW_DISK),
         DiskState::Wiped => line("Disk", WIPED_DISK),
     }
-    match quorum.search {
-        Some(Search::Running { silent, .. }) => line("Bootstrap waits for", &list(&silent)),
-        Some(Search::Found(servers)) => line("Servers with data", &list(&servers)),
+    match &quorum.search {
+        Some(Search::Running { silent, .. }) => line("Bootstrap waits for", &list(silent)),
+        Some(Search::Found(servers)) => line("Servers with data", &list(servers)),
         Some(Search::NothingFound) | None => {}
     }
     for (peer, reason) in &quorum.diverged {
@@ -86,7 +86,7 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         }
     }
     let views = peers.iter();
-    let views = views.filter_map(|(peer, status)| Some((*peer, status.receives_from?)));
+    let views = views.filter_map(|(peer, status)| Some((*peer, status.receives_from.clone()?)));
     line(
         "Receives from",
         &list(&views.clone().map(|(peer, _)| peer).collect()),

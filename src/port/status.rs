@@ -97,7 +97,7 @@ pub(super) fn links(peers: &BTreeMap<ServerId, PeerStatus>) -> impl Iterator<Ite
         let path = status.path.as_ref().filter(|_| status.is_up);
         let loss = path.map(|path| path.lost_packets as f64 / path.sent_packets.max(1) as f64);
         Link {
-            peer: peer.configured(),
+            peer: peer.0,
             is_up: status.is_up,
             problem: status.problem.as_ref().map(ToString::to_string),
             rtt_ms: path.map_or(0.0, |path| path.rtt.as_secs_f64() * 1000.0),

@@ -80,7 +80,7 @@ impl EmbeddedServer {
         let queue = (events.clone(), receiver);
         let thread = thread::Builder::new().name(format!("server-{}", config.my_id));
         let thread = thread.spawn(move || {
-            let _span = tracing::error_span!("server", id = config.configured_id).entered();
+            let _span = tracing::error_span!("server", id = config.my_id.0).entered();
             let examined = match data {
                 Data::Directory(file) => examine(&mut config, file)?,
                 Data::Memory(memory) => memory.examine(&config),

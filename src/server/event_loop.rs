@@ -225,7 +225,7 @@ impl<S: Io> EventLoop<S> {
                     tracing::warn!(detail = %warning.detail, "{}", warning.message)
                 }
                 Command::Send(_, Msg::Outcome(outcome)) => {
-                    self.io.on_step_outcome(outcome);
+                    self.io.on_step_outcome(outcome.clone());
                     self.state_logger.on_step_outcome(outcome, input);
                 }
                 // These are inputs. The actor never sends them.
@@ -396,7 +396,7 @@ impl<S: Io> EventLoop<S> {
         let last_change = last_change.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let moves = self.state().service().moves().as_slice().len();
         let pinned = self.pinned_servers();
-        let members_version = Some((history.snapshot().zxid, last_change, moves, pinned));
+        let members_version = Some((history.snapshot().zxid, last_change, moves, pinned.clone()));
         if self.members_version == members_version {
             return;
         }

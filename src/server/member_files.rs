@@ -284,7 +284,7 @@ fn log_outdated(listed: &Servers, used: &Servers, path: &Path) {
             |old: Address| !old.is_wildcard() && !Address::all_of(line).any(|new| new == old);
         if Address::all_of(&listed[id]).any(is_outdated) {
             tracing::info!(
-                server = id.configured(),
+                server = id.0,
                 configured = %listed[id],
                 used = %line,
                 hint = format!("to use the configured address, remove {} and restart", path.display()),

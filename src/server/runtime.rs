@@ -436,7 +436,7 @@ fn warn_slow_fsync(config: &Config, elapsed: Duration) {
 fn log_start(config: &Config, storage: &zab::Storage<ZooKeeper>, listeners: &[Listener]) {
     let ports: Vec<String> = listeners.iter().map(Listener::to_string).collect();
     tracing::info!(
-        id = config.configured_id,
+        id = config.my_id.0,
         ensemble_size = config.members.as_ref().map_or(1, |members| members.servers().len()),
         listeners = ports.join(", "),
         data_dir = %config.data_dir.display(),

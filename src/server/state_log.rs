@@ -29,7 +29,7 @@ pub struct StateLogger {
 }
 
 /// The part of the protocol state whose changes are logged.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 struct RoleSummary {
     leader: Option<ServerId>,
     serving: bool,
@@ -45,7 +45,7 @@ impl RoleSummary {
     fn new(me: ServerId, state: &State) -> Self {
         let zab = state.zab();
         let (vote, mut supporters) = match zab.role() {
-            Role::Looking(election) => (Some(election.vote.leader), election.supporters),
+            Role::Looking(election) => (Some(election.vote.leader), election.supporters.clone()),
             Role::Following(_) => (None, ServerSet::EMPTY),
             Role::Leading(_) => (None, zab.learners()),
         };
@@ -119,7 +119,7 @@ impl StateLogger {
             Some(Search::Found(servers)) => (ServerSet::EMPTY, servers),
             Some(Search::Running { .. } | Search::NothingFound) | None => Default::default(),
         };
-        let before = std::mem::replace(&mut self.search, (silent, with_data));
+        let before = std::mem::replace(&mut self.search, (silent.clone(), with_data.clone()));
         if !silent.is_empty() && silent != before.0 {
             tracing::warn!(
                 servers = %list(&silent),
@@ -143,11 +143,12 @@ impl StateLogger {
     fn log_role(&mut self, state: &State) {
         let summary = RoleSummary::new(self.me, state);
         let election_reason = self.election_reason.take();
-        if self.role == Some(summary) && election_reason.is_none() {
+        if self.role == Some(summary.clone()) && election_reason.is_none() {
             return;
         }
-        let previous = self.role.replace(summary);
-        let exhausted = previous.and_then(|previous| previous.exhausted_epoch(self.me, summary));
+        let previous = self.role.replace(summary.clone());
+        let exhausted =
+            previous.and_then(|previous| previous.exhausted_epoch(self.me, summary.clone()));
         let reason = election_reason
             .map(|reason| reason.to_string())
             .or(exhausted.map(|epoch| format!("epoch {epoch} ran out of zxids")));
@@ -158,8 +159,8 @@ impl StateLogger {
         };
         tracing::info!(
             %role,
-            leader = summary.leader.map(ServerId::configured),
-            vote = summary.vote.map(ServerId::configured),
+            leader = summary.leader.map(|id| id.0),
+            vote = summary.vote.map(|id| id.0),
             epoch = summary.epoch.map(|epoch| epoch.0),
             serving = summary.serving,
             supporters = (!summary.supporters.is_empty()).then(|| display(list(&summary.supporters))),
@@ -187,12 +188,12 @@ impl StateLogger {
     /// Logs each divergence of a peer's history once.
     fn log_divergence(&mut self, state: &State) {
         for (peer, diverged) in state.zab().diverged() {
-            let divergence = diverged.divergence;
-            if self.diverged.insert(*peer, divergence) == Some(divergence) {
+            let divergence = diverged.divergence.clone();
+            if self.diverged.insert(*peer, divergence.clone()) == Some(divergence.clone()) {
                 continue;
             }
             tracing::error!(
-                peer = peer.configured(),
+                peer = peer.0,
                 reason = divergence.to_string(),
                 hint = "decide which history to keep, then stop each server that has the other \
                         history and run `keepright reset-data` on its dataDir; if the remaining \

@@ -113,7 +113,7 @@ impl Replica {
         let role = match zab.role() {
             Role::Looking(election) => ServerRole::Looking {
                 candidate: election.vote.leader,
-                supporters: election.supporters,
+                supporters: election.supporters.clone(),
             },
             Role::Following(follower) => ServerRole::Following {
                 leader: follower.leader,
@@ -128,7 +128,10 @@ impl Replica {
                 }
             }
         };
-        let diverged = zab.diverged().iter().map(|(sid, d)| (*sid, d.divergence));
+        let diverged = zab
+            .diverged()
+            .iter()
+            .map(|(sid, d)| (*sid, d.divergence.clone()));
         let applied = zab
             .storage()
             .history

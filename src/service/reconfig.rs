@@ -19,7 +19,7 @@ use zab::{Change, History, Readiness};
 use znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 
 /// The status of the ensemble according to the leader's replication layer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EnsembleStatus {
     /// Whether a reconfiguration is in progress.
     pub is_changing: bool,
@@ -31,8 +31,13 @@ pub struct EnsembleStatus {
 
 impl EnsembleStatus {
     /// Returns whether `leader`, which has this status, may propose the membership `next`.
-    pub(crate) fn readiness(self, leader: ServerId, next: &Membership) -> Readiness {
-        Readiness::of(next, leader, self.synchronized, self.catching_up)
+    pub(crate) fn readiness(&self, leader: ServerId, next: &Membership) -> Readiness {
+        Readiness::of(
+            next,
+            leader,
+            self.synchronized.clone(),
+            self.catching_up.clone(),
+        )
     }
 }
 
@@ -47,14 +52,16 @@ pub(crate) fn prepare(
     moves: &Moves,
     request: &Reconfiguration,
 ) -> Result<TxnBody, ErrorCode> {
-    let next = validate(tree, requester, ensemble, moves, request).map_err(|(code, problem)| {
-        // The error code does not show what is wrong, so the details are logged.
-        if let Some(problem) = problem {
-            env.warn("rejected reconfiguration", problem);
-        }
-        code
-    })?;
-    let voters = next.membership().voters;
+    let next = validate(tree, requester, ensemble.clone(), moves, request).map_err(
+        |(code, problem)| {
+            // The error code does not show what is wrong, so the details are logged.
+            if let Some(problem) = problem {
+                env.warn("rejected reconfiguration", problem);
+            }
+            code
+        },
+    )?;
+    let voters = &next.membership().voters;
     let readiness = ensemble.readiness(requester.config.sid, next.membership());
     if readiness != Readiness::Ready {
         let behind = voters.intersection(&ensemble.catching_up);
@@ -102,12 +109,6 @@ pub(crate) fn validate(
     } else {
         Members::parse(&request.members)
     };
-    // A server learns the configured ids only from its files, when it starts.
-    let next = next.and_then(|next| {
-        now.ensure_small_ids()
-            .and(next.ensure_small_ids())
-            .map(|()| next)
-    });
     if next.as_ref().is_err_and(|error| error.is_bound) {
         // ZooKeeper would accept this membership, so its next check is the permission.
         permit(tree, requester).map_err(fail)?;

@@ -40,8 +40,8 @@ use zab::Storage;
 const MAX_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The only voter of the epoch that a restore creates. It is the same for all servers, so that they
-/// derive the same ensemble id. We assume that no server has this highest id.
-const RESTORE_VOTER: ServerId = ServerId(255);
+/// derive the same ensemble id. No server can have this id.
+const RESTORE_VOTER: ServerId = ServerId(u64::MAX);
 
 const SCRATCH: &str = "keepright.restoring";
 

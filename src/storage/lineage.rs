@@ -125,7 +125,7 @@ mod tests {
             0..9u64,
             any::<u64>(),
             0..9u64,
-            prop::collection::vec(1..9u8, 0..4),
+            prop::collection::vec(1..9u64, 0..4),
         );
         prop::collection::vec(record, 0..5).prop_map(|records| {
             let (mut epoch, mut last) = (0, 0);
@@ -134,7 +134,7 @@ mod tests {
                 .map(|(step, leader, incarnation, more, voters)| {
                     (epoch, last) = (epoch + step, last + more);
                     let name = EpochId {
-                        leader: ServerId(leader as u8),
+                        leader: ServerId(leader),
                         incarnation,
                     };
                     EpochRecord {

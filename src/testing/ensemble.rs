@@ -131,7 +131,7 @@ impl Ensemble {
             let status = member.status();
             let status = status.inspect_err(|error| tracing::error!(%error, "server failed"));
             let role = match status.ok().flatten().map(|it| it.leader) {
-                Some(Some(leader)) if leader.0 == member.id => Role::Leader,
+                Some(Some(leader)) if leader.0 == u64::from(member.id) => Role::Leader,
                 Some(Some(_)) => Role::Follower,
                 Some(None) => Role::Looking,
                 None if member.running.is_some() => Role::Paused,
@@ -161,7 +161,7 @@ impl Ensemble {
     /// Fails if no quorum can communicate, if a server has failed, or after 30 seconds.
     pub fn wait_for_leader(&self) -> Result<u8, Error> {
         wait("elect a leader", || {
-            Ok(self.quorum()?.map(|it| it.leader.0))
+            Ok(self.quorum()?.map(|it| it.leader.0 as u8))
         })
     }
 
@@ -183,8 +183,8 @@ impl Ensemble {
                 .flat_map(|it| it.servers.into_keys());
             let mut servers = Vec::from_iter(servers);
             // Only its own server knows a local session.
-            servers.sort_by_key(|server| server.0 != session.server);
-            let address = |id: &ServerId| self.with_running(id.0, |it| it.direct).ok();
+            servers.sort_by_key(|server| server.0 != u64::from(session.server));
+            let address = |id: &ServerId| self.with_running(id.0 as u8, |it| it.direct).ok();
             let mut addresses = servers.iter().filter_map(address);
             Ok(addresses.find_map(|address| close_session(address, &session).ok()))
         });
@@ -394,7 +394,7 @@ impl Ensemble {
             if let Some(status) = member.status()? {
                 member.hasten_election(&status);
                 let part = parts.entry(member.part).or_default();
-                part.insert(ServerId(member.id), status);
+                part.insert(ServerId(u64::from(member.id)), status);
             }
         }
         let mut result = Err(Error::NoQuorum);
@@ -469,7 +469,7 @@ fn apply_partition(members: &[Member]) {
     for member in members {
         let others = members.iter().filter(|it| it.part != member.part);
         if let Some(running) = &member.running {
-            (running.server).disconnect(others.map(|it| ServerId(it.id)).collect());
+            (running.server).disconnect(others.map(|it| ServerId(u64::from(it.id))).collect());
         }
     }
 }

@@ -149,7 +149,7 @@ impl Member {
     /// wait for its next heartbeat, which takes longer than the whole rest of a start.
     pub(crate) fn hasten_election(&mut self, status: &Status) {
         if let Some(running) = &mut self.running
-            && std::mem::replace(&mut running.voted_with, status.links) != status.links
+            && std::mem::replace(&mut running.voted_with, status.links.clone()) != status.links
             && status.leader.is_none()
         {
             running.server.repeat_vote();

@@ -149,10 +149,7 @@ impl Traces {
             name: "".into(),
             start_time: time.start,
             end_time: time.end.max(time.start),
-            attributes: vec![KeyValue::new(
-                "keepright.server",
-                self.server.configured() as i64,
-            )],
+            attributes: vec![KeyValue::new("keepright.server", self.server.0 as i64)],
             dropped_attributes_count: 0,
             events: SpanEvents::default(),
             links: SpanLinks::default(),

@@ -5,58 +5,33 @@
 //! Spec: `spec/0-assumptions.md`.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::OnceLock;
 
-/// The configured ids that this process shows to operators. No decision may depend on them.
-static CONFIGURED_IDS: OnceLock<BTreeMap<ServerId, u64>> = OnceLock::new();
-
-/// The id of a server in messages, sets and data files.
-///
-/// It equals the *configured id*, which is the content of `myid` and the N of `server.N`, if that
-/// is at most 255. See [`Self::from_configured`] for larger ids.
+/// The id of a server, which is the content of `myid` and the N of `server.N`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ServerId(pub u8);
+pub struct ServerId(pub u64);
+
+const _: () = assert!(usize::BITS >= 64, "an actor id must hold a server id");
 
 impl From<ServerId> for stateright::actor::Id {
     fn from(sid: ServerId) -> Self {
-        Self::from(usize::from(sid.0))
+        Self::from(sid.0 as usize)
     }
 }
 
 impl ServerId {
+    /// The largest id that a server can have. ZooKeeper stores an id in a signed 64-bit number.
+    pub const MAX: Self = Self(i64::MAX as u64);
+
     /// Converts a stateright actor id. Returns `None` if the id is too large for a server.
     pub fn from_actor(id: stateright::actor::Id) -> Option<Self> {
-        u8::try_from(usize::from(id)).ok().map(Self)
-    }
-
-    /// Converts a configured id. An id above 255 becomes its remainder after division by 255.
-    ///
-    /// The result does not depend on the other members, so it stays the same when they change. A
-    /// division by 256 would give the same result for ids that differ only in their higher bytes.
-    pub fn from_configured(id: u64) -> Self {
-        Self(u8::try_from(id).unwrap_or((id % 255) as u8))
-    }
-
-    /// Returns the configured id for logs and reports. See [`Self::show_configured`].
-    pub fn configured(self) -> u64 {
-        let known = CONFIGURED_IDS.get().and_then(|ids| ids.get(&self));
-        known.copied().unwrap_or(self.0.into())
-    }
-
-    /// Makes [`Self::configured`] and `Display` show these configured ids in the whole process. A
-    /// program calls this once, after it has read its configuration. Later calls have no effect.
-    pub fn show_configured(ids: impl IntoIterator<Item = u64>) {
-        let pairs = ids.into_iter().map(|id| (Self::from_configured(id), id));
-        CONFIGURED_IDS.get_or_init(|| pairs.collect());
+        Some(Self(usize::from(id) as u64)).filter(|id| *id <= Self::MAX)
     }
 }
 
-/// Formats the configured id. Data files must use the field instead.
 impl fmt::Display for ServerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.configured())
+        write!(f, "{}", self.0)
     }
 }
 

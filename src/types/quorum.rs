@@ -7,8 +7,11 @@
 
 use crate::ServerId;
 use crate::persistent::Vector;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Bound;
+use std::sync::Arc;
 
 /// The voters and observers of an ensemble, and the rule that defines a quorum.
 ///
@@ -16,7 +19,7 @@ use std::fmt;
 /// use types::quorum::{Membership, ServerSet};
 /// use types::ServerId;
 ///
-/// let set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
+/// let set = |ids: &[u64]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
 /// let three = Membership::majority(set(&[1, 2, 3]));
 /// assert!(three.is_quorum(&set(&[1, 3])));
 /// assert!(!three.is_quorum(&set(&[2])));
@@ -101,15 +104,27 @@ impl Group {
     }
 }
 
-/// A set of server ids, stored as one bit for each of the 256 possible ids.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ServerSet([u64; 4]);
+/// A set of server ids. Cloning is O(1).
+///
+/// The checker spends much of its time on these sets, so ids below 64 are bits of one word and need
+/// no allocation. Equal sets have equal representations.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ServerSet {
+    /// One bit for each id below 64.
+    small: u64,
+    /// The other ids, or `None` if there are none.
+    large: Option<Arc<BTreeSet<ServerId>>>,
+}
 
 impl ServerSet {
     /// The empty set.
-    pub const EMPTY: Self = Self([0; 4]);
+    pub const EMPTY: Self = Self {
+        small: 0,
+        large: None,
+    };
 
     /// Creates a set with one server.
+    #[inline]
     pub fn of(sid: ServerId) -> Self {
         let mut set = Self::EMPTY;
         set.insert(sid);
@@ -117,69 +132,126 @@ impl ServerSet {
     }
 
     /// Adds a server. Returns `true` if the set did not contain it.
+    #[inline]
     pub fn insert(&mut self, sid: ServerId) -> bool {
-        let word = &mut self.0[usize::from(sid.0 / 64)];
-        let before = *word;
-        *word |= 1 << (sid.0 % 64);
-        *word != before
+        let Some(bit) = Self::bit(sid) else {
+            return Arc::make_mut(self.large.get_or_insert_default()).insert(sid);
+        };
+        let is_new = self.small & bit == 0;
+        self.small |= bit;
+        is_new
     }
 
     /// Removes a server. Returns `true` if the set contained it.
     pub fn remove(&mut self, sid: ServerId) -> bool {
-        let word = &mut self.0[usize::from(sid.0 / 64)];
-        let before = *word;
-        *word &= !(1 << (sid.0 % 64));
-        *word != before
+        let was_present = self.contains(sid);
+        *self = self.difference(&Self::of(sid));
+        was_present
     }
 
     /// Returns whether the set contains the server.
+    #[inline]
     pub fn contains(&self, sid: ServerId) -> bool {
-        self.0[usize::from(sid.0 / 64)] & (1 << (sid.0 % 64)) != 0
+        match Self::bit(sid) {
+            Some(bit) => self.small & bit != 0,
+            None => self.large().contains(&sid),
+        }
     }
 
     /// Returns the number of servers in the set.
+    #[inline]
     pub fn len(&self) -> usize {
-        self.0.iter().map(|word| word.count_ones() as usize).sum()
+        self.small.count_ones() as usize + self.large().len()
     }
 
     /// Returns whether the set is empty.
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        *self == Self::EMPTY
+        self.small == 0 && self.large.is_none()
     }
 
     /// Returns the servers that are in both sets.
+    #[inline]
     pub fn intersection(&self, other: &Self) -> Self {
-        Self(std::array::from_fn(|i| self.0[i] & other.0[i]))
+        self.combine(other, self.small & other.small, |one, other| one & other)
     }
 
     /// Returns the servers that are in either set.
+    #[inline]
     pub fn union(&self, other: &Self) -> Self {
-        Self(std::array::from_fn(|i| self.0[i] | other.0[i]))
+        self.combine(other, self.small | other.small, |one, other| one | other)
     }
 
     /// Returns the servers that are in this set but not in `other`.
+    #[inline]
     pub fn difference(&self, other: &Self) -> Self {
-        Self(std::array::from_fn(|i| self.0[i] & !other.0[i]))
+        self.combine(other, self.small & !other.small, |one, other| one - other)
     }
 
-    /// Iterates over the servers in ascending order of id.
+    /// Iterates over the servers in ascending order of id. The iterator does not borrow the set.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = ServerId> + use<> {
-        let set = *self;
-        (0..4u8).flat_map(move |i| {
-            let mut word = set.0[usize::from(i)];
-            std::iter::from_fn(move || {
-                (word != 0).then(|| {
-                    let bit = word.trailing_zeros() as u8;
-                    word &= word - 1;
-                    ServerId(i * 64 + bit)
-                })
-            })
+        let Self { mut small, large } = self.clone();
+        let mut previous = Bound::Unbounded;
+        std::iter::from_fn(move || {
+            if small != 0 {
+                let id = ServerId(small.trailing_zeros().into());
+                small &= small - 1;
+                return Some(id);
+            }
+            let id = *large.as_ref()?.range((previous, Bound::Unbounded)).next()?;
+            previous = Bound::Excluded(id);
+            Some(id)
         })
     }
 
     /// Returns whether the set contains more than half of `voters`. Other servers are ignored.
     pub fn is_majority_of(&self, voters: &Self) -> bool {
         2 * self.intersection(voters).len() > voters.len()
+    }
+
+    /// Returns the first byte of the session ids that `sid` generates in an ensemble of these
+    /// servers. In a set of up to 256 servers, no two have the same result.
+    ///
+    /// As in ZooKeeper, this is the lowest byte of the id. If several ids share that byte, the
+    /// smallest one keeps it, and the others get the highest bytes that are unused.
+    pub fn session_prefix(&self, sid: ServerId) -> u8 {
+        let mut is_used = [false; 256];
+        let mut displaced = Vec::new();
+        for id in self.union(&Self::of(sid)).iter() {
+            if std::mem::replace(&mut is_used[usize::from(id.0 as u8)], true) {
+                displaced.push(id);
+            }
+        }
+        let unused = (0..=u8::MAX).rev().filter(|it| !is_used[usize::from(*it)]);
+        let assigned = unused.zip(displaced).find(|(_, id)| *id == sid);
+        assigned.map_or(sid.0 as u8, |(byte, _)| byte)
+    }
+
+    #[inline]
+    fn bit(sid: ServerId) -> Option<u64> {
+        (sid.0 < u64::BITS.into()).then(|| 1 << sid.0)
+    }
+
+    #[inline]
+    fn large(&self) -> &BTreeSet<ServerId> {
+        self.large.as_deref().unwrap_or(const { &BTreeSet::new() })
+    }
+
+    /// Returns a set of the ids in `small` and the result of `operation` for the large ids.
+    #[inline]
+    fn combine(
+        &self,
+        other: &Self,
+        small: u64,
+        operation: fn(&BTreeSet<ServerId>, &BTreeSet<ServerId>) -> BTreeSet<ServerId>,
+    ) -> Self {
+        if self.large.is_none() && other.large.is_none() {
+            return Self { small, large: None };
+        }
+        let large = operation(self.large(), other.large());
+        let large = (!large.is_empty()).then(|| Arc::new(large));
+        Self { small, large }
     }
 }
 
@@ -190,6 +262,22 @@ impl FromIterator<ServerId> for ServerSet {
             set.insert(sid);
         }
         set
+    }
+}
+
+impl Serialize for ServerSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.small, self.large()).serialize(serializer)
+    }
+}
+
+/// Any input results in a canonical set, even if it lists a small id among the large ones.
+impl<'de> Deserialize<'de> for ServerSet {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (small, large) = <(u64, Vec<ServerId>)>::deserialize(deserializer)?;
+        let mut set = Self::from_iter(large);
+        set.small |= small;
+        Ok(set)
     }
 }
 
@@ -204,12 +292,12 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn set(ids: &[u8]) -> ServerSet {
+    fn set(ids: &[u64]) -> ServerSet {
         ids.iter().copied().map(ServerId).collect()
     }
 
-    fn weighted(groups: &[&[(u8, Weight)]]) -> Membership {
-        let group = |group: &&[(u8, Weight)]| {
+    fn weighted(groups: &[&[(u64, Weight)]]) -> Membership {
+        let group = |group: &&[(u64, Weight)]| {
             let named = group.iter().map(|(id, weight)| (ServerId(*id), *weight));
             named.collect()
         };
@@ -219,7 +307,7 @@ mod tests {
     #[test]
     fn a_quorum_is_more_than_half_of_the_voters() {
         let is_quorum =
-            |some: &[u8], all: &[u8]| Membership::majority(set(all)).is_quorum(&set(some));
+            |some: &[u64], all: &[u64]| Membership::majority(set(all)).is_quorum(&set(some));
         assert!(!is_quorum(&[1], &[1, 2, 3]));
         assert!(is_quorum(&[1, 3], &[1, 2, 3]));
         assert!(!is_quorum(&[1, 3], &[1, 2, 3, 4]));
@@ -251,7 +339,7 @@ mod tests {
 
     #[test]
     fn with_groups_a_quorum_has_more_than_half_of_more_than_half_of_the_groups() {
-        let one = |ids: [u8; 3]| ids.map(|id| (id, 1));
+        let one = |ids: [u64; 3]| ids.map(|id| (id, 1));
         let three = weighted(&[&one([1, 2, 3]), &one([4, 5, 6]), &one([7, 8, 9])]);
         assert!(three.is_quorum(&set(&[1, 2, 4, 5])), "four of nine");
         assert!(!three.is_quorum(&set(&[1, 2, 3, 4, 7])), "one whole group");
@@ -264,7 +352,7 @@ mod tests {
 
     #[test]
     fn a_set_lists_its_servers_in_order() {
-        let servers: Vec<u8> = set(&[255, 3, 64, 63]).iter().map(|sid| sid.0).collect();
+        let servers: Vec<u64> = set(&[255, 3, 64, 63]).iter().map(|sid| sid.0).collect();
         assert_eq!(servers, [3, 63, 64, 255]);
     }
 
@@ -284,7 +372,45 @@ mod tests {
         })
     }
 
+    /// Generates ids on both sides of 64, many of which share their lowest byte.
+    fn ids() -> impl Strategy<Value = BTreeSet<ServerId>> {
+        let high = prop::sample::select(vec![0, 1 << 8, 1 << 32, u64::MAX << 8]);
+        let low = prop::sample::select(vec![0, 3, 63, 64, 255]);
+        prop::collection::btree_set(
+            (high, low).prop_map(|(high, low)| ServerId(high | low)),
+            0..9,
+        )
+    }
+
     proptest! {
+        #[test]
+        fn set_behaves_like_a_btree_set(one in ids(), other in ids()) {
+            let of = |ids: &BTreeSet<ServerId>| ServerSet::from_iter(ids.iter().copied());
+            let mut set = of(&one);
+            prop_assert!(set.iter().eq(one.iter().copied()));
+            prop_assert_eq!((set.len(), set.is_empty()), (one.len(), one.is_empty()));
+            prop_assert_eq!(set.union(&of(&other)), of(&(&one | &other)));
+            prop_assert_eq!(set.intersection(&of(&other)), of(&(&one & &other)));
+            let bytes = postcard::to_allocvec(&set).unwrap();
+            prop_assert_eq!(&postcard::from_bytes::<ServerSet>(&bytes).unwrap(), &set);
+            for id in &other {
+                prop_assert_eq!(set.clone().insert(*id), !one.contains(id));
+                prop_assert_eq!(set.remove(*id), one.contains(id));
+            }
+            prop_assert_eq!(set, of(&(&one - &other)));
+        }
+
+        #[test]
+        fn session_prefixes_differ_and_equal_the_small_ids(ids in ids()) {
+            let set = ServerSet::from_iter(ids);
+            let mut prefixes = BTreeSet::new();
+            for id in set.iter() {
+                let prefix = set.session_prefix(id);
+                prop_assert!(prefixes.insert(prefix));
+                prop_assert!(id.0 > 255 || id.0 == u64::from(prefix));
+            }
+        }
+
         #[test]
         fn any_two_quorums_share_a_voter(
             membership in memberships(),

@@ -456,7 +456,7 @@ impl<P: Payload> Step<'_, '_, P> {
             Some((history, lineage)) => (history, lineage),
         };
         let disks = self.group_by_disk_state(supporters.iter().copied());
-        let counted = self.zab.counted_disks(history, lineage, disks);
+        let counted = self.zab.counted_disks(history, lineage, disks.clone());
         // The selected history defines the membership, and therefore the quorum. The leader's own
         // history may lack a reconfiguration, whose voters may have committed more since.
         let voters = self.zab.voter_config_of(history);

@@ -53,7 +53,7 @@ impl<P: Payload> Zab<P> {
     /// Handles an input like [`Actor::on_msg`], and returns the outcome for logs and traces.
     ///
     /// # Panics
-    /// Panics if `id` is too large for a server id (above 255).
+    /// Panics if `id` is above [`ServerId::MAX`].
     pub fn handle(
         &self,
         id: Id,
@@ -85,7 +85,7 @@ impl<P: Payload> Zab<P> {
     /// Handles a timeout like [`Actor::on_timeout`], and returns the outcome for logs and traces.
     ///
     /// # Panics
-    /// Panics if `id` is too large for a server id (above 255).
+    /// Panics if `id` is above [`ServerId::MAX`].
     pub fn handle_timeout(
         &self,
         id: Id,
@@ -231,5 +231,5 @@ impl<P: Payload> Step<'_, '_, P> {
 }
 
 fn server_id(id: Id) -> ServerId {
-    ServerId::from_actor(id).expect("the id of a Zab actor must be a server id (0 to 255)")
+    ServerId::from_actor(id).expect("the id of a Zab actor must be a server id")
 }

@@ -284,14 +284,15 @@ impl<P: Payload> Step<'_, '_, P> {
     /// vote.
     pub(crate) fn check_support(&mut self) {
         let election = self.election();
-        let (round, vote, supporters) = (election.round, election.vote, election.supporters);
+        let (round, vote, supporters) =
+            (election.round, election.vote, election.supporters.clone());
         let is_external = self.zab.config.elections == Elections::External;
         if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
         }
         // A link to a non-member may lead to a voter that this server does not know yet.
         let members = self.voter_config();
-        let peers = self.state.links.unwrap_or(members.voters());
+        let peers = self.state.links.clone().unwrap_or(members.voters());
         let missing = peers.difference(&members.observers().union(&supporters));
         // If the candidate has a different membership, this server may not know all voters.
         let knows_all_voters = vote.change == self.state.storage.history.last_change();

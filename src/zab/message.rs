@@ -130,7 +130,7 @@ impl FollowerInfo {
 
 /// Notice that the histories of sender and receiver have diverged, so that the two servers cannot
 /// take part in the same epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rejection {
     /// The epoch in which one of the two servers leads, or proposes to lead, the other.
     pub epoch: Epoch,
@@ -323,7 +323,7 @@ pub struct Contact {
 
 /// The facts about a server that its peers [consult](crate::extensions::consultation) in an
 /// election.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeerSummary {
     /// The server's ensemble id, if it is binding.
     pub ensemble: Option<EnsembleId>,

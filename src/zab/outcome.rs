@@ -10,7 +10,7 @@ use types::ServerId;
 use types::quorum::ServerSet;
 
 /// The way in which a server reacted to an input.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[must_use = "return the outcome, so that the runtime can log it"]
 pub enum StepOutcome {
     /// The server processed the input.
@@ -88,7 +88,7 @@ pub enum Ignored {
 }
 
 /// The reason why a server left its role and started an election.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ElectionReason {
     /// Discovery and synchronization did not finish within initLimit.
     #[error("the epoch was not established within initLimit")]

@@ -206,7 +206,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(broadcast) = self.state.broadcast() else {
             return snapshot.zxid;
         };
-        let (active, history) = (self.leader().active, &self.state.storage.history);
+        let (active, history) = (self.leader().active.clone(), &self.state.storage.history);
         let acked = broadcast.acked.iter();
         let acked = acked.filter_map(|(peer, zxid)| active.contains(*peer).then_some(*zxid));
         // The target of an inactive learner counts too. A learner sends nothing while it saves a

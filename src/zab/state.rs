@@ -193,7 +193,7 @@ pub struct Report<P: Payload> {
 }
 
 /// The record of a peer that is rejected because its history has diverged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Diverged {
     /// Where and why the histories diverge.
     pub divergence: Divergence,
@@ -205,7 +205,7 @@ pub struct Diverged {
 }
 
 /// The progress of a server's [search](crate::extensions::bootstrap) for an existing ensemble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Search {
     /// The server has no evidence so far.
     Running {
@@ -280,7 +280,7 @@ impl<P: Payload> State<P> {
 
     /// Returns the peers with a working link in both directions, or `None` before the first report.
     pub fn links(&self) -> Option<ServerSet> {
-        self.links
+        self.links.clone()
     }
 
     /// Returns the role.

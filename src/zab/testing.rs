@@ -67,7 +67,7 @@ impl TestServer {
     }
 }
 
-pub fn set(ids: &[u8]) -> ServerSet {
+pub fn set(ids: &[u64]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
@@ -86,7 +86,7 @@ pub fn history(numbers: &[u8]) -> History<Numbers> {
 }
 
 /// Returns the record of an epoch that server 1 started after the zxid `after`.
-pub fn record(epoch: u32, after: Zxid, voters: &[u8]) -> EpochRecord {
+pub fn record(epoch: u32, after: Zxid, voters: &[u64]) -> EpochRecord {
     EpochRecord {
         epoch: Epoch(epoch),
         id: EpochId {

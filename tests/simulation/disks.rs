@@ -14,7 +14,7 @@ impl World {
     /// Stops each member and checks its data directory.
     pub(super) fn examine_disks(&mut self) {
         let (members, last) = (self.members(), self.oracle.last());
-        for sid in members.servers().keys().map(|id| id.0) {
+        for sid in members.servers().keys().map(|id| id.0 as u8) {
             self.stop(sid);
             let machine = &self.machines[&sid];
             let examined = machine.examine(last);

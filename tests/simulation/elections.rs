@@ -32,7 +32,7 @@ impl World {
     /// are a quorum, the server `absent` misses nearly all these elections.
     pub(super) fn hold_elections(&mut self, absent: u8) {
         let is_absent = !self.machines[&absent].is_retired
-            && self.has_quorum_without(ServerSet::of(ServerId(absent)));
+            && self.has_quorum_without(ServerSet::of(ServerId(u64::from(absent))));
         let leaves_at = self.rng.below(5);
         for number in 0..MIN_ELECTIONS + self.rng.below(10) {
             if is_absent && number == leaves_at {
@@ -75,10 +75,19 @@ impl World {
         }
         // From now on the ensemble must survive the loss of its leader. A new voter that is needed
         // for that must therefore count, unless the leader has lost contact with it.
-        let leader = self.oracle.leader().map(ServerId).into_iter().collect();
+        let leader = self
+            .oracle
+            .leader()
+            .map(|id| ServerId(id.into()))
+            .into_iter()
+            .collect();
         let is_leader_gone = self.current_leader().is_none();
         if let Some(sid) = self.operator.new_voter.take()
-            && self.members().membership().voters.contains(ServerId(sid))
+            && self
+                .members()
+                .membership()
+                .voters
+                .contains(ServerId(u64::from(sid)))
             && !self.has_quorum_without(leader)
             && (is_leader_gone || self.is_joined(sid))
         {
@@ -99,8 +108,11 @@ impl World {
         let Some(leader) = self.current_leader() else {
             return false;
         };
-        let voters = self.members().membership().voters;
-        let followers: Vec<ServerId> = voters.iter().filter(|sid| sid.0 != leader).collect();
+        let voters = self.members().membership().voters.clone();
+        let followers: Vec<ServerId> = voters
+            .iter()
+            .filter(|sid| sid.0 != u64::from(leader))
+            .collect();
         if followers.is_empty() {
             return false;
         }
@@ -113,7 +125,7 @@ impl World {
         self.advance(delay);
         let kinds = [FaultKind::Pause, FaultKind::HungDisk, FaultKind::Isolation];
         let kind = kinds[self.rng.below(3) as usize];
-        self.inject_fault(kind, to.0, OUTAGE);
+        self.inject_fault(kind, to.0 as u8, OUTAGE);
         true
     }
 }

@@ -188,11 +188,13 @@ pub fn move_leader(seed: u64, times: usize) -> Result<usize, Failure> {
         let mut moved = 0;
         for _ in 0..times {
             let mut others = world.machines.values().filter(|machine| !machine.leads());
-            let to = others.next().map(|machine| ServerId(machine.sid));
+            let to = others
+                .next()
+                .map(|machine| ServerId(u64::from(machine.sid)));
             let plan = &mut world.clients[CLIENTS].plan;
             plan.push_back(Request::MoveLeader { to });
             world.advance(Duration::from_secs(3));
-            let leads = |to: ServerId| world.machines[&to.0].leads();
+            let leads = |to: ServerId| world.machines[&(to.0 as u8)].leads();
             moved += usize::from(to.is_some_and(leads));
         }
         world.recover();
@@ -210,7 +212,7 @@ pub fn move_leader(seed: u64, times: usize) -> Result<usize, Failure> {
 pub fn move_leader_under_faults(seed: u64, times: u8) -> Result<(), Failure> {
     let act = |world: &mut World| {
         let asked = (0..times).map(|number| Request::MoveLeader {
-            to: Some(ServerId(number % 4)).filter(|to| to.0 > 0),
+            to: Some(ServerId(u64::from(number % 4))).filter(|to| to.0 > 0),
         });
         world.clients[CLIENTS].plan.extend(asked);
         world.run(Duration::from_secs(20));
@@ -413,7 +415,8 @@ impl Machine {
     fn learners(&self) -> usize {
         let process = self.process.as_ref();
         let learners = process.map(|process| process.event_loop.state().zab().learners());
-        let others = learners.map(|all| all.difference(&ServerSet::of(ServerId(self.sid))));
+        let others =
+            learners.map(|all| all.difference(&ServerSet::of(ServerId(u64::from(self.sid)))));
         others.map_or(0, |others| others.len())
     }
 

@@ -120,7 +120,7 @@ impl World {
         let machine = self.machine(sid);
         machine.restore(copy);
         machine.foreign_data = Some(foreign);
-        self.limits.foreign.insert(ServerId(sid));
+        self.limits.foreign.insert(ServerId(u64::from(sid)));
         self.restart_later(sid);
     }
 

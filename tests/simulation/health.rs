@@ -141,10 +141,12 @@ impl World {
         let is_enforced = stable_for.is_some_and(|time| time >= MAX_STALL);
         if self.health.is_measured {
             let is_whole = |quorum: ServerSet| {
-                let mut voters = memberships.iter().map(|membership| membership.voters);
+                let mut voters = memberships
+                    .iter()
+                    .map(|membership| membership.voters.clone());
                 voters.all(|voters| voters.difference(&quorum).is_empty())
             };
-            let has_fault = !quorum.is_some_and(is_whole);
+            let has_fault = !quorum.clone().is_some_and(is_whole);
             let time = |counts: bool| SAMPLE_INTERVAL * u32::from(counts);
             let coverage = &mut self.health.coverage;
             coverage.total += SAMPLE_INTERVAL;
@@ -170,7 +172,7 @@ impl World {
                 "no write commits for {MAX_STALL:?}, although the servers {quorum:?} are a healthy, connected quorum{faults}"
             ));
         } else if stall >= PROBE_AFTER {
-            quorum.iter().for_each(|sid| self.probe(sid.0));
+            quorum.iter().for_each(|sid| self.probe(sid.0 as u8));
         }
     }
 
@@ -204,7 +206,9 @@ impl World {
                 && !self.routes.is_moving(machine.sid)
         };
         let healthy = self.machines.values().filter(is_healthy);
-        let healthy: Vec<ServerId> = healthy.map(|machine| ServerId(machine.sid)).collect();
+        let healthy: Vec<ServerId> = healthy
+            .map(|machine| ServerId(u64::from(machine.sid)))
+            .collect();
         let (blank, everyone) = (self.blank_servers(), (1_u32 << healthy.len()) - 1);
         let suffices = |servers: &ServerSet| {
             let with_data = servers.difference(&blank);
@@ -214,14 +218,18 @@ impl World {
                     && membership.voters.len() == 2
                     && membership.is_quorum(servers)
                     && !membership.voters.intersection(&with_data).is_empty()
-                    && membership.voters.iter().all(|sid| self.knows_voters(sid.0));
+                    && membership
+                        .voters
+                        .iter()
+                        .all(|sid| self.knows_voters(sid.0 as u8));
                 membership.is_quorum(&with_data) || is_pair
             })
         };
         let is_connected = |servers: &ServerSet| {
             let mut cuts = self.network.cut.iter().filter(|(from, to)| from != to);
             !cuts.any(|(from, to)| {
-                servers.contains(ServerId(*from)) && servers.contains(ServerId(*to))
+                servers.contains(ServerId(u64::from(*from)))
+                    && servers.contains(ServerId(u64::from(*to)))
             })
         };
         let subset = |mask: u32| {
@@ -240,7 +248,7 @@ impl World {
     fn synchronizes_over_narrow_links(&self, machine: &Machine) -> bool {
         machine.process.as_ref().is_some_and(|process| {
             let zab = process.event_loop.state().zab();
-            let is_narrow = |leader: ServerId| self.network.narrow.contains_key(&leader.0);
+            let is_narrow = |leader: ServerId| self.network.narrow.contains_key(&(leader.0 as u8));
             !zab.serving() && zab.following().is_some_and(is_narrow)
         })
     }

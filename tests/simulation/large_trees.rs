@@ -187,10 +187,10 @@ impl World {
                     .zab(),
             )
         };
-        let leader = zab(sid).and_then(|learner| zab(learner.following()?.0));
+        let leader = zab(sid).and_then(|learner| zab((learner.following()?.0) as u8));
         let Some(Role::Leading(leader)) = leader.map(|leader| leader.role()) else {
             return false;
         };
-        leader.established() && leader.active.contains(ServerId(sid))
+        leader.established() && leader.active.contains(ServerId(u64::from(sid)))
     }
 }

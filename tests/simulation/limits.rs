@@ -78,7 +78,9 @@ impl Limits {
         // Its own snapshot then has the same zxid as one of the leader's.
         if is_same_process
             && history.start() > observed.last
-            && self.sent_snapshots.contains(&(ServerId(sid), snapshot))
+            && self
+                .sent_snapshots
+                .contains(&(ServerId(u64::from(sid)), snapshot))
         {
             // A learner needs another snapshot if the leader may not keep what it lacks.
             let was_needed = oracle.bytes_after(observed.last) > retained_bytes() / 2;
@@ -132,10 +134,12 @@ impl Limits {
     fn check_divergence(&self, sid: u8, state: &State) -> Result<(), String> {
         let mut rejected = state.zab().diverged().iter();
         match rejected.find(|(peer, _)| !self.foreign.contains(**peer)) {
-            Some((peer, diverged)) if !self.foreign.contains(ServerId(sid)) => Err(format!(
-                "a healthy member is rejected as diverged: server {sid} rejects server {peer}, because {}",
-                diverged.divergence
-            )),
+            Some((peer, diverged)) if !self.foreign.contains(ServerId(u64::from(sid))) => {
+                Err(format!(
+                    "a healthy member is rejected as diverged: server {sid} rejects server {peer}, because {}",
+                    diverged.divergence
+                ))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -154,7 +158,7 @@ impl World {
         for (sid, observed) in &mut self.limits.servers {
             let process = self.machines[sid].process.as_ref();
             let leader = process.and_then(|it| it.event_loop.state().zab().following());
-            if is_disturbed || has_defect(*sid) || leader.is_some_and(|it| has_defect(it.0)) {
+            if is_disturbed || has_defect(*sid) || leader.is_some_and(|it| has_defect(it.0 as u8)) {
                 observed.received = 0;
             }
         }

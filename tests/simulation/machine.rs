@@ -437,7 +437,7 @@ impl Machine {
             .last_monitor
             .take()
             .map(|it| it.check_recovery(&storage));
-        let monitor = || Monitor::new(ServerId(self.sid), storage.clone());
+        let monitor = || Monitor::new(ServerId(u64::from(self.sid)), storage.clone());
         let io = Around {
             now,
             wall,

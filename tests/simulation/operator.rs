@@ -113,7 +113,9 @@ impl World {
 
     /// Returns whether a server is a member.
     pub(super) fn is_member(&self, sid: u8) -> bool {
-        self.members().servers().contains_key(&ServerId(sid))
+        self.members()
+            .servers()
+            .contains_key(&ServerId(u64::from(sid)))
     }
 
     /// Returns whether a server is a member and holds this ensemble's data.
@@ -262,7 +264,7 @@ impl World {
     /// Copies a server's directory, or restores the previous copy if there is one.
     pub(super) fn copy_or_restore(&mut self, sid: u8) {
         // A sole voter would serve from an old copy, and a copy of a blank disk would be a wipe.
-        let voters = self.members().membership().voters;
+        let voters = self.members().membership().voters.clone();
         let is_settled = self.oracle.is_membership_active() && self.operator.requested.is_empty();
         if !self.is_member(sid)
             || voters.len() < 2
@@ -285,7 +287,7 @@ impl World {
         if self.operator.is_busy() {
             return;
         }
-        let present: Vec<u8> = members.servers().keys().map(|id| id.0).collect();
+        let present: Vec<u8> = members.servers().keys().map(|id| id.0 as u8).collect();
         let any = present[self.rng.below(present.len() as u64) as usize];
         // A small ensemble usually grows.
         let grows = members.membership().voters.len() < 3 && self.rng.below(3) > 0;
@@ -300,7 +302,7 @@ impl World {
         let joining = match joiner {
             Some(sid) => line(sid, observes),
             None if leaves => String::new(),
-            None => line(any, !members.servers()[&ServerId(any)].observer),
+            None => line(any, !members.servers()[&ServerId(u64::from(any))].observer),
         };
         let leaving = if leaves {
             any.to_string()
@@ -320,7 +322,7 @@ impl World {
         }
         // The leader checks that a joining server has caught up. It may not know yet that a member
         // has lost its disk.
-        let joiners: ServerSet = joiner.map(ServerId).into_iter().collect();
+        let joiners: ServerSet = joiner.map(|id| ServerId(id.into())).into_iter().collect();
         let lost = self.blank_servers().difference(&joiners);
         if !membership.is_quorum(&membership.voters.difference(&lost)) {
             return;
@@ -370,7 +372,9 @@ impl World {
         let machines = self.machines.values();
         let free = machines.filter(|machine| {
             machine.foreign_data.is_none()
-                && !members.servers().contains_key(&ServerId(machine.sid))
+                && !members
+                    .servers()
+                    .contains_key(&ServerId(u64::from(machine.sid)))
         });
         let mut free: Vec<u8> = free.map(|machine| machine.sid).collect();
         free.extend((self.machines.len() < MAX_MACHINES).then(|| self.machines.len() as u8 + 1));
@@ -410,7 +414,7 @@ fn with_itself(members: &Members, sid: u8, own: &str) -> String {
     let mut lines: Vec<String> = servers
         .map(|(id, server)| format!("server.{id}={server}"))
         .collect();
-    if !members.servers().contains_key(&ServerId(sid)) {
+    if !members.servers().contains_key(&ServerId(u64::from(sid))) {
         lines.push(own.to_owned());
     }
     lines.join("\n")

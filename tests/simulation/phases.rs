@@ -131,8 +131,11 @@ impl World {
             };
             let served = self.clients.iter().zip(&before).all(is_served);
             let members = self.members();
-            let counts =
-                |machine: &&Machine| members.servers().contains_key(&ServerId(machine.sid));
+            let counts = |machine: &&Machine| {
+                members
+                    .servers()
+                    .contains_key(&ServerId(u64::from(machine.sid)))
+            };
             let serving = self.machines.values().filter(counts).all(Machine::serves);
             self.recovered = self.now - since;
             if !self.machines.values().any(Machine::serves) {
@@ -210,7 +213,7 @@ impl World {
     fn check_servers(&self) -> Result<(), String> {
         let (last, members) = (self.oracle.last(), self.members());
         for (sid, machine) in &self.machines {
-            if !members.servers().contains_key(&ServerId(*sid)) {
+            if !members.servers().contains_key(&ServerId(u64::from(*sid))) {
                 continue;
             }
             let process = machine.process.as_ref();

@@ -15,7 +15,12 @@ impl World {
     /// Restores a backup of one member on all members. Checks that they serve, that no session has
     /// survived, and that their zxid is higher than any that a client has seen.
     pub(super) fn restore_backup(&mut self) {
-        let members: Vec<u8> = self.members().servers().keys().map(|id| id.0).collect();
+        let members: Vec<u8> = self
+            .members()
+            .servers()
+            .keys()
+            .map(|id| id.0 as u8)
+            .collect();
         for sid in self.sids() {
             self.stop(sid);
             self.forget_datagrams(sid);

@@ -53,7 +53,7 @@ impl Sockets {
     pub fn send(&mut self, batch: &Datagrams<'_>) {
         let port = match batch.socket {
             Socket::Listening(_) => PORT,
-            Socket::Dialed(_) => *self.ports.entry(batch.socket).or_insert_with(|| {
+            Socket::Dialed(..) => *self.ports.entry(batch.socket).or_insert_with(|| {
                 self.last_port = self.last_port.wrapping_add(1) | FIRST_SOURCE_PORT;
                 self.sockets.insert(self.last_port, batch.socket);
                 self.last_port
@@ -97,7 +97,7 @@ impl Sockets {
         }
         self.next_lookup = Some(now + LOOKUP_INTERVAL);
         for (peer, known) in &mut self.peers {
-            let address = routes.resolve(peer.0);
+            let address = routes.resolve(peer.0 as u8);
             if known.is_none_or(|known| known != address && transport.needs_address(*peer)) {
                 *known = Some(address);
                 transport.set_addresses(now, *peer, Ok(vec![address]));

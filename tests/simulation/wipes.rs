@@ -35,12 +35,14 @@ impl World {
     /// Returns the servers that lack the ensemble's data.
     pub(super) fn blank_servers(&self) -> ServerSet {
         let blank = self.machines.values().filter(|machine| !machine.has_data);
-        blank.map(|machine| ServerId(machine.sid)).collect()
+        blank
+            .map(|machine| ServerId(u64::from(machine.sid)))
+            .collect()
     }
 
     /// Returns whether a server's configuration file lists the current voters.
     pub(super) fn knows_voters(&self, sid: u8) -> bool {
-        listed(&self.machines[&sid].members).voters == self.members().membership().voters
+        listed(&self.machines[&(sid as u8)].members).voters == self.members().membership().voters
     }
 
     /// Returns whether the servers with data are a quorum of every membership that is or may become
@@ -57,8 +59,8 @@ impl World {
     pub(super) fn could_bootstrap(&self, more: ServerSet, file: Option<(u8, &str)>) -> bool {
         let blank = self.blank_servers().union(&more);
         let is_quorum = |ServerId(sid)| match file {
-            Some((owner, file)) if owner == sid => listed(file).is_quorum(&blank),
-            _ => listed(&self.machines[&sid].members).is_quorum(&blank),
+            Some((owner, file)) if owner == sid as u8 => listed(file).is_quorum(&blank),
+            _ => listed(&self.machines[&(sid as u8)].members).is_quorum(&blank),
         };
         self.settings.autocreates && blank.iter().any(is_quorum)
     }
@@ -68,18 +70,18 @@ impl World {
         self.limits.foreign.is_empty()
             && self.blank_servers().is_empty()
             && !self.operator.is_busy()
-            && self.has_quorum_without(ServerSet::of(ServerId(sid)))
+            && self.has_quorum_without(ServerSet::of(ServerId(u64::from(sid))))
             && !self.is_discovering()
     }
 
     /// Returns whether the ensemble recovers by itself if this server loses its disk now.
     fn survives_wipe(&self, sid: u8) -> bool {
-        let voters = self.members().membership().voters;
+        let voters = self.members().membership().voters.clone();
         let is_pair = voters.len() == 2
             && self.oracle.is_membership_active()
             && self.operator.requested.is_empty()
             && self.has_quorum_without(ServerSet::EMPTY);
-        is_pair || self.has_quorum_without(ServerSet::of(ServerId(sid)))
+        is_pair || self.has_quorum_without(ServerSet::of(ServerId(u64::from(sid))))
     }
 
     /// Returns whether a wipe could outlive a discovery phase, which is unsafe with more than three
@@ -94,11 +96,11 @@ impl World {
         let members = self.members();
         let mut sids = members.servers().keys();
         sids.all(|sid| {
-            let machine = &self.machines[&sid.0];
+            let machine = &self.machines[&(sid.0 as u8)];
             machine.defect(self.now).is_none()
                 && machine.has_data
                 && machine.serves()
-                && !self.routes.is_moving(sid.0)
+                && !self.routes.is_moving(sid.0 as u8)
         }) && !self.network.is_degraded()
             && self.network.cut.is_empty()
             && self.network.narrow.is_empty()
@@ -116,12 +118,12 @@ impl World {
             return false;
         }
         let file = if is_stale {
-            self.machines[&sid].members.clone()
+            self.machines[&(sid as u8)].members.clone()
         } else {
             self.current_file(sid)
         };
-        let victim = ServerSet::of(ServerId(sid));
-        let needs_evidence = self.could_bootstrap(victim, Some((sid, &file)));
+        let victim = ServerSet::of(ServerId(u64::from(sid)));
+        let needs_evidence = self.could_bootstrap(victim.clone(), Some((sid, &file)));
         if needs_evidence && !(self.is_member(sid) && self.is_fault_free()) {
             return false;
         }
@@ -163,7 +165,7 @@ impl World {
         }
         let (root, number) = (self.root.path().to_owned(), self.sequence);
         let original = |sid: u8| root.join(format!("unmounted-{number}-{sid}"));
-        for ServerId(sid) in victims.iter() {
+        for sid in victims.iter().map(|id| id.0 as u8) {
             self.kill(sid);
             self.machine(sid).copy_to(&original(sid));
             self.wipe(sid);
@@ -171,20 +173,21 @@ impl World {
         // The other servers may need some time to find the new machines, as with a DNS cache.
         let unreachable = Duration::from_millis(self.rng.below(3 * self.settings.tick_ms));
         // A server waits only for the voters in its own configuration file.
-        let waits = !self.settings.autocreates || victims.iter().all(|it| self.knows_voters(it.0));
+        let waits =
+            !self.settings.autocreates || victims.iter().all(|it| self.knows_voters(it.0 as u8));
         if self.rng.below(2) == 0 && waits {
             for from in self
                 .sids()
                 .into_iter()
-                .filter(|sid| !victims.contains(ServerId(*sid)))
+                .filter(|sid| !victims.contains(ServerId(u64::from(*sid))))
             {
                 self.network
                     .cut
-                    .extend(victims.iter().map(|to| (from, to.0)));
+                    .extend(victims.iter().map(|to| (from, to.0 as u8)));
             }
             self.end_later(End::Links, unreachable);
         }
-        self.watch(victims);
+        self.watch(victims.clone());
         if self.failure.is_none() && self.blank_servers() != victims {
             self.fail(format!(
                 "the servers {victims:?} have lost their disks together, and one of them counts again"
@@ -192,7 +195,7 @@ impl World {
         }
         // A leader would keep the reports that it has received about the empty disks.
         self.inject_fault(FaultKind::KillAll, 0, Duration::ZERO);
-        for ServerId(sid) in victims.iter() {
+        for sid in victims.iter().map(|id| id.0 as u8) {
             self.note(|| format!("server {sid} gets its original disk back"));
             self.forget_datagrams(sid);
             self.machine(sid).restore(&original(sid));
@@ -215,7 +218,7 @@ impl World {
         for machine in self.machines.values() {
             machine.break_disk(Plan::None);
         }
-        for ServerId(sid) in wiped.iter() {
+        for sid in wiped.iter().map(|id| id.0 as u8) {
             // The longer delay lets the other servers notice the failure first.
             let most_ms = [1, 100, 1500][self.rng.below(3) as usize];
             let delay = Duration::from_millis(self.rng.below(most_ms));
@@ -229,7 +232,7 @@ impl World {
     /// Updates the configuration files of members that are still blank, and restarts them. A server
     /// whose file lists no current member may be unable to find the ensemble.
     pub(super) fn renew_stale_files(&mut self) {
-        for ServerId(sid) in self.blank_servers().iter() {
+        for sid in self.blank_servers().iter().map(|id| id.0 as u8) {
             if self.is_member(sid) && !self.knows_voters(sid) {
                 self.note(|| format!("the configuration file of server {sid} is updated"));
                 self.kill(sid);

@@ -145,10 +145,10 @@ fn commits_are_in_zxid_order() {
             for id in sim.cluster.ids() {
                 let now = sim.cluster.state(id).committed();
                 assert!(
-                    now >= committed[usize::from(id.0)],
+                    now >= committed[id.0 as usize],
                     "the commit point decreased"
                 );
-                committed[usize::from(id.0)] = now;
+                committed[id.0 as usize] = now;
             }
         }
     }
@@ -299,7 +299,14 @@ fn follower_logs_only_the_new_part_of_a_batch() {
     let handled = StepOutcome::Handled;
     assert_eq!(
         outcomes,
-        [handled, gap, handled, duplicate, handled, handled]
+        [
+            handled.clone(),
+            gap,
+            handled.clone(),
+            duplicate,
+            handled.clone(),
+            handled
+        ]
     );
     let history = |id| &cluster.state(id).storage().history;
     assert_eq!(history(first.dst), history(first.src));

@@ -70,7 +70,7 @@ pub const JOINING_WITNESS: &str = "leader_dispensable";
 pub const ACTIVATE: u32 = 1 << 31;
 
 /// Returns the transaction that proposes these servers as the voters.
-pub fn voters(ids: &[u8]) -> u32 {
+pub fn voters(ids: &[u64]) -> u32 {
     ids.iter().fold(ACTIVATE, |all, id| all | 1 << id)
 }
 
@@ -117,7 +117,7 @@ pub struct Cluster {
 }
 
 /// Returns the server id with this number.
-pub fn s(id: u8) -> ServerId {
+pub fn s(id: u64) -> ServerId {
     ServerId(id)
 }
 
@@ -128,7 +128,7 @@ pub fn z(epoch: u32, counter: u32) -> Zxid {
 
 /// Returns a configuration with timeouts that suit a simulation. The voters have the ids from 1,
 /// and the observers have the following ids.
-pub fn config(voters: u8, observers: u8) -> Config {
+pub fn config(voters: u64, observers: u64) -> Config {
     let observers = (voters + 1..=voters + observers).map(ServerId).collect();
     let voters = (1..=voters).map(ServerId).collect();
     Config {
@@ -165,7 +165,7 @@ impl Cluster {
     }
 
     /// Adds servers that are not in the configured membership.
-    pub fn with_non_members(mut self, ids: &[u8]) -> Self {
+    pub fn with_non_members(mut self, ids: &[u64]) -> Self {
         let empty = Node {
             disk: Storage::default(),
             unsaved: VecDeque::new(),

@@ -9,7 +9,7 @@ use types::quorum::ServerSet;
 use zab::{Config, DiskHealth, DiskState, Msg, PeerSummary, Storage};
 
 /// Returns a serving ensemble of `count` voters that has committed one write.
-fn serving(count: u8) -> Sim {
+fn serving(count: u64) -> Sim {
     let mut sim = Sim::established(config(count, 0), 1);
     commit(&mut sim, 1);
     sim
@@ -22,20 +22,20 @@ fn commit(sim: &mut Sim, txn: u32) {
     sim.run_ms(10);
 }
 
-fn crash(sim: &mut Sim, ids: &[u8]) {
+fn crash(sim: &mut Sim, ids: &[u64]) {
     ids.iter().for_each(|id| sim.crash(s(*id), 0));
 }
 
-fn start(sim: &mut Sim, ids: &[u8]) {
+fn start(sim: &mut Sim, ids: &[u64]) {
     ids.iter().for_each(|id| sim.start(s(*id)));
 }
 
-fn summary(sim: &Sim, id: u8) -> Box<PeerSummary> {
+fn summary(sim: &Sim, id: u64) -> Box<PeerSummary> {
     Box::new(sim.cluster.zab.summarize(s(id), sim.cluster.state(s(id))))
 }
 
 /// Runs with only these links, and reports the links and the summaries as a runtime does.
-fn run_with(sim: &mut Sim, links: &[[u8; 2]], milliseconds: u64) {
+fn run_with(sim: &mut Sim, links: &[[u64; 2]], milliseconds: u64) {
     let directed = Vec::from_iter(links.iter().flat_map(|&[a, b]| [[a, b], [b, a]]));
     sim.heal();
     for _ in 0..milliseconds / 50 {
@@ -58,7 +58,7 @@ fn run_with(sim: &mut Sim, links: &[[u8; 2]], milliseconds: u64) {
     }
 }
 
-const TRIANGLE: &[[u8; 2]] = &[[1, 2], [1, 3], [2, 3]];
+const TRIANGLE: &[[u64; 2]] = &[[1, 2], [1, 3], [2, 3]];
 
 /// Shrinks five voters to 1, 2 and 5 while 2 and 3 are down. Then only 1, 2 and 3 run.
 fn after_a_missed_removal() -> Sim {

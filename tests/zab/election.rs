@@ -11,7 +11,7 @@ use zab::{
 };
 
 /// Writes a history to the disk of a stopped server, as if earlier leaders had proposed it.
-fn write_disk(cluster: &mut Cluster, id: u8, current_epoch: u32, zxids: &[Zxid]) {
+fn write_disk(cluster: &mut Cluster, id: u64, current_epoch: u32, zxids: &[Zxid]) {
     let disk = &mut cluster
         .nodes
         .get_mut(&s(id))
@@ -302,7 +302,7 @@ fn round(count: u32) -> Round {
 }
 
 /// Delivers a notification from `src` to `dst` in round `count`.
-fn notify(cluster: &mut Cluster, src: u8, dst: u8, count: u32, peer_state: PeerState) -> Effects {
+fn notify(cluster: &mut Cluster, src: u64, dst: u64, count: u32, peer_state: PeerState) -> Effects {
     let round = round(count);
     cluster.deliver(&Envelope {
         src: s(src),
@@ -311,7 +311,7 @@ fn notify(cluster: &mut Cluster, src: u8, dst: u8, count: u32, peer_state: PeerS
     })
 }
 
-fn vote_for(leader: u8) -> PeerState {
+fn vote_for(leader: u64) -> PeerState {
     PeerState::Looking(Vote {
         leader: s(leader),
         current_epoch: Epoch(0),
@@ -512,7 +512,7 @@ fn declining_leadership_invalidates_earlier_votes() {
 
 #[test]
 fn server_asks_an_unknown_leader_that_a_voter_follows() {
-    let asked = |src, dst, leader| -> Vec<u8> {
+    let asked = |src, dst, leader| -> Vec<u64> {
         let mut cluster = Cluster::new(config(3, 1));
         cluster.start(s(dst));
         let effects = notify(&mut cluster, src, dst, 7, PeerState::Following(s(leader)));

@@ -12,7 +12,7 @@ use zab::{
 
 const STALLED: Msg<Numbers> = Msg::Disk(DiskHealth::Stalled);
 
-fn set(ids: &[u8]) -> ServerSet {
+fn set(ids: &[u64]) -> ServerSet {
     ids.iter().copied().map(s).collect()
 }
 
@@ -39,7 +39,7 @@ fn hold_election(cluster: &mut Cluster) {
     }
 }
 
-fn send(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Effects {
+fn send(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Effects {
     let (src, dst) = (s(from), s(to));
     cluster.deliver(&Envelope { src, dst, message })
 }
@@ -232,7 +232,7 @@ fn elected_server_that_restarts_in_an_earlier_round_releases_its_followers() {
 }
 
 /// Returns the vote of a LOOKING server.
-fn vote_of(cluster: &Cluster, id: u8) -> Vote {
+fn vote_of(cluster: &Cluster, id: u64) -> Vote {
     let Role::Looking(election) = cluster.state(s(id)).role() else {
         panic!("server {id} is LOOKING");
     };

@@ -12,10 +12,10 @@ use zab::{
 };
 
 /// Returns the storage with which server `id` starts for the first time.
-fn new_disk(id: u8) -> Storage<Numbers> {
+fn new_disk(id: u64) -> Storage<Numbers> {
     Storage {
         disk_state: DiskState::New,
-        incarnation: u64::from(id) << 8,
+        incarnation: id << 8,
         ..Storage::default()
     }
 }
@@ -31,12 +31,12 @@ fn ensemble(config: Config) -> Sim {
     sim
 }
 
-fn set(ids: &[u8]) -> ServerSet {
+fn set(ids: &[u64]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
 /// Appends an epoch of `leader`, with `numbers` as its transactions, to the disk of server `id`.
-fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: &[u32]) {
+fn begin(sim: &mut Sim, id: u64, epoch: u32, leader: u64, voters: &[u64], numbers: &[u32]) {
     let disk = &mut sim
         .cluster
         .nodes
@@ -47,7 +47,7 @@ fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: 
         epoch: Epoch(epoch),
         id: EpochId {
             leader: s(leader),
-            incarnation: 7 + u64::from(leader),
+            incarnation: 7 + leader,
         },
         after: disk.history.last_zxid(),
         voters: set(voters),
@@ -61,13 +61,13 @@ fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: 
     }
 }
 
-fn start(sim: &mut Sim, ids: &[u8]) {
+fn start(sim: &mut Sim, ids: &[u64]) {
     for id in ids {
         sim.start(s(*id));
     }
 }
 
-fn has(sim: &Sim, id: u8) -> Vec<u32> {
+fn has(sim: &Sim, id: u64) -> Vec<u32> {
     let storage = sim.cluster.state(s(id)).storage();
     storage
         .history
@@ -77,7 +77,7 @@ fn has(sim: &Sim, id: u8) -> Vec<u32> {
         .collect()
 }
 
-fn leads(sim: &Sim, among: &[u8]) -> bool {
+fn leads(sim: &Sim, among: &[u64]) -> bool {
     sim.leader().is_some_and(|leader| among.contains(&leader.0))
 }
 
@@ -271,7 +271,7 @@ fn promoted_observer_keeps_its_earlier_promise() {
 }
 
 /// Returns a cluster in which server `id` is elected and has received FollowerInfo from `of`.
-fn leader(id: u8, voters: u8, disk: Storage<Numbers>, of: &[(u8, Epoch)]) -> Cluster {
+fn leader(id: u64, voters: u64, disk: Storage<Numbers>, of: &[(u64, Epoch)]) -> Cluster {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(voters, 0)
@@ -296,14 +296,14 @@ fn leader(id: u8, voters: u8, disk: Storage<Numbers>, of: &[(u8, Epoch)]) -> Clu
     cluster
 }
 
-fn deliver_from(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Effects {
+fn deliver_from(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Effects {
     let (src, dst) = (s(from), s(to));
     cluster.deliver(&Envelope { src, dst, message })
 }
 
 /// Returns a promise of epoch 2 from a server that has the transaction `number` in epoch 1. The
 /// server `begun_by` started epoch 1 with these voters.
-fn promise(begun_by: u8, voters: &[u8], number: u32) -> Message<Numbers> {
+fn promise(begun_by: u64, voters: &[u64], number: u32) -> Message<Numbers> {
     let epoch_record = EpochRecord {
         epoch: Epoch(1),
         id: EpochId {

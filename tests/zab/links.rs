@@ -8,7 +8,7 @@ use zab::{
 };
 
 /// Reports to server `id` that it has links to exactly these servers.
-fn links(cluster: &mut Cluster, id: u8, with: &[u8]) -> Effects {
+fn links(cluster: &mut Cluster, id: u64, with: &[u64]) -> Effects {
     let with = with.iter().map(|id| ServerId(*id)).collect();
     cluster.input(s(id), Msg::Links(with))
 }

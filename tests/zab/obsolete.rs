@@ -51,7 +51,7 @@ fn alike(a: &State<Numbers>, b: &State<Numbers>) -> bool {
     let roles = match (a.role(), b.role()) {
         (Role::Leading(a), Role::Leading(b)) => {
             *a == Leader {
-                active: a.active,
+                active: a.active.clone(),
                 ..b.clone()
             }
         }

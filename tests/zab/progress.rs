@@ -38,7 +38,7 @@ fn write(sim: &mut Sim, count: u32) {
 }
 
 /// Writes while a learner receives nothing.
-fn write_without(sim: &mut Sim, learner: u8, count: u32) {
+fn write_without(sim: &mut Sim, learner: u64, count: u32) {
     sim.cut_one_way(LEADER, s(learner));
     write(sim, count);
     sim.heal();

@@ -22,12 +22,12 @@ use zab::{
 };
 
 /// A sender, a message, and a remark on any detail that the message's text form omits.
-type Row = (u8, Message<Numbers>, &'static str);
+type Row = (u64, Message<Numbers>, &'static str);
 
 /// The state of a server, and the messages that are delivered to it in that state.
 struct Situation {
     title: &'static str,
-    server: u8,
+    server: u64,
     make: fn() -> Cluster,
     rows: Vec<Row>,
 }
@@ -62,7 +62,7 @@ fn check_all(file: &str, situations: &[Situation]) {
 
 /// Describes the effects of a message. The first line has the outcome, the timers, the changes and
 /// the saves. Each further line has a message that was sent.
-fn outcome(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Vec<String> {
+fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Vec<String> {
     let (src, dst) = (s(from), s(to));
     let before = facts(cluster.state(dst));
     let effects = cluster.deliver(&Envelope { src, dst, message });
@@ -216,7 +216,7 @@ fn entry(epoch: u32, counter: u32) -> Entry<u32> {
 }
 
 /// Writes `counters` transactions of epoch 1 and the two epochs to the disk of a stopped server.
-fn write_disk(cluster: &mut Cluster, id: u8, counters: u32, current: u32, accepted: u32) {
+fn write_disk(cluster: &mut Cluster, id: u64, counters: u32, current: u32, accepted: u32) {
     let disk = &mut cluster
         .nodes
         .get_mut(&s(id))

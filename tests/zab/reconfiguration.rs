@@ -13,9 +13,9 @@ use zab::PeerState;
 use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer};
 
 /// Returns a serving ensemble with the voters 1 to `count`, and non-members up to the id `all`.
-fn serving(count: u8, all: u8) -> Sim {
+fn serving(count: u64, all: u64) -> Sim {
     let mut sim = Sim::new(config(count, 0), 1);
-    let non_members: Vec<u8> = (count + 1..=all).collect();
+    let non_members: Vec<u64> = (count + 1..=all).collect();
     sim.cluster = sim.cluster.with_non_members(&non_members);
     for id in sim.cluster.ids() {
         sim.start(id);
@@ -25,14 +25,14 @@ fn serving(count: u8, all: u8) -> Sim {
 }
 
 /// Returns whether a server uses exactly these voters, with no reconfiguration in flight.
-fn uses_voters(sim: &Sim, id: u8, ids: &[u8]) -> bool {
+fn uses_voters(sim: &Sim, id: u64, ids: &[u64]) -> bool {
     let voter_config = sim.cluster.zab.voter_config(sim.cluster.state(s(id)));
     let expected = ids.iter().map(|id| s(*id)).collect();
     voter_config.next.is_none() && voter_config.now.voters == expected
 }
 
 /// Replaces the voters and waits until all running servers use the new membership.
-fn reconfigure(sim: &mut Sim, ids: &[u8]) {
+fn reconfigure(sim: &mut Sim, ids: &[u64]) {
     assert!(sim.write(voters(ids)));
     sim.until("all servers use the new membership", |sim| {
         let up = |id: &ServerId| sim.cluster.up(*id);
@@ -146,7 +146,7 @@ fn reconfiguration_needs_a_quorum_of_both_memberships() {
     );
     sim.start(s(5));
     sim.until("the new membership is active", |sim| {
-        let up = |id: &u8| sim.cluster.up(s(*id));
+        let up = |id: &u64| sim.cluster.up(s(*id));
         (1..=6)
             .filter(up)
             .all(|id| uses_voters(sim, id, &[4, 5, 6]))
@@ -227,7 +227,7 @@ fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
     });
     let (cluster, round) = (&mut sim.cluster, types::Round::first(Epoch(8)));
     cluster.input(s(1), Msg::Links([s(2), s(3)].into_iter().collect()));
-    let mut abandons = |from: u8, message| {
+    let mut abandons = |from: u64, message| {
         let (src, dst) = (s(from), s(1));
         let timers = cluster.deliver(&Envelope { src, dst, message }).timers;
         (timers.iter()).any(|(timer, delay)| *timer == Timer::Abandon && delay.is_some())
@@ -286,7 +286,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         non_member.disk.history.append(later.zxid, later.txn);
         cluster.start(s(2));
         cluster.input(s(2), Msg::Elected(s(2)));
-        let deliver_from = |cluster: &mut Cluster, from: u8, message| {
+        let deliver_from = |cluster: &mut Cluster, from: u64, message| {
             let (src, dst) = (s(from), s(2));
             cluster.deliver(&Envelope { src, dst, message });
         };
@@ -343,14 +343,14 @@ struct Script {
 
 impl Script {
     /// Makes server `id` leave its role and join `leader`.
-    fn elect(&mut self, id: u8, leader: u8) {
+    fn elect(&mut self, id: u64, leader: u64) {
         if let Some(old) = self.cluster.state(s(id)).following() {
             self.cluster.fire(s(id), Timer::Peer(old));
         }
         self.input(id, Msg::Elected(s(leader)));
     }
 
-    fn input(&mut self, id: u8, input: Msg<Numbers>) {
+    fn input(&mut self, id: u64, input: Msg<Numbers>) {
         self.in_flight.extend(self.cluster.input(s(id), input).sent);
     }
 
@@ -360,7 +360,7 @@ impl Script {
 
     /// Completes the saves of the servers `ids`, and delivers the messages among them that
     /// `is_delivered` selects, until none is left. Returns the other messages.
-    fn run(&mut self, ids: &[u8], is_delivered: fn(&Message<Numbers>) -> bool) -> Vec<Envelope> {
+    fn run(&mut self, ids: &[u64], is_delivered: fn(&Message<Numbers>) -> bool) -> Vec<Envelope> {
         let mut delayed = Vec::new();
         loop {
             for id in ids.iter().copied().map(s) {
@@ -447,14 +447,14 @@ fn pending_removal_does_not_release_a_voter_from_its_promise() {
 fn ensemble_recovers_after_random_reconfigurations_and_faults() {
     with_seeds("ensemble_recovers_after_random", 60, |seed| {
         let mut random = Random(seed);
-        let count = 1 + random.below(4) as u8;
+        let count = 1 + random.below(4) as u64;
         let config = Config {
             retain: [0, 1, 500][random.below(3)],
             max_counter: [u32::MAX, 3][random.below(2)],
             ..config(count, 0)
         };
         let mut sim = Sim::new(config, random.next());
-        let non_members: Vec<u8> = (count + 1..=5).collect();
+        let non_members: Vec<u64> = (count + 1..=5).collect();
         sim.cluster = sim.cluster.with_non_members(&non_members);
         sim.faults = Faults {
             loss: [0, 10, 30][random.below(3)],
@@ -465,7 +465,7 @@ fn ensemble_recovers_after_random_reconfigurations_and_faults() {
         let mut written = 0;
         for _ in 0..120 {
             sim.run(Duration::from_millis(1 + random.below(400) as u64));
-            let id = s(1 + random.below(5) as u8);
+            let id = s(1 + random.below(5) as u64);
             match random.below(20) {
                 0..2 if sim.cluster.up(id) => {
                     let unsaved = sim.cluster.nodes[&id].unsaved.len();
@@ -474,11 +474,11 @@ fn ensemble_recovers_after_random_reconfigurations_and_faults() {
                 }
                 0..7 if !sim.cluster.up(id) => sim.start(id),
                 7 => sim.isolate(id),
-                8 => sim.cut(id, s(1 + random.below(5) as u8)),
+                8 => sim.cut(id, s(1 + random.below(5) as u64)),
                 9 => sim.heal(),
                 10..12 if sim.cluster.up(id) => sim.snapshot(id),
                 12..15 => {
-                    let some: Vec<u8> = (1..=5).filter(|_| random.chance(50)).collect();
+                    let some: Vec<u64> = (1..=5).filter(|_| random.chance(50)).collect();
                     if !some.is_empty() {
                         sim.write(voters(&some));
                     }

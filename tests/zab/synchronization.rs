@@ -26,7 +26,7 @@ fn numbers(range: std::ops::RangeInclusive<u32>) -> Vec<u32> {
 }
 
 /// Returns the synchronization steps that were sent to server `to` since `sim.sent` was cleared.
-fn steps(sim: &Sim, to: u8) -> Vec<Difference<Numbers>> {
+fn steps(sim: &Sim, to: u64) -> Vec<Difference<Numbers>> {
     let steps = sim
         .sent
         .iter()
@@ -449,7 +449,7 @@ fn restart_keeps_the_epochs_and_the_history() {
     for id in sim.cluster.ids() {
         sim.start(id);
         let state = sim.cluster.state(id);
-        assert_eq!(state.durable(), before[usize::from(id.0) - 1]);
+        assert_eq!(state.durable(), before[id.0 as usize - 1]);
         assert_eq!(
             state.committed(),
             Zxid::ZERO,
@@ -465,7 +465,7 @@ fn restart_keeps_the_epochs_and_the_history() {
 
 /// Returns a cluster of five voters in which server 5 has proposed epoch 1 to the servers 1 to
 /// `last`.
-fn proposing(last: u8) -> Cluster {
+fn proposing(last: u64) -> Cluster {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(5, 1)
@@ -485,7 +485,7 @@ fn proposing(last: u8) -> Cluster {
 }
 
 /// Delivers a message to server 5.
-fn deliver_from(cluster: &mut Cluster, from: u8, message: Message<Numbers>) -> Effects {
+fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Numbers>) -> Effects {
     cluster.deliver(&Envelope {
         src: s(from),
         dst: s(5),

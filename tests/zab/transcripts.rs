@@ -57,7 +57,7 @@ impl Stage {
         let effects = step(&mut self.cluster);
         let mut happened = effects.changed || !effects.sent.is_empty();
         let why = match effects.outcome {
-            StepOutcome::StartedElection(why) => format!(": {why}"),
+            StepOutcome::StartedElection(ref why) => format!(": {why}"),
             StepOutcome::Handled | StepOutcome::Ignored(_) => String::new(),
         };
         self.note(id, effects);
@@ -236,7 +236,7 @@ impl Stage {
                 self.step(id, |cluster| cluster.input(id, Msg::Propose(vec![number])));
             }
             ["reconfigure", id, "to", ref ids @ ..] => {
-                let ids: Vec<u8> = servers(ids).map(|id| id.0).collect();
+                let ids: Vec<u64> = servers(ids).map(|id| id.0).collect();
                 let id = server(id);
                 self.step(id, |cluster| {
                     cluster.input(id, Msg::Propose(vec![voters(&ids)]))

@@ -112,7 +112,7 @@ impl Walk {
                 ..FlowControl::default()
             });
         }
-        let joining: &[u8] = if reconfigures { &[9] } else { &[] };
+        let joining: &[u64] = if reconfigures { &[9] } else { &[] };
         let mut walk = Self {
             cluster: Cluster::of(mutant.actor(config)).with_non_members(joining),
             sent: Vec::new(),
@@ -222,7 +222,7 @@ impl Walk {
 
     /// Returns a transaction that proposes a random subset of the servers as the voters.
     fn some_voters(&mut self) -> u32 {
-        let mut ids: Vec<u8> = self.cluster.ids().iter().map(|id| id.0).collect();
+        let mut ids: Vec<u64> = self.cluster.ids().iter().map(|id| id.0).collect();
         let one = self.random.pick(&ids).expect("the server exists");
         ids.retain(|id| *id == one || self.random.chance(75));
         voters(&ids)

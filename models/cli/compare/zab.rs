@@ -51,7 +51,7 @@ pub fn exploration(categories: &[PropertyKind]) -> Box<dyn Exploration> {
 pub fn commits_without(down: u8) -> bool {
     let start = Execution::new(Bounds::new(3, 1, 1, down));
     let (model, mut world) = (start.model, start.world);
-    for server in (1..=down).map(|index| ServerId(4 - index)) {
+    for server in (1..=down).map(|index| ServerId(u64::from(4 - index))) {
         let left = CrashOutcome::default();
         let next = model.next_state(&world, Action::Crash { server, left });
         world = next.expect("the server is running");

@@ -229,7 +229,7 @@ fn check_restore(random: &mut Random, archive: &[u8], dir: &Path, steps: &[Step]
             &recover(&target)?,
             step,
             epoch.unwrap_or(DEFAULT_EPOCH),
-            ServerId(255),
+            ServerId(u64::MAX),
         ),
         (Err(_), None) => Ok(()),
         (result, _) => Err(format!("a restore to {point:?} returns {result:?}").into()),

@@ -278,7 +278,7 @@ fn lagging(LiveState { stage, nodes }: &LiveState) -> Option<(ServerSet, ServerS
         Stage::Held { faults: false } => elected(nodes),
         Stage::Faults | Stage::Elected(_) | Stage::Held { faults: true } => return None,
     };
-    let leads = nodes[usize::from(leader.0) - 1].process.state.as_ref();
+    let leads = nodes[leader.0 as usize - 1].process.state.as_ref();
     let (mut not_serving, mut late) = (ServerSet::EMPTY, ServerSet::EMPTY);
     for node in nodes.iter().filter(|node| Some(node.id) != faulty) {
         let Some((state, leads)) = node.process.state.as_ref().zip(leads) else {

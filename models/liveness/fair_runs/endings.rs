@@ -71,7 +71,7 @@ impl Live<'_> {
         if !followers.remove(leader) || followers.is_empty() {
             return nodes;
         }
-        let mut process = nodes[usize::from(leader.0) - 1].process.process.clone();
+        let mut process = nodes[leader.0 as usize - 1].process.process.clone();
         if let Some(Role::Leading(leader)) = process.role_mut() {
             leader.active = followers;
         }
@@ -99,7 +99,7 @@ impl Live<'_> {
             let mut image = nodes.clone();
             for node in nodes {
                 let (id, key) = (names(node.id), mix(node.number().into(), index as u64));
-                image[usize::from(id.0) - 1] = self.changed_nodes.get(key, || {
+                image[id.0 as usize - 1] = self.changed_nodes.get(key, || {
                     self.node(
                         id,
                         environment.intern_process(node.process.process.renamed(&names)),

@@ -175,7 +175,7 @@ impl<'a> Live<'a> {
     /// Returns `nodes` with another process for server `id`.
     pub fn with(&self, nodes: &Nodes, id: ServerId, process: Interned<CachedProcess>) -> Nodes {
         let mut nodes = nodes.clone();
-        nodes[usize::from(id.0) - 1] = self.node(id, process);
+        nodes[id.0 as usize - 1] = self.node(id, process);
         nodes
     }
 

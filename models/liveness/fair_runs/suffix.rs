@@ -135,13 +135,16 @@ impl<'a> Network<'a> {
     /// message type, and one per server and kind of local step. A faulty server has no guarantees.
     pub fn fair(&self, action: Action) -> (Action, Option<Class>) {
         let (server, size) = (action.server(), self.live.model.environment.size());
-        let local =
-            |kind| Class::new(size * (size - 1) * MESSAGE_KINDS + 3 * (server.0 - 1) + kind);
+        let local = |kind| {
+            Class::new(size * (size - 1) * MESSAGE_KINDS + (3 * (server.0 - 1)) as u8 + kind)
+        };
         let class = match action {
             Action::Deliver(envelope) if self.is_healthy(envelope.src) => {
                 let Envelope { src, dst, message } = envelope.get();
-                let link = (src.0 - 1) * (size - 1) + dst.0 - 1 - u8::from(dst > src);
-                Class::new(link * MESSAGE_KINDS + message_kind(message))
+                let link = (src.0 - 1) * u64::from(size - 1) + dst.0 - 1 - u64::from(dst > src);
+                Class::new(
+                    (link * u64::from(MESSAGE_KINDS) + u64::from(message_kind(message))) as u8,
+                )
             }
             Action::Elect { .. } => local(0),
             Action::Flush(_) => local(1),

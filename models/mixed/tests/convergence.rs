@@ -69,7 +69,7 @@ impl Simulation {
     }
 
     fn any_server(&mut self) -> ServerId {
-        ServerId(1 + self.below(self.world.servers.len()) as u8)
+        ServerId(1 + self.below(self.world.servers.len()) as u64)
     }
 
     fn running(&self) -> ServerSet {
@@ -89,7 +89,7 @@ impl Simulation {
             if let Server::Keepright(it) = &*server {
                 let mut links = native.union(&it.gateway.zookeeper_servers());
                 links.remove(id);
-                if it.zab.links() != Some(links) {
+                if it.zab.links() != Some(links.clone()) {
                     run.stimulate(id, Stimulus::Zab(zab::Msg::Links(links)));
                 }
             }
@@ -243,7 +243,7 @@ fn ensemble_converges_whenever_a_quorum_runs() {
     let seeds = std::env::var("MIXED_SEEDS").map_or(150, |it| it.parse().unwrap());
     for seed in 0..seeds {
         let mut it = Simulation::new(seed);
-        let voters = it.setup.zookeeper.voters;
+        let voters = it.setup.zookeeper.voters.clone();
         voters.iter().for_each(|id| it.start(id));
         for _ in 0..25 {
             let limit_ms = [5, 300, 1500][it.below(3)];

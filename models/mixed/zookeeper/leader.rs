@@ -85,7 +85,7 @@ impl Server<'_> {
             promises,
             has_promises,
             ..
-        } = *self.leader()
+        } = self.leader().clone()
         else {
             return;
         };

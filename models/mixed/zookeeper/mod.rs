@@ -18,7 +18,7 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, StateSummary};
 
 /// The configuration that all ZooKeeper servers share.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct ZooKeeper {
     pub voters: ServerSet,
     /// Whether the servers hold elections. Otherwise an oracle sends [`Msg::Elected`].
@@ -231,7 +231,7 @@ impl Actor for ZooKeeper {
 impl ZooKeeper {
     fn server<'a>(&self, id: Id, state: &'a mut State, out: &'a mut Out<Self>) -> Server<'a> {
         Server {
-            config: *self,
+            config: self.clone(),
             me: ServerId::from_actor(id).expect("the actor is a server"),
             state,
             out,

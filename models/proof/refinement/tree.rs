@@ -92,7 +92,7 @@ impl<P: Payload> Structure for Tree<'_, P> {
             Fixed::Forks => self.forks(a, b, c).into(),
             Fixed::Contains => (b <= a).into(),
             Fixed::Active => self.active(a),
-            Fixed::Member => self.quorum.contains(ServerId(first as u8)).into(),
+            Fixed::Member => self.quorum.contains(ServerId(first as u64)).into(),
             Fixed::Quorum => self.is_quorum(second).into(),
         }
     }

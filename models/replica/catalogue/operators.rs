@@ -256,7 +256,8 @@ pub const RELINK: Scenario = Scenario {
     about: "a leader's link to a voter that must yield is restored during the transfer",
     workload: clients(&[operator(2, 1).sends(&[move_to(1), move_to(2)])]),
     reports: || {
-        let links = |ids: &[u8]| Input::Links(ids.iter().copied().map(ServerId).collect());
+        let links =
+            |ids: &[u8]| Input::Links(ids.iter().copied().map(|id| ServerId(id.into())).collect());
         vec![links(&[2]), links(&[2, 3])]
     },
     unreliable: ACKS,

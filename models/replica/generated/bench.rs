@@ -188,11 +188,11 @@ impl Replication for Log {
     }
 
     fn ensemble(&self) -> EnsembleStatus {
-        self.status
+        self.status.clone()
     }
 
     fn servers_behind(&self, _: Zxid) -> ServerSet {
-        self.behind
+        self.behind.clone()
     }
 
     fn propose(&mut self, txns: Vec<Arc<Txn>>) {

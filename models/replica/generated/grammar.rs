@@ -178,7 +178,6 @@ impl List {
         for id in some_servers(random, 15).iter() {
             let id = random.mostly(id.0.into(), 15, RARE_IDS);
             let server = next.id(id);
-            next.require_support(next.has_small_ids());
             next.servers.remove(&server);
             leaving.push(id.to_string());
         }
@@ -186,7 +185,6 @@ impl List {
         for id in some_servers(random, 20).iter() {
             let id = random.mostly(id.0.into(), 10, RARE_IDS);
             let (text, server, line) = next.server(random, id);
-            next.require_support(next.has_small_ids());
             next.servers.remove(&server);
             let is_apart = |other: &Line| other.endpoints.is_disjoint(&line.endpoints);
             next.require(line.has_client && next.servers.values().all(is_apart));
@@ -195,8 +193,7 @@ impl List {
         }
         joining.push(next.nonsense(random, &["weight.1=2", "1=z:1:2;9", "version=0"]));
         let complete = random.one_in(3).then(|| Self::generate(random));
-        let (members, mut next) = complete.unwrap_or((String::new(), next.finish()));
-        next.require_support(self.has_small_ids() && next.has_small_ids());
+        let (members, next) = complete.unwrap_or((String::new(), next.finish()));
         let [leaving, joining] = [leaving, joining].map(|it| it.join(random.pick(&[",", " , "])));
         (
             Reconfiguration {
@@ -264,9 +261,9 @@ impl List {
 
     fn id(&mut self, id: i128) -> ServerId {
         self.require(id < 1 << 63);
-        let server = ServerId(if id > 255 { id % 255 } else { id } as u8);
-        let known = *self.ids.entry(server).or_insert(id);
-        self.require_support(id >= 0 && known == id);
+        let server = ServerId(id as u64);
+        self.ids.insert(server, id);
+        self.require_support(id >= 0);
         server
     }
 
@@ -289,10 +286,6 @@ impl List {
 
     fn is_grouped(&self, id: ServerId) -> bool {
         self.groups.values().any(|group| group.contains(id))
-    }
-
-    fn has_small_ids(&self) -> bool {
-        self.ids.values().all(|id| *id <= 255)
     }
 
     fn require(&mut self, holds: bool) {

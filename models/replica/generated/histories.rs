@@ -73,7 +73,11 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
             );
             let voters = old.voters().union(&new.voters());
             let observers = old.observers().union(&new.observers()).difference(&voters);
-            let expected = (voters, observers, old.is_quorum(set) && new.is_quorum(set));
+            let expected = (
+                voters,
+                observers,
+                old.is_quorum(set.clone()) && new.is_quorum(set.clone()),
+            );
             let roles = (found.voters(), found.observers(), found.is_quorum(&set));
             same!(roles, expected, "the members at {zxid} of {positions:?}");
             (state.committed, deliverable) = (zxid, next.map_or(zxid, |_| deliverable));
@@ -112,9 +116,9 @@ pub fn check_digests(random: &mut Random) -> Outcome {
             bench.elect(leader);
             bench.log.append(NOOP, None);
         } else if leader == ME {
-            let (from, is_old) = (ServerId(2 + random.below(4) as u8), random.one_in(5));
+            let (from, is_old) = (ServerId(2 + random.below(4) as u64), random.one_in(5));
             let all = some_servers(random, 50).union(&ServerSet::of(ME));
-            bench.log.status.synchronized = all;
+            bench.log.status.synchronized = all.clone();
             if !is_old {
                 reporters.insert(from);
             }

@@ -26,7 +26,7 @@ pub fn check_rounds(random: &mut Random, (actor, first): (&Actor, &State)) -> Ou
     let (mut state, mut open) = (Some(first.clone()), BTreeMap::new());
     let current = first.zab().storage().current_epoch;
     for _ in 0..20 {
-        let [origin, from] = [2, 4].map(|count| ServerId(1 + random.below(count) as u8));
+        let [origin, from] = [2, 4].map(|count| ServerId(1 + random.below(count) as u64));
         let [incarnation, number] = [(); 2].map(|()| random.mostly(1, 6, &[0, 2]));
         let round = RoundId {
             origin,
@@ -88,7 +88,7 @@ pub fn check_acks(random: &mut Random, (actor, first): (&Actor, &State)) -> Outc
     // The latest Ack of each follower has the highest zxid, and then reports an intact disk.
     let mut latest = BTreeMap::from_iter((1..5).map(|id| (ServerId(id), (start, true))));
     for _ in 0..12 {
-        let (from, recovering) = (ServerId(1 + random.below(4) as u8), random.one_in(2));
+        let (from, recovering) = (ServerId(1 + random.below(4) as u64), random.one_in(2));
         let [zxid, probe] = [(); 2].map(|()| Zxid(start.0 + random.below(4) as u64));
         let ack = Ack {
             recovering,
@@ -115,7 +115,9 @@ pub fn check_acks(random: &mut Random, (actor, first): (&Actor, &State)) -> Outc
     check_proposal(random, actor, zab, ready)?;
     let lost = random.below(3) as u8;
     for id in 1..=lost {
-        send(Input::Timeout(Timer::Zab(zab::Timer::Peer(ServerId(id)))));
+        send(Input::Timeout(Timer::Zab(zab::Timer::Peer(ServerId(
+            u64::from(id),
+        )))));
     }
     same!(
         send(Input::Stopping).yields,
@@ -135,11 +137,12 @@ fn check_proposal(
 ) -> Outcome {
     let all = ServerSet::from_iter((1..=5).map(ServerId));
     let other = some_servers(random, 60).union(&ServerSet::of(ServerId(1)));
-    let voters = random.mostly(other, 5, &[all]);
+    let voters = random.mostly(other, 5, std::slice::from_ref(&all));
     let quorums = |set: ServerSet| {
-        [set, set.difference(&ServerSet::of(LEADER))].map(|it| it.is_majority_of(&voters))
+        [set.clone(), set.difference(&ServerSet::of(LEADER))].map(|it| it.is_majority_of(&voters))
     };
-    let is_allowed = voters == all || quorums(all)[0] && quorums(all) == quorums(ready);
+    let is_allowed =
+        voters == all || quorums(all.clone())[0] && quorums(all) == quorums(ready.clone());
     let lines = String::from_iter(voters.iter().map(|id| format!("server.{id}=a:1:2\n")));
     let (mut log, mut state, id) = (
         Log::default(),

@@ -37,7 +37,7 @@ pub fn check_list(random: &mut Random) -> Outcome {
             .collect();
         same!(
             found.is_quorum(&set),
-            list.is_quorum(set),
+            list.is_quorum(set.clone()),
             "the quorum {set:?} of {text:?}"
         );
     }
@@ -65,7 +65,10 @@ fn check_draft(list: &List) -> Outcome {
         );
     }
     let lowest = list.ids.values().min().map(|id| *id as u64);
-    let found = (draft.lowest_id(), draft.has_groups());
+    let found = (
+        draft.servers().keys().next().map(|id| id.0),
+        draft.has_groups(),
+    );
     same!(
         found,
         (lowest, text.contains("group.")),
@@ -73,7 +76,8 @@ fn check_draft(list: &List) -> Outcome {
     );
     for id in [0, 1, 2, 255, 256, 257] {
         let peer = draft
-            .line_of(id)
+            .servers()
+            .get(&ServerId(id))
             .map(|it| format!("server.{id}={}:", it.peer()));
         let expected = text.contains(&format!("server.{id}=")).then_some(true);
         same!(
@@ -113,7 +117,7 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
     let version = before.1.0 as i64;
     let similar = version + random.pick(&[1, -1, 1 << 32, -1 << 32]);
     request.version = random.mostly(-1, 4, &[version, version, version, similar, similar, 0, -2]);
-    let (config, status) = (&bench.config, bench.log.status);
+    let (config, status) = (&bench.config, bench.log.status.clone());
     let error = first_error(&[
         (!config.reconfig, ReconfigDisabled),
         (config.members.is_none(), Unimplemented),
@@ -131,19 +135,20 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
         ),
     ]);
     let context = format!("{request:?} on {:?}", before.0);
-    let quorums =
-        |all: ServerSet| [all, all.difference(&ServerSet::of(ME))].map(|it| next.is_quorum(it));
+    let quorums = |all: ServerSet| {
+        [all.clone(), all.difference(&ServerSet::of(ME))].map(|it| next.is_quorum(it))
+    };
     bench.request(Request::Reconfig(request));
     for ticks in 0.. {
-        let (status, has_probe) = (bench.log.status, error.is_none() && is_permitted);
+        let (status, has_probe) = (bench.log.status.clone(), error.is_none() && is_permitted);
         let mut ready = status.synchronized.difference(&status.catching_up);
         if has_probe {
             ready = ready.difference(&bench.log.behind);
         }
         let running = status.synchronized.union(&status.catching_up);
         let awaited = running.union(&next.voters().difference(&now.voters()));
-        let is_possible = next.is_quorum(running);
-        if has_probe && ticks < 2 && is_possible && quorums(ready) != quorums(awaited) {
+        let is_possible = next.is_quorum(running.clone());
+        if has_probe && ticks < 2 && is_possible && quorums(ready.clone()) != quorums(awaited) {
             same!(
                 bench.response(),
                 None,
@@ -183,10 +188,10 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
 /// Checks the result of a leadership transfer, and which servers yield.
 pub fn check_transfer(random: &mut Random) -> Outcome {
     let (mut bench, now, is_permitted) = leader(random);
-    let to = (!random.one_in(3)).then(|| ServerId(random.below(7) as u8));
-    let (status, epoch) = (bench.log.status, bench.log.epoch);
+    let to = (!random.one_in(3)).then(|| ServerId(random.below(7) as u64));
+    let (status, epoch) = (bench.log.status.clone(), bench.log.epoch);
     let followers = now.voters().difference(&ServerSet::of(ME));
-    let candidates = to.map_or(followers, ServerSet::of);
+    let candidates = to.map_or(followers.clone(), ServerSet::of);
     let error = first_error(&[
         (bench.config.members.is_none(), Unimplemented),
         (!is_permitted, NoAuth),

@@ -50,7 +50,7 @@ impl Admin {
     pub fn check(&mut self, t: &Transition<'_>, connections: &Connections) -> Verdict {
         self.receive(t, connections);
         let delays_others = self.probe.is_some() && delays_idle_session(t, connections);
-        let mut must_yield = match (t.input, self.announced) {
+        let mut must_yield = match (t.input, self.announced.clone()) {
             (Input::Links(links), Some((_, others))) => {
                 let known = t.before.zab().links().unwrap_or_default();
                 others.intersection(&links.difference(&known))
@@ -65,7 +65,7 @@ impl Admin {
             .transfer
             .take_if(|zxid| *zxid <= t.after.service().applied());
         self.yields = committed.map(Zxid::epoch).or(self.yields);
-        let epoch = self.announced.map(|(epoch, _)| epoch);
+        let epoch = self.announced.clone().map(|(epoch, _)| epoch);
         let waited = self.probe.map_or(0, |(_, ticks)| ticks);
         if t.changes_period() {
             let is_over = |since: &Epoch| {
@@ -74,7 +74,10 @@ impl Admin {
             let yields = self.yields.filter(|since| !is_over(since));
             *self = Self {
                 yields,
-                announced: self.announced.filter(|_| !t.after.service().is_serving()),
+                announced: self
+                    .announced
+                    .clone()
+                    .filter(|_| !t.after.service().is_serving()),
                 own: std::mem::take(&mut self.own),
                 ..Self::default()
             };
@@ -234,12 +237,12 @@ impl Admin {
                 let expected = validate_transfer(t, &context, to);
                 ensure!(
                     TRANSFER,
-                    error == expected.err(),
+                    error == expected.clone().err(),
                     "server {id} responds to a transfer with the error {error:?}, and not {:?}",
-                    expected.err()
+                    expected.clone().err()
                 );
                 if let Ok(others) = expected {
-                    self.announced = Some((zxid.epoch(), others));
+                    self.announced = Some((zxid.epoch(), others.clone()));
                     (self.transfer, *must_yield) = (Some(*zxid), must_yield.union(&others));
                 }
             }
@@ -255,7 +258,7 @@ impl Admin {
         context: &Context<'_>,
         next: Membership,
     ) -> Result<Result<Membership, ErrorCode>, crate::violation::Violation> {
-        let (id, probe, synchronized) = (t.id, self.probe.take(), context.synchronized);
+        let (id, probe, synchronized) = (t.id, self.probe.take(), context.synchronized.clone());
         let mut catching_up = t.actor.replica.zab().catching_up_servers(&t.plain, id);
         if let Role::Leading(leader) = t.plain.role() {
             // A server that is about to join counts as running while it is being synchronized.
@@ -271,13 +274,14 @@ impl Admin {
             let behind = running.filter(|server| durable(*server) < Some(zxid));
             catching_up = catching_up.union(&behind.collect());
         }
-        let readiness = |catching_up| members::readiness(&next, id, synchronized, catching_up);
+        let readiness =
+            |catching_up| members::readiness(&next, id, synchronized.clone(), catching_up);
         if context.is_superuser {
             // An added voter that is not in contact may have been started a moment ago.
             let absent = next
                 .voters
                 .difference(&context.members.voters.union(&synchronized));
-            let must_wait = match readiness(catching_up) {
+            let must_wait = match readiness(catching_up.clone()) {
                 Readiness::Ready => readiness(catching_up.union(&absent)) == Readiness::CatchingUp,
                 other => other == Readiness::CatchingUp,
             };
@@ -320,7 +324,7 @@ pub fn check_successor_wait(t: &Transition<'_>) -> Verdict {
             .voter_config(&t.plain)
             .voters()
             .difference(&election.supporters);
-        let reachable = others.intersection(&t.plain.links.unwrap_or(others));
+        let reachable = others.intersection(t.plain.links.as_ref().unwrap_or(&others));
         let must_wait = election.vote.penalty.yields && !reachable.is_empty();
         ensure!(
             TRANSFER,
@@ -385,7 +389,7 @@ fn validate_transfer(
     to: Option<ServerId>,
 ) -> Result<ServerSet, ErrorCode> {
     let followers = context.members.voters.difference(&ServerSet::of(t.id));
-    let candidates = to.map_or(followers, ServerSet::of);
+    let candidates = to.map_or(followers.clone(), ServerSet::of);
     if t.config().members.is_none() {
         Err(ErrorCode::Unimplemented)
     } else if !context.is_superuser {

@@ -44,10 +44,10 @@ impl List {
         is_superuser: bool,
     ) -> Result<Self, ErrorCode> {
         let require = |holds: bool| holds.then_some(()).ok_or(ErrorCode::BadArguments);
-        // ZooKeeper accepts ids above 255, and then checks the permission.
-        let check_id = |id: &str| match (id.parse::<u8>(), id.parse::<i64>()) {
-            (Err(_), Ok(_)) if !is_superuser => Err(ErrorCode::NoAuth),
-            (id, _) => require(id.is_ok()),
+        // ZooKeeper accepts negative ids, and then checks the permission.
+        let check_id = |id: &str| match id.parse::<i64>() {
+            Ok(..0) if !is_superuser => Err(ErrorCode::NoAuth),
+            id => require(id.is_ok_and(|id| id >= 0)),
         };
         if request.members.is_empty() {
             require(self.with_prefix("group.").next().is_none())?;
@@ -237,7 +237,7 @@ pub fn readiness(
     catching_up: ServerSet,
 ) -> Readiness {
     let quorums = |servers: ServerSet| {
-        [servers, servers.difference(&ServerSet::of(leader))].map(|it| next.is_quorum(&it))
+        [servers.clone(), servers.difference(&ServerSet::of(leader))].map(|it| next.is_quorum(&it))
     };
     match quorums(synchronized.union(&catching_up)) {
         [false, _] => Readiness::NoQuorum,

@@ -92,12 +92,12 @@ fn check_lost_disks(actor: &Actor, state: &State) -> Verdict {
         recovering.insert(lost, state.zab().committed());
         let joined = broadcast.acked.keys().copied().chain([id]);
         let intact = ServerSet::from_iter(joined.filter(|it| !recovering.contains_key(it)));
-        for confirmed in voters.iter().map(ServerSet::of).chain([voters]) {
+        for confirmed in voters.iter().map(ServerSet::of).chain([voters.clone()]) {
             let counted = confirmed.union(&ServerSet::of(id)).intersection(&intact);
             let expected = broadcast.established && config.is_quorum(&counted);
             ensure!(
                 SYNCS,
-                zab.read_index(id, &copy, confirmed).is_some() == expected,
+                zab.read_index(id, &copy, confirmed.clone()).is_some() == expected,
                 "server {id} would misjudge the confirmations of {confirmed:?} if server {lost} \
                  had lost its disk"
             );

@@ -71,7 +71,11 @@ pub fn check_commands(t: &Transition<'_>) -> Verdict {
         );
     }
     let facts = |zab: &zab::State<ZooKeeper>| {
-        let links = (zab.links, zab.transferring, zab.congested);
+        let links = (
+            zab.links.clone(),
+            zab.transferring.clone(),
+            zab.congested.clone(),
+        );
         (links, zab.disk_health, zab.durable(), zab.search())
     };
     ensure!(

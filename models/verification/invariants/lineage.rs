@@ -62,7 +62,7 @@ pub fn ensemble_found<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 pub fn member_never_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
         if let Some((peer, diverged)) = state.diverged().first_key_value() {
-            let reason = diverged.divergence;
+            let reason = diverged.divergence.clone();
             return Err(Violation(format!(
                 "server {id} has rejected server {peer}: {reason}"
             )));

@@ -66,7 +66,7 @@ pub fn reconfigured_by_both<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
                  {which} voters, {}",
                 entry::<P>(proposal.entry),
                 servers(holders),
-                servers(membership.voters)
+                servers(membership.voters.clone())
             );
         }
     }
@@ -119,7 +119,7 @@ pub fn membership_follows_history<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
         let expected = memberships_at(e.zab, state.storage(), state.summary().last_zxid);
         let used = e.zab.voter_config(state);
-        let voters = |membership: &Membership| servers(membership.voters);
+        let voters = |membership: &Membership| servers(membership.voters.clone());
         ensure!(
             used.memberships().eq(&expected),
             "server {id} has {}, but requires a quorum of {}",
@@ -238,7 +238,10 @@ fn survivors<P: Recorded>(
 ) -> Option<ServerSet> {
     let mut all = e.record.learners_at_proposal.iter();
     let (_, learners) = all.find(|(zxid, _)| *zxid == proposal.entry.zxid)?;
-    proposal.next.is_quorum(learners).then_some(*learners)
+    proposal
+        .next
+        .is_quorum(learners)
+        .then_some(learners.clone())
 }
 
 /// Returns each server that has activated a membership, with the zxid of the proposal.

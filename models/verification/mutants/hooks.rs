@@ -503,7 +503,7 @@ impl<P: Payload> Hooks<P> for Mutant {
     fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage {
         match (self, whole.records()) {
             (Self::LineageGapIgnored, [first, ..]) if real != *whole => {
-                real.with_records([&[*first], &real.records()[1..]].concat())
+                real.with_records([std::slice::from_ref(first), &real.records()[1..]].concat())
             }
             _ => real,
         }

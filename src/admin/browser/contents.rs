@@ -57,7 +57,7 @@ impl Contents {
             Some(json!({"name": name, "kind": kind(&child), "num_children": count}))
         });
         let mut json = json!({
-            "server_id": self.status.quorum.sid.configured(),
+            "server_id": self.status.quorum.sid.0,
             "zxid": format!("{:#x}", self.status.stats.applied.0),
             "path": at,
             "kind": kind(&node),

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::io;
 use tokio::runtime::Runtime;
 use types::ServerId;
+use types::quorum::ServerSet;
 
 /// A server that the user named, and what it reports about its ensemble.
 struct Seed {
@@ -89,10 +90,11 @@ impl Seed {
     }
 
     /// Returns the id of the server whose session ids start with `byte`, unless that is ambiguous.
-    /// For an id above 255, ZooKeeper uses its lowest byte, and keepright uses its remainder.
+    /// ZooKeeper always uses the lowest byte of the id, even if two servers share it.
     fn id_from_byte(&self, byte: u8) -> Option<u64> {
         let members = parse_members(self.config.as_deref()?, self.address.port);
-        let fits = |id: &u64| *id as u8 == byte || ServerId::from_configured(*id).0 == byte;
+        let all = ServerSet::from_iter(members.iter().map(|member| ServerId(member.id)));
+        let fits = |id: &u64| *id as u8 == byte || all.session_prefix(ServerId(*id)) == byte;
         match Vec::from_iter(members.iter().map(|member| member.id).filter(fits))[..] {
             [] => Some(byte.into()),
             [id] => Some(id),

@@ -180,7 +180,6 @@ fn missing_or_contradictory_settings_are_errors() {
     assert!(problem(THREE, None).contains("myid: cannot be read"));
     assert!(problem(THREE, Some("nine")).contains("`nine` is not a server id"));
     assert!(problem(THREE, Some("4")).contains("there is no server.4"));
-    assert!(problem(&format!("{THREE}server.256=a:1:2\n"), Some("1")).contains("ids 1 and 256"));
     assert!(problem(THREE, Some("256")).contains("there is no server.256"));
     assert!(problem(&format!("{THREE}server.4=a:1\n"), Some("1")).contains("two ports"));
     assert!(problem(&format!("{THREE}server.4=a:1:2;3;4\n"), Some("1")).contains("not a port"));
@@ -197,7 +196,7 @@ fn groups_and_weights_define_the_quorum() {
     let five = format!("{THREE}server.4=d:1:2\nserver.5=e:1:2:observer\n");
     let text = format!("{five}group.1=1:2\ngroup.2=3 : 4\nweight.2=2\nweight.3=0\n");
     let config = load(&text, Some("1")).unwrap();
-    let set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect();
+    let set = |ids: &[u8]| ids.iter().copied().map(|id| ServerId(id.into())).collect();
     let membership = config.membership();
     assert_eq!(
         membership.voters,

@@ -153,7 +153,7 @@ pub(super) fn requests() -> impl Strategy<Value = Request> {
         text().prop_map(|prefix| Request::GetEphemerals { prefix }),
         text().prop_map(|path| Request::GetAllChildrenNumber { path }),
         Just(Request::WhoAmI),
-        prop::option::of(any::<u8>().prop_map(types::ServerId))
+        prop::option::of((0..=types::ServerId::MAX.0).prop_map(types::ServerId))
             .prop_map(|to| Request::MoveLeader { to }),
         prop_oneof![Just(20), 23..100i32, 108..i32::MAX].prop_map(Request::Unimplemented),
     ]

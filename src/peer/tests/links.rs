@@ -26,9 +26,9 @@ fn silent_peer_is_down_after_half_a_second_and_returns() {
 fn hung_partner_is_down_after_a_quarter_of_a_second() {
     let mut net = Net::empty().connect();
     net.pause(3, 140);
-    assert_eq!([net.lost(1), net.lost(2)], [ids([]); 2]);
+    assert_eq!([net.lost(1), net.lost(2)], [ids([]), ids([])]);
     net.pause(3, 125);
-    assert_eq!([net.lost(1), net.lost(2)], [ids([3]); 2]);
+    assert_eq!([net.lost(1), net.lost(2)], [ids([3]), ids([3])]);
 }
 
 #[test]
@@ -52,7 +52,10 @@ fn short_outage_of_the_whole_network_raises_no_suspicion() {
         net.run(50);
         net.drops = |_, _| false;
         net.run(300);
-        assert_eq!([1, 2, 3].map(|host| net.lost(host)), [ids([]); 3]);
+        assert_eq!(
+            [1, 2, 3].map(|host| net.lost(host)),
+            [ids([]), ids([]), ids([])]
+        );
     }
 }
 
@@ -81,7 +84,7 @@ fn unacknowledged_message_reveals_the_end_of_a_process_to_all_peers() {
     }
     net.host(3).send(ServerId(1), &ack(1));
     net.run(150);
-    assert_eq!([net.lost(2), net.lost(3)], [ids([1]); 2]);
+    assert_eq!([net.lost(2), net.lost(3)], [ids([1]), ids([1])]);
 }
 
 #[test]
@@ -101,7 +104,10 @@ fn outage_of_the_whole_network_for_a_second_costs_no_link() {
     net.run(100);
     net.drops = |_, _| false;
     net.run(600);
-    assert_eq!([1, 2, 3].map(|host| net.lost(host)), [ids([]); 3]);
+    assert_eq!(
+        [1, 2, 3].map(|host| net.lost(host)),
+        [ids([]), ids([]), ids([])]
+    );
 }
 
 #[test]
@@ -152,7 +158,7 @@ fn end_of_a_process_is_detected_without_a_timeout() {
         let mut net = Net::empty().connect();
         end(&mut net);
         net.run(70);
-        assert_eq!([net.lost(1), net.lost(2)], [ids([3]); 2]);
+        assert_eq!([net.lost(1), net.lost(2)], [ids([3]), ids([3])]);
     }
 }
 

@@ -53,7 +53,7 @@ fn host_of(address: SocketAddr) -> u8 {
 }
 
 fn ids<const N: usize>(ids: [u8; N]) -> ServerSet {
-    ids.into_iter().map(ServerId).collect()
+    ids.into_iter().map(|id| ServerId(id.into())).collect()
 }
 
 /// Loads a key file whose secrets consist of these bytes.
@@ -127,7 +127,7 @@ impl Net {
     fn start(&mut self, host: u8, id: u8, identity: Identity) {
         self.starts += 1;
         let settings = Settings {
-            id: ServerId(id),
+            id: ServerId(u64::from(id)),
             admits_non_members: false,
             failure_timeout: self.failure_timeout,
             incarnation: self.starts.into(),
@@ -140,7 +140,7 @@ impl Net {
                 .into(),
         );
         for peer in (1..=3).filter(|peer| *peer != id) {
-            transport.set_addresses(self.now, ServerId(peer), Ok(vec![address(peer)]));
+            transport.set_addresses(self.now, ServerId(u64::from(peer)), Ok(vec![address(peer)]));
         }
         self.hosts.insert(host, LinkLayer::new(transport));
     }
@@ -163,7 +163,7 @@ impl Net {
     }
 
     fn problem(&self, host: u8, peer: u8) -> Option<Problem> {
-        self.transport(host).status()[&ServerId(peer)]
+        self.transport(host).status()[&ServerId(u64::from(peer))]
             .problem
             .clone()
     }
@@ -183,9 +183,10 @@ impl Net {
             for (host, layer) in &mut self.hosts {
                 layer.receive(self.now);
                 layer.congested();
-                layer.transmit(self.now, self.partners, |sent| {
+                layer.transmit(self.now, self.partners.clone(), |sent| {
                     let mut from = address(*host);
-                    if let Socket::Dialed(number) = sent.socket {
+                    if let Socket::Dialed(attempt, peer) = sent.socket {
+                        let number = attempt << 8 | peer.0;
                         from.set_port(PORT + number as u16);
                     }
                     if !(self.drops)(*host, host_of(sent.remote)) {
@@ -200,7 +201,7 @@ impl Net {
     fn deliver(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
         let socket = |address: SocketAddr| match address.port() - PORT {
             0 => Socket::Listening(address),
-            number => Socket::Dialed(number.into()),
+            number => Socket::Dialed((number >> 8).into(), ServerId((number & 0xff).into())),
         };
         if let Some(layer) = self.hosts.get(&host_of(to)) {
             let datagrams = Datagrams {

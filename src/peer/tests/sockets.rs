@@ -15,7 +15,7 @@ fn free_ports() -> [u16; 2] {
 }
 
 /// Opens server `id` of two, whose own line has `host`.
-async fn open(id: u8, host: &str, ports: [u16; 2]) -> Result<Server, OpenError> {
+async fn open(id: u64, host: &str, ports: [u16; 2]) -> Result<Server, OpenError> {
     let dir = tempfile::tempdir().unwrap();
     let mut text = format!(
         "dataDir={}\nclientPort=1\nsyncLimit=99\n",
@@ -33,7 +33,7 @@ async fn open(id: u8, host: &str, ports: [u16; 2]) -> Result<Server, OpenError> 
         admits_non_members: true,
         failure_timeout: Some(Duration::from_secs(600)),
         incarnation: 1,
-        seed: [id; 32],
+        seed: [id as u8; 32],
     };
     let layer = LinkLayer::new(Transport::new(settings, Identity::load(&config).unwrap()));
     let own = config

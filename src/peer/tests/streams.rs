@@ -117,7 +117,7 @@ fn full_queue_drops_transactions_but_lets_other_messages_pass() {
 #[test]
 fn snapshot_is_overtaken_by_other_messages_and_a_repetition_is_not_progress() {
     let (mut net, message) = (Net::empty().connect(), snapshot(10));
-    for progress in [[ids([2]), ids([1])], [ids([]); 2]] {
+    for progress in [[ids([2]), ids([1])], [ids([]), ids([])]] {
         transfer(&mut net, &message);
         transfer(&mut net, &message);
         net.run(10);

@@ -30,7 +30,7 @@ impl Transport {
     /// Starts the handshake of an incoming connection, unless there are too many.
     pub(super) fn accept(&mut self, now: Instant, socket: Socket, incoming: Incoming) {
         let pending = self.handles(|it| !it.is_admitted && !it.is_dialed()).len();
-        if pending >= MAX_PENDING_CONNECTIONS || matches!(socket, Socket::Dialed(_)) {
+        if pending >= MAX_PENDING_CONNECTIONS || matches!(socket, Socket::Dialed(..)) {
             self.counters.garbage += 1;
             return self.endpoint.ignore(incoming);
         }
@@ -59,12 +59,12 @@ impl Transport {
     /// Handles everything that has happened on a connection. This may remove the connection.
     pub(super) fn process_events(&mut self, now: Instant, handle: Handle) {
         self.connection(handle).is_dirty = true;
-        let own = self.own;
+        let own = self.own.clone();
         while let Some(event) = self.connection(handle).quic.poll() {
             match event {
                 Event::Connected => {
                     self.connection(handle).is_secured = true;
-                    self.connection(handle).send_heartbeat(own);
+                    self.connection(handle).send_heartbeat(own.clone());
                 }
                 Event::Stream(_) => self.connection(handle).is_readable = true,
                 Event::ConnectionLost { reason } => self.on_lost(now, handle, &reason),
@@ -99,16 +99,16 @@ impl Transport {
         if !self.connection(handle).is_admitted {
             let checked = self.identify(handle, &heartbeat);
             if let Err(problem) = checked.and_then(|()| self.check(&heartbeat)) {
-                let reason = Close::Rejected(self.own, problem.clone());
+                let reason = Close::Rejected(self.own.clone(), problem.clone());
                 self.connection(handle).close(now, &reason);
                 return self.report(Some(id), Some(handle), problem);
             }
-            self.admit(now, handle, heartbeat);
+            self.admit(now, handle, heartbeat.clone());
         }
         self.connection(handle).is_confirmed |= heartbeat.is_admitted;
         self.contacts.insert(id, heartbeat.has_data);
         if let Some(link) = &mut self.peers.entry(id).or_default().link {
-            let lost = link.on_heartbeat(self.settings.id, heartbeat);
+            let lost = link.on_heartbeat(self.settings.id, heartbeat.clone());
             self.summaries
                 .extend(link.latest.summary.clone().map(|it| (id, it)));
             for lost in lost.iter() {
@@ -207,7 +207,7 @@ impl Transport {
             peer.backoff = 0;
         }
         self.own.receives_from.insert(id);
-        let (own, connection) = (self.own, self.connection(handle));
+        let (own, connection) = (self.own.clone(), self.connection(handle));
         (connection.peer, connection.is_admitted) = (Some(id), true);
         connection.send_heartbeat(own);
         if connection.is_dialed() {

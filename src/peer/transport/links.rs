@@ -40,7 +40,7 @@ const MAX_OMISSIONS: u32 = 4;
 const PAUSE_DECAY_TICKS: u32 = 1200;
 
 /// A link heartbeat. The first one on a connection identifies the sender.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub(crate) from: ServerId,
     /// The server that the sender has dialed or admitted on this connection.
@@ -86,7 +86,7 @@ pub(super) struct Link {
 }
 
 /// The record of a link that went down because its peer seemed to hang.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Hang {
     /// The peer's last heartbeat, and this server's tick at its arrival.
     latest: Heartbeat,
@@ -146,7 +146,7 @@ impl Link {
     /// Returns the record of a hang that is detected at the tick `now`.
     pub(super) fn hang(&self, now: u32) -> Hang {
         Hang {
-            latest: self.latest,
+            latest: self.latest.clone(),
             at: now.wrapping_sub(self.silent),
             pause: self.pause,
         }
@@ -177,7 +177,7 @@ impl Link {
         (self.silent, self.quiet, self.has_ended) = (0, 0, false);
         let is_omitted = !heartbeat.receives_from.contains(me);
         self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(1);
-        let before = std::mem::replace(&mut self.latest, heartbeat);
+        let before = std::mem::replace(&mut self.latest, heartbeat.clone());
         before.receives_from.difference(&heartbeat.receives_from)
     }
 

@@ -58,22 +58,22 @@ pub struct Settings {
 pub enum Socket {
     /// The socket that is bound to this peer address.
     Listening(SocketAddr),
-    /// The socket of the connection attempt with this unique number. Each one has a new source
-    /// port, so a stale entry in an address translator cannot affect the next attempt.
-    Dialed(u64),
+    /// The socket of the connection attempt with this number to this peer. Each one has a new
+    /// source port, so a stale entry in an address translator cannot affect the next attempt.
+    Dialed(u64, ServerId),
 }
 
 impl Socket {
     /// Returns the socket of the connection attempt with this number to `peer`.
     fn dialed(peer: ServerId, attempt: usize) -> Self {
-        Self::Dialed((attempt as u64) << 8 | u64::from(peer.0))
+        Self::Dialed(attempt as u64, peer)
     }
 
     /// Returns the server to which a dialed socket leads.
     pub(crate) fn peer(self) -> Option<ServerId> {
         match self {
             Self::Listening(_) => None,
-            Self::Dialed(number) => Some(ServerId(number as u8)),
+            Self::Dialed(_, peer) => Some(peer),
         }
     }
 }
@@ -266,7 +266,7 @@ impl Transport {
 
     /// Returns the peers whose links work in both directions.
     pub fn links(&self) -> ServerSet {
-        self.up
+        self.up.clone()
     }
 
     /// Returns the latest summary of each peer whose link works.
@@ -287,7 +287,7 @@ impl Transport {
             let is_up = self.up.contains(*id);
             let status = PeerStatus {
                 is_up,
-                receives_from: link.map(|link| link.latest.receives_from),
+                receives_from: link.map(|link| link.latest.receives_from.clone()),
                 path: peer.primary.map(|handle| self.connections[&handle].path()),
                 problem: peer
                     .problem

@@ -119,7 +119,7 @@ impl Transport {
         for it in self.connections.values_mut() {
             let is_spare = |peer| peer < self.settings.id && has_both.contains(peer);
             if it.is_dialed() || !it.peer.is_some_and(is_spare) {
-                it.send_heartbeat(self.own);
+                it.send_heartbeat(self.own.clone());
             }
         }
     }
@@ -201,11 +201,7 @@ impl Transport {
         let is_early = is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS);
         if !is_early && self.logged.insert((id, problem.label())) {
             let address = on.map(|it| it.quic.remote_address().to_string());
-            let (peer, kind, problem) = (
-                id.map(ServerId::configured),
-                problem.label(),
-                problem.to_string(),
-            );
+            let (peer, kind, problem) = (id.map(|id| id.0), problem.label(), problem.to_string());
             tracing::warn!(peer, address, kind, problem, "cannot connect to peer");
         }
         // Attempts at an outdated or second address must not hide a more precise cause.

@@ -83,7 +83,7 @@ impl<S: Io> EventLoop<S> {
         };
         run(&mut migration.gateway, &mut host);
         self.zookeeper_servers = migration.gateway.zookeeper_servers();
-        self.link_layer.transport().foreign = self.zookeeper_servers;
+        self.link_layer.transport().foreign = self.zookeeper_servers.clone();
         self.migration = Some(migration);
     }
 }

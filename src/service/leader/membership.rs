@@ -81,7 +81,8 @@ impl LeaderState {
                         return Some(item);
                     };
                     let now = reconfig::current(config, &self.tree, moves);
-                    let voters = now.map_or(ServerSet::EMPTY, |now| now.membership().voters);
+                    let voters =
+                        now.map_or(ServerSet::EMPTY, |now| now.membership().voters.clone());
                     self.delayed = Some(Delayed {
                         added: next.membership().voters.difference(&voters),
                         next: next.membership().clone(),

@@ -92,7 +92,7 @@ pub(super) struct Delayed {
 }
 
 /// A leadership transfer that has been proposed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     /// The leader steps down when this transaction is committed.
     pub at: Zxid,
@@ -108,5 +108,5 @@ pub struct CheckpointTimes {
 }
 
 /// The learners that have reported a mismatch to the leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Differing(pub(crate) ServerSet);

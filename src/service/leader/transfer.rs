@@ -33,7 +33,7 @@ pub(crate) fn validate(
     }
     let agreed = reconfig::agreed(tree);
     let members = agreed.as_ref().unwrap_or(configured).membership();
-    let mut others = members.voters;
+    let mut others = members.voters.clone();
     others.remove(requester.config.sid);
     let able = others.intersection(&ensemble.synchronized);
     match to {
@@ -48,7 +48,7 @@ impl Service {
     /// If the transaction `proposed` is a leadership transfer, asks the other voters to yield.
     pub(crate) fn announce_transfer(&mut self, env: &mut Env, proposed: Zxid) {
         if let Some(transfer) = self.transfer_at(proposed) {
-            self.announced = Some(transfer);
+            self.announced = Some(transfer.clone());
             self.repeat_transfer(env, transfer.others);
         }
     }
@@ -56,7 +56,7 @@ impl Service {
     /// Asks those of `peers` to yield that must do so in this server's transfer. The replica calls
     /// this for each new link, because a server that was down would otherwise be able to win.
     pub(crate) fn repeat_transfer(&self, env: &mut Env, peers: ServerSet) {
-        if let Some(Transfer { at, others }) = self.announced {
+        if let Some(Transfer { at, others }) = self.announced.clone() {
             for other in others.intersection(&peers).iter() {
                 env.send_to_peer(other, PeerMsg::DeclineLeadership { epoch: at.epoch() });
             }
@@ -71,7 +71,7 @@ impl Service {
     }
 
     fn transfer_at(&self, zxid: Zxid) -> Option<Transfer> {
-        let pending = self.leader_state()?.pending_transfer;
+        let pending = self.leader_state()?.pending_transfer.clone();
         pending.filter(|transfer| transfer.at == zxid)
     }
 

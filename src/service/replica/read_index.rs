@@ -88,18 +88,20 @@ impl ActorStep<'_> {
         let state = &*self.replication.state;
         let is_request = from == round.origin;
         let mut confirmed = match self.reads.open.get(&round.origin) {
-            Some((open, confirmed)) if *open == round => *confirmed,
+            Some((open, confirmed)) if *open == round => confirmed.clone(),
             _ if is_request => ServerSet::EMPTY,
             _ => return, // The round is complete, or a later one has replaced it.
         };
         if state.epoch() == Some(epoch) {
             confirmed.insert(from);
         }
-        if let Some(index) = zab.read_index(me, state, confirmed) {
+        if let Some(index) = zab.read_index(me, state, confirmed.clone()) {
             self.reads.open.remove(&round.origin);
             return self.send_round_step(round.origin, round, RoundStep::Index(index));
         }
-        self.reads.open.insert(round.origin, (round, confirmed));
+        self.reads
+            .open
+            .insert(round.origin, (round, confirmed.clone()));
         if is_request {
             for peer in self.unconfirmed_followers(&confirmed).iter() {
                 self.send_round_step(peer, round, RoundStep::Query);

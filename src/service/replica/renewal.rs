@@ -190,7 +190,7 @@ impl ActorStep<'_> {
         };
         open.confirmed.insert(from);
         let zab = self.replication.actor;
-        let index = zab.read_index(self.replication.me, state, open.confirmed);
+        let index = zab.read_index(self.replication.me, state, open.confirmed.clone());
         let is_confirmed = index.is_some();
         mutant!(
             self.env.config.hooks,

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
 use stateright::actor::Id;
 use types::Zxid;
+use types::quorum::ServerSet;
 use zab::mutant;
 use znode::{AuthId, ErrorCode, Identities, SessionId};
 
@@ -135,9 +136,10 @@ impl Service {
     }
 
     pub(crate) fn next_session(&mut self, config: &Config) -> SessionId {
+        let prefix = self.session_prefix(config);
         loop {
             self.session_counter += 1;
-            let session = tracker::session_id(config.sid, config.incarnation, self.session_counter);
+            let session = tracker::session_id(prefix, config.incarnation, self.session_counter);
             mutant!(config.hooks, session = session_generated());
             // Incarnations are random, so an id can repeat. Skip ids that are in use. Local
             // sessions need no check, because they end with this incarnation.
@@ -145,6 +147,16 @@ impl Service {
                 return session;
             }
         }
+    }
+
+    /// Returns the byte that distinguishes this server's session ids and handshakes from those of
+    /// the other members.
+    fn session_prefix(&self, config: &Config) -> u8 {
+        u8::try_from(config.sid.0).unwrap_or_else(|_| {
+            let members = crate::reconfig::current(config, &self.tree, &Default::default());
+            let ids = members.iter().flat_map(|it| it.servers().keys().copied());
+            ServerSet::from_iter(ids).session_prefix(config.sid)
+        })
     }
 
     /// Returns the cxid for the transaction that creates, resumes or reattaches a session.
@@ -155,10 +167,11 @@ impl Service {
     pub(crate) fn next_connect_cxid(&mut self, config: &Config) -> i32 {
         let first = (config.incarnation % CONNECT_CXIDS as u64) as i32;
         mutant!(config.hooks, first = first_connect_cxid());
+        let prefix = self.session_prefix(config);
         loop {
             self.handshakes = (self.handshakes + 1) % CONNECT_CXIDS;
             let offset = (first + self.handshakes) % CONNECT_CXIDS;
-            let cxid = i32::MIN + (i32::from(config.sid.0) * CONNECT_CXIDS + offset);
+            let cxid = i32::MIN + (i32::from(prefix) * CONNECT_CXIDS + offset);
             if !self.pending_connects.contains_key(&cxid) {
                 return cxid;
             }

@@ -6,20 +6,19 @@
 //! Spec: `spec/5-service.md`.
 
 use std::time::Duration;
-use types::ServerId;
 use types::persistent::{OrdMap, OrdSet};
 use znode::SessionId;
 
 /// Returns the id of the `counter`th session that a server creates in one incarnation.
 ///
-/// The top 8 bits are the server id, as in ZooKeeper. The next bit is always set, so that no id
+/// The top 8 bits are the session prefix of the server. The next bit is always set, so that no id
 /// looks like the owner field of a container or TTL znode. The remaining bits are the incarnation
 /// times 2^16, plus the counter. Incarnations are random: if two of them create up to 65,536
 /// sessions each, the probability of a collision is about 10^-11.
-pub fn session_id(sid: ServerId, incarnation: u64, counter: u64) -> SessionId {
+pub fn session_id(prefix: u8, incarnation: u64, counter: u64) -> SessionId {
     const ONE: u64 = 1 << 55;
     let low = (incarnation << 16).wrapping_add(counter) & (ONE - 1);
-    SessionId((u64::from(sid.0) << 56 | ONE | low) as i64)
+    SessionId((u64::from(prefix) << 56 | ONE | low) as i64)
 }
 
 /// Converts a session timeout to session ticks. One tick is added, because the first tick can occur
@@ -197,7 +196,7 @@ mod tests {
         for sid in [1, 200, 255] {
             for incarnation in [1, 2, 1_700_000_000_000, u64::MAX] {
                 for counter in 1..100 {
-                    let id = session_id(ServerId(sid), incarnation, counter);
+                    let id = session_id(sid, incarnation, counter);
                     assert!(ids.insert(id));
                     // The server id is followed by a set bit.
                     assert_eq!(id.0 as u64 >> 55, u64::from(sid) << 1 | 1);

@@ -13,7 +13,7 @@ fn replica(peer_timeout: Duration, tick: Duration) -> Replica {
 }
 
 /// Returns server 1 of an ensemble with the given number of voters.
-fn replica_of(voters: u8, peer_timeout: Duration, tick: Duration) -> Replica {
+fn replica_of(voters: u64, peer_timeout: Duration, tick: Duration) -> Replica {
     let voters: ServerSet = (1..=voters).map(ServerId).collect();
     let zab = zab::Config {
         peer_timeout,

@@ -31,7 +31,7 @@ pub(super) fn with_ttl(ms: i64) -> CreateMode {
     CreateMode::Ttl(ms)
 }
 
-pub(super) fn extended(servers: u8) -> Harness {
+pub(super) fn extended(servers: u64) -> Harness {
     let mut harness = Harness::new(servers);
     for (config, _) in harness.servers.values_mut() {
         config.extended_types = true;
@@ -258,7 +258,7 @@ fn first_sweep_runs_one_interval_after_the_leader_starts() {
     let config = &harness.servers[&1].0;
     actual.sweep(config);
     let next = Zxid(actual.applied().0 + 1);
-    let deletion = actual.next_proposal(&mut Env::new(config), next, &|| harness.ensemble);
+    let deletion = actual.next_proposal(&mut Env::new(config), next, &|| harness.ensemble.clone());
     assert!(deletion.is_some(), "an explicit sweep runs immediately");
     advance(&mut harness, TICK);
     assert!(!exists_everywhere(&harness, "/c"));

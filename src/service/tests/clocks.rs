@@ -8,7 +8,7 @@ const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 
 /// Restarts a server as a follower with the initial tree. It applies the log at the next `settle`.
-fn restart(harness: &mut Harness, sid: u8, incarnation: u64) {
+fn restart(harness: &mut Harness, sid: u64, incarnation: u64) {
     let (config, service) = harness.servers.get_mut(&sid).unwrap();
     config.incarnation = incarnation;
     *service = Service::new(tree_with_secret(), Zxid::ZERO);
@@ -16,7 +16,7 @@ fn restart(harness: &mut Harness, sid: u8, incarnation: u64) {
 }
 
 /// Starts a new leadership with the whole log.
-fn lead(harness: &mut Harness, sid: u8) {
+fn lead(harness: &mut Harness, sid: u64) {
     assert_eq!(sid, LEADER, "only server 1 can lead in these tests");
     harness.at(sid, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty());

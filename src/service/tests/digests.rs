@@ -5,14 +5,14 @@ use super::*;
 
 /// Returns the leader under which `sid` serves when the replication layer reports `leader` for
 /// `epoch`.
-fn serves_under(harness: &mut Harness, sid: u8, leader: u8, epoch: u32) -> Option<ServerId> {
+fn serves_under(harness: &mut Harness, sid: u64, leader: u64, epoch: u32) -> Option<ServerId> {
     let stub = StubReplication::new(leader, epoch);
     let (_, service) = harness.servers.get_mut(&sid).unwrap();
     service.leader_to_serve(ServerId(sid), &stub)
 }
 
 /// Changes a znode on one server only, like a memory error would.
-fn corrupt(harness: &mut Harness, sid: u8) {
+fn corrupt(harness: &mut Harness, sid: u64) {
     let (_, service) = harness.servers.get_mut(&sid).unwrap();
     let mut tree = service.tree.clone();
     let body = znode::TxnBody::SetData {

@@ -7,7 +7,7 @@ use crate::watches::NO_ZXID;
 fn lose_leader(harness: &mut Harness, kept: usize) {
     harness.in_flight.clear();
     harness.log.truncate(harness.committed + kept);
-    for sid in 1..=harness.servers.len() as u8 {
+    for sid in 1..=harness.servers.len() as u64 {
         harness.at(sid, |service, env| service.suspend(env));
     }
 }
@@ -19,12 +19,12 @@ fn elect(harness: &mut Harness, epoch: u32) {
     harness.at(LEADER, |service, env| {
         service.begin_leading(env, Epoch(epoch), std::iter::empty());
     });
-    for sid in 2..=harness.servers.len() as u8 {
+    for sid in 2..=harness.servers.len() as u64 {
         follow(harness, sid, epoch);
     }
 }
 
-fn follow(harness: &mut Harness, sid: u8, epoch: u32) {
+fn follow(harness: &mut Harness, sid: u64, epoch: u32) {
     harness.at(sid, |service, env| {
         service.begin_following(env, ServerId(LEADER), Epoch(epoch));
     });

@@ -25,7 +25,7 @@ struct Server {
 /// Replicas whose messages are delivered immediately and in order.
 #[derive(Default)]
 struct Ensemble {
-    servers: BTreeMap<u8, Server>,
+    servers: BTreeMap<u64, Server>,
     now: Duration,
     starts: u64,
     /// Whether saves stay pending until the test completes them.
@@ -35,9 +35,9 @@ struct Ensemble {
     has_synchronized: bool,
     configure: Option<fn(&mut Config, &mut zab::Config)>,
     /// The servers that a partition separates from the others.
-    isolated: Vec<u8>,
+    isolated: Vec<u64>,
     /// The server that is paused, and the inputs that wait for it.
-    paused: Option<u8>,
+    paused: Option<u64>,
     delayed: Vec<Input>,
 }
 
@@ -51,7 +51,7 @@ impl Ensemble {
     }
 
     /// Starts or restarts a server with the configured `members`. It takes frequent snapshots.
-    fn start(&mut self, sid: u8, members: &str, disk: Storage<ZooKeeper>) {
+    fn start(&mut self, sid: u64, members: &str, disk: Storage<ZooKeeper>) {
         let members = Members::parse(members).unwrap();
         let mut zab = zab::Config {
             heartbeat: Duration::from_millis(20),
@@ -82,13 +82,13 @@ impl Ensemble {
     }
 
     /// Stops a server and returns its disk.
-    fn stop(&mut self, sid: u8) -> Storage<ZooKeeper> {
+    fn stop(&mut self, sid: u64) -> Storage<ZooKeeper> {
         let state = self.servers.remove(&sid).unwrap().state.unwrap();
         state.zab().storage().clone()
     }
 
     /// Runs an input on a server, and all inputs that result from it.
-    fn run(&mut self, sid: u8, input: Input) {
+    fn run(&mut self, sid: u64, input: Input) {
         let mut inputs = VecDeque::from([(sid, input)]);
         while let Some((sid, input)) = inputs.pop_front() {
             let Some(server) = self.servers.get_mut(&sid) else {
@@ -142,7 +142,7 @@ impl Ensemble {
     }
 
     /// Asserts that a server reports that it leads or follows exactly when it serves clients.
-    fn check_mode(&mut self, sid: u8) {
+    fn check_mode(&mut self, sid: u64) {
         let (_, state) = self.server(sid);
         let serves = state.serving() && state.service().mismatch().is_none();
         assert_eq!(
@@ -171,43 +171,43 @@ impl Ensemble {
         self.now = end;
     }
 
-    fn server(&self, sid: u8) -> (&Replica, &State) {
+    fn server(&self, sid: u64) -> (&Replica, &State) {
         let server = &self.servers[&sid];
         (&server.replica, server.state.as_ref().unwrap())
     }
 
-    fn service(&self, sid: u8) -> &Service {
+    fn service(&self, sid: u64) -> &Service {
         self.server(sid).1.service()
     }
 
-    fn mode(&self, sid: u8) -> Mode {
+    fn mode(&self, sid: u64) -> Mode {
         let (replica, state) = self.server(sid);
         replica.stats(state).mode
     }
 
-    fn quorum(&self, sid: u8) -> quorum::QuorumStatus {
+    fn quorum(&self, sid: u64) -> quorum::QuorumStatus {
         let (replica, state) = self.server(sid);
         replica.quorum(state)
     }
 
     /// Returns the members whose addresses a server knows.
-    fn members(&self, sid: u8) -> Vec<u8> {
+    fn members(&self, sid: u64) -> Vec<u64> {
         let (replica, state) = self.server(sid);
         replica.servers(state).keys().map(|sid| sid.0).collect()
     }
 
-    fn leader(&self) -> u8 {
+    fn leader(&self) -> u64 {
         let mut ids = self.servers.keys().copied();
         ids.find(|sid| self.mode(*sid) == Mode::Leader)
             .expect("a server leads")
     }
 
     /// Opens a session for the superuser on a server, and returns the connection.
-    fn connect(&mut self, sid: u8, client: u64) -> u64 {
+    fn connect(&mut self, sid: u64, client: u64) -> u64 {
         self.connect_for(sid, client, connect_request().timeout_ms)
     }
 
-    fn connect_for(&mut self, sid: u8, client: u64, timeout_ms: i32) -> u64 {
+    fn connect_for(&mut self, sid: u64, client: u64, timeout_ms: i32) -> u64 {
         let input = ClientInput::Connect {
             request: ConnectRequest {
                 timeout_ms,
@@ -226,7 +226,7 @@ impl Ensemble {
         connection
     }
 
-    fn send(&mut self, sid: u8, connection: u64, request: Request) {
+    fn send(&mut self, sid: u64, connection: u64, request: Request) {
         self.run(
             sid,
             Input::Client(connection, ClientInput::Request { xid: 1, request }),
@@ -234,7 +234,7 @@ impl Ensemble {
     }
 
     /// Sends a request and asserts that it succeeds.
-    fn call(&mut self, sid: u8, connection: u64, request: Request) {
+    fn call(&mut self, sid: u64, connection: u64, request: Request) {
         self.outputs.clear();
         self.send(sid, connection, request);
         assert!(

@@ -12,7 +12,7 @@ fn harness(upgrading: bool) -> Harness {
     harness
 }
 
-fn is_local(harness: &Harness, sid: u8, client: &Client) -> bool {
+fn is_local(harness: &Harness, sid: u64, client: &Client) -> bool {
     harness
         .service(sid)
         .local_sessions()
@@ -20,7 +20,7 @@ fn is_local(harness: &Harness, sid: u8, client: &Client) -> bool {
 }
 
 fn is_global(harness: &Harness, client: &Client) -> bool {
-    let known = |sid: &u8| {
+    let known = |sid: &u64| {
         let sessions = harness.service(*sid).tree().sessions();
         sessions.contains_key(&client.session)
     };
@@ -29,7 +29,7 @@ fn is_global(harness: &Harness, client: &Client) -> bool {
     count == 3
 }
 
-fn disconnect(harness: &mut Harness, sid: u8, id: Id) {
+fn disconnect(harness: &mut Harness, sid: u64, id: Id) {
     harness.at(sid, |service, env| {
         service.on_client(env, id, ClientInput::Disconnected);
     });

@@ -43,31 +43,31 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use znode::{Acl, AuthId, Data, ErrorCode, Perms, acl};
 
-const LEADER: u8 = 1;
+const LEADER: u64 = 1;
 
 struct Harness {
-    servers: BTreeMap<u8, (Config, Service)>,
+    servers: BTreeMap<u64, (Config, Service)>,
     log: Vec<(Zxid, Txn)>,
     /// The number of transactions in the log that are committed.
     committed: usize,
     /// Whether proposals are committed immediately.
     commits: bool,
-    in_flight: VecDeque<(u8, u8, PeerMsg)>,
+    in_flight: VecDeque<(u64, u64, PeerMsg)>,
     outputs: BTreeMap<Id, Vec<ClientOutput>>,
     /// The server of each connection.
-    at: BTreeMap<Id, u8>,
+    at: BTreeMap<Id, u64>,
     now_ms: i64,
     /// The error of each server's wall clock.
-    skew_ms: BTreeMap<u8, i64>,
+    skew_ms: BTreeMap<u64, i64>,
     warnings: Vec<String>,
     /// The number of times that each server has set its retransmission timer.
-    retransmit_timers: BTreeMap<u8, usize>,
+    retransmit_timers: BTreeMap<u64, usize>,
     /// The ensemble status that Zab would report.
     ensemble: EnsembleStatus,
 }
 
 impl Harness {
-    fn new(servers: u8) -> Self {
+    fn new(servers: u64) -> Self {
         let tree = tree_with_secret();
         let mut harness = Self {
             servers: BTreeMap::new(),
@@ -97,12 +97,12 @@ impl Harness {
         harness
     }
 
-    fn service(&self, sid: u8) -> &Service {
+    fn service(&self, sid: u64) -> &Service {
         &self.servers[&sid].1
     }
 
     /// Runs one step on a server and records its effects.
-    fn at(&mut self, sid: u8, step: impl FnOnce(&mut Service, &mut Env)) {
+    fn at(&mut self, sid: u64, step: impl FnOnce(&mut Service, &mut Env)) {
         let (config, service) = self.servers.get_mut(&sid).unwrap();
         let mut env = Env::new(config);
         step(service, &mut env);
@@ -116,7 +116,7 @@ impl Harness {
         }
     }
 
-    fn deliver(&mut self, from: u8, to: u8, message: PeerMsg) {
+    fn deliver(&mut self, from: u64, to: u64, message: PeerMsg) {
         self.at(to, |service, env| {
             service.on_peer(env, ServerId(from), message);
         });
@@ -128,7 +128,7 @@ impl Harness {
         loop {
             let zxid = Zxid::new(Epoch(1), self.log.len() as u32 + 1);
             let mut env = Env::new(config);
-            let proposal = leader.next_proposal(&mut env, zxid, &|| self.ensemble);
+            let proposal = leader.next_proposal(&mut env, zxid, &|| self.ensemble.clone());
             for effect in env.out {
                 match effect {
                     Effect::Warn(words) => self.warnings.push(words.to_string()),
@@ -194,7 +194,7 @@ impl Harness {
         }
     }
 
-    fn handshake(&mut self, sid: u8, client: usize, request: ConnectRequest) -> Id {
+    fn handshake(&mut self, sid: u64, client: usize, request: ConnectRequest) -> Id {
         let id = Id::from((1 << 32) + client);
         self.at.insert(id, sid);
         self.read_clocks();
@@ -233,7 +233,7 @@ impl Harness {
     }
 
     /// Opens a session at a server.
-    fn connect(&mut self, sid: u8, client: usize) -> Client {
+    fn connect(&mut self, sid: u64, client: usize) -> Client {
         let id = self.handshake(sid, client, connect_request());
         self.settle();
         match self.receive(id).as_slice() {

@@ -7,7 +7,7 @@ fn first_transaction_creates_the_secret() {
     let mut harness = Harness::new(2);
     for sid in [1, 2] {
         let (config, service) = harness.servers.get_mut(&sid).unwrap();
-        config.entropy = [sid; secret::SECRET_BYTES];
+        config.entropy = [sid as u8; secret::SECRET_BYTES];
         *service = Service::new(Tree::default(), Zxid::ZERO);
     }
     harness.at(2, |service, env| {
@@ -29,7 +29,7 @@ fn first_transaction_creates_the_secret() {
     let client = harness.connect(2, 2);
     assert_eq!(harness.log.len(), 2, "the secret and the session");
     let tree = harness.service(2).tree();
-    let own = secret::password(&[LEADER; secret::SECRET_BYTES], client.session);
+    let own = secret::password(&[LEADER as u8; secret::SECRET_BYTES], client.session);
     assert_eq!(client.password, own, "the secret is the leader's entropy");
     // A later leader keeps the secret.
     assert_eq!(secret::creation(tree, &harness.servers[&2].0.entropy), None);

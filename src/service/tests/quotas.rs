@@ -27,7 +27,7 @@ fn with_quota(limits: &'static str, enforced: bool) -> (Harness, Client) {
     (harness, client)
 }
 
-fn stats(harness: &Harness, sid: u8) -> Data {
+fn stats(harness: &Harness, sid: u64) -> Data {
     let tree = harness.service(sid).tree();
     let node = tree.node("/zookeeper/quota/q/zookeeper_stats").unwrap();
     node.data.into()

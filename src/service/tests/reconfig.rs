@@ -23,7 +23,7 @@ fn harness() -> (Harness, Client) {
     (harness, client)
 }
 
-fn superuser(harness: &mut Harness, sid: u8, connection: usize) -> Client {
+fn superuser(harness: &mut Harness, sid: u64, connection: usize) -> Client {
     let client = harness.connect(sid, connection);
     harness.send_auth_result(
         client.id,
@@ -34,7 +34,7 @@ fn superuser(harness: &mut Harness, sid: u8, connection: usize) -> Client {
     client
 }
 
-fn ids(ids: &[u8]) -> ServerSet {
+fn ids(ids: &[u64]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
@@ -60,7 +60,7 @@ fn leaving(list: &str) -> Reconfiguration {
     }
 }
 
-fn shown(harness: &Harness, sid: u8) -> String {
+fn shown(harness: &Harness, sid: u64) -> String {
     let node = harness.service(sid).tree().node(CONFIG).unwrap();
     String::from_utf8(node.data.to_vec()).unwrap()
 }
@@ -145,7 +145,7 @@ fn invalid_reconfig_fails_with_zookeepers_error_codes() {
         Err(ErrorCode::NewConfigNoQuorum),
         "the membership is checked before the permission"
     );
-    let beyond = Request::Reconfig(joining("server.999=d:1:2;9"));
+    let beyond = Request::Reconfig(joining("server.-9=d:1:2;9"));
     assert_eq!(
         harness.call(&client, 9, beyond.clone()),
         Err(ErrorCode::BadArguments)

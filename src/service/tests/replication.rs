@@ -15,7 +15,7 @@ pub(super) struct StubReplication {
 }
 
 impl StubReplication {
-    pub(super) fn new(leader: u8, epoch: u32) -> Self {
+    pub(super) fn new(leader: u64, epoch: u32) -> Self {
         Self {
             leader: ServerId(leader),
             epoch: Epoch(epoch),

@@ -474,8 +474,7 @@ fn handshake_cxids_are_unique_across_servers_and_clients() {
             // The counter wraps around, and one cxid is already in use.
             service.handshakes = before;
             let position = (incarnation as i32 + 5) % CONNECT_CXIDS;
-            let in_use =
-                i32::MIN + i32::from(sid) * CONNECT_CXIDS + position.rem_euclid(CONNECT_CXIDS);
+            let in_use = i32::MIN + sid as i32 * CONNECT_CXIDS + position.rem_euclid(CONNECT_CXIDS);
             service.pending_connects.insert(in_use, Id::from(7));
             let clients = 600;
             for client in 0..clients {
@@ -496,11 +495,7 @@ fn handshake_cxids_are_unique_across_servers_and_clients() {
             );
             assert!(!of_server.contains(&in_use));
             let range = |number: &i32| (number - i32::MIN) / CONNECT_CXIDS;
-            assert!(
-                of_server
-                    .iter()
-                    .all(|number| range(number) == i32::from(sid))
-            );
+            assert!(of_server.iter().all(|number| range(number) == sid as i32));
             numbers.extend(of_server);
         }
     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::stats::{ConnectionStats, Mode, Stats};
 
-fn stats(harness: &Harness, sid: u8) -> Stats {
+fn stats(harness: &Harness, sid: u64) -> Stats {
     harness.service(sid).stats(Mode::Follower, Vec::new(), 0)
 }
 

@@ -19,14 +19,14 @@ fn harness() -> (Harness, Client) {
     (harness, client)
 }
 
-fn to(id: u8) -> Request {
+fn to(id: u64) -> Request {
     let to = Some(ServerId(id));
     Request::MoveLeader { to }
 }
 
 const ANY: Request = Request::MoveLeader { to: None };
 
-fn yielding_servers(harness: &Harness) -> Vec<u8> {
+fn yielding_servers(harness: &Harness) -> Vec<u64> {
     let ids = harness.servers.keys().copied();
     ids.filter(|id| harness.service(*id).yields_leadership())
         .collect()

@@ -116,7 +116,7 @@ proptest! {
             config.keeper_operations = keeper;
             (config.local_sessions, config.local_sessions_upgrading) = (local, local);
         });
-        let ids = [LEADER, 2].map(|sid| harness.connect(sid, sid.into()).id);
+        let ids = [LEADER, 2].map(|sid| harness.connect(sid, sid as usize).id);
         for (xid, (client, request, then)) in (1..).zip(steps) {
             harness.send_and_compare_view(ids[client], xid, request);
             match then {

@@ -82,10 +82,10 @@ fn report(txns: &[u8], incarnation: u64, common: Zxid) -> Report<Numbers> {
 /// Concludes discovery on a leader of `size` voters that has one transaction and these reports.
 /// Returns the length of the initial history, or `None` if the epoch does not start. `durable`
 /// selects whether the leader's own promise is durable.
-fn initial_length(size: u8, reports: &[(u8, Report<Numbers>)], durable: bool) -> Option<usize> {
+fn initial_length(size: u64, reports: &[(u64, Report<Numbers>)], durable: bool) -> Option<usize> {
     let voters: ServerSet = (1..=size).map(ServerId).collect();
     let mut server = with_epochs(2, 1);
-    server.zab.config.membership = Membership::majority(voters);
+    server.zab.config.membership = Membership::majority(voters.clone());
     let (state, own) = (server.state.to_mut(), report(&[1], 7, at(1)));
     state.storage.history = history(&[1]);
     state.storage.lineage = own.lineage.clone();
@@ -174,7 +174,7 @@ fn reported_lineage_omits_epochs_without_transactions() {
     let [first, next] = [record(1, Zxid::ZERO, &[1]), record(2, at(2), &[1])];
     let storage = crate::Storage {
         history: history(&[1, 2]),
-        lineage: Lineage::of(vec![first, next]),
+        lineage: Lineage::of(vec![first.clone(), next]),
         ..Default::default()
     };
     assert_eq!(storage.known_lineage().records(), [first]);
@@ -247,7 +247,7 @@ fn learner_with_transactions_of_the_proposed_epoch_is_compatible() {
     let state = server.state.to_mut();
     state.committed = snapshot.zxid;
     state.storage.history = History::from_snapshot(snapshot);
-    state.storage.lineage = Lineage::of(vec![previous, proposed]);
+    state.storage.lineage = Lineage::of(vec![previous.clone(), proposed.clone()]);
     let proposal = NewEpoch {
         id: proposed.id,
         last_zxid: zxid(2, 4),

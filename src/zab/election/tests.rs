@@ -7,7 +7,7 @@ use crate::{Diverged, Divergence};
 use std::borrow::Cow;
 use types::{Epoch, Zxid};
 
-fn vote(candidate: u8, last_zxid: Zxid, has_membership: bool) -> Vote {
+fn vote(candidate: u64, last_zxid: Zxid, has_membership: bool) -> Vote {
     let summary = StateSummary {
         last_zxid,
         ..StateSummary::default()

@@ -35,9 +35,9 @@ use types::{ServerId, Zxid};
 
 impl Search {
     /// Returns the servers that are known to have data.
-    pub fn servers_with_data(self) -> ServerSet {
+    pub fn servers_with_data(&self) -> ServerSet {
         match self {
-            Self::Found(servers) => servers,
+            Self::Found(servers) => servers.clone(),
             Self::Running { .. } | Self::NothingFound => ServerSet::EMPTY,
         }
     }
@@ -56,7 +56,7 @@ impl Search {
 impl<P: Payload> State<P> {
     /// Returns the search for an existing ensemble, or `None` once this server has joined one.
     pub fn search(&self) -> Option<Search> {
-        self.search.as_deref().copied()
+        self.search.as_deref().cloned()
     }
 
     /// Returns whether `contact` can have an effect. The runtime need not report it otherwise.
@@ -67,7 +67,7 @@ impl<P: Payload> State<P> {
     /// Returns the servers that this server's search has found to have data.
     pub(crate) fn servers_with_data(&self) -> ServerSet {
         self.search()
-            .map_or(ServerSet::EMPTY, Search::servers_with_data)
+            .map_or(ServerSet::EMPTY, |search| search.servers_with_data())
     }
 }
 
@@ -135,7 +135,7 @@ impl<P: Payload> Step<'_, '_, P> {
             _ if has_data => Search::Found(search.servers_with_data().union(&peer)),
             Search::Running { left, silent } => Search::running(left, silent.difference(&peer)),
             // The only known copy of the data is gone, but there may be others.
-            Search::Found(servers) if servers == peer => self.new_search().unwrap_or(search),
+            Search::Found(ref servers) if *servers == peer => self.new_search().unwrap_or(search),
             Search::Found(servers) => Search::Found(servers.difference(&peer)),
             Search::NothingFound => search,
         };
@@ -165,7 +165,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Stores the progress of the search, and withdraws or offers this server's support for a new
     /// ensemble if the result has changed.
     fn update_search(&mut self, search: Search) -> StepOutcome {
-        if self.state.search() == Some(search) {
+        if self.state.search() == Some(search.clone()) {
             return StepOutcome::Handled;
         }
         let was_forbidden = self.zab.must_not_bootstrap(self.state);

@@ -151,7 +151,7 @@ impl<P: Payload> Step<'_, '_, P> {
         summary: StateSummary,
         divergence: Divergence,
     ) -> StepOutcome {
-        self.send_rejection(peer, epoch, divergence);
+        self.send_rejection(peer, epoch, divergence.clone());
         self.exclude(peer, summary, divergence)
     }
 
@@ -159,7 +159,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// the rejection, which the candidate may have missed or lost in a restart.
     pub(crate) fn on_vote_for_rejected(&mut self, peer: ServerId, candidate: ServerId) {
         if peer == candidate {
-            let divergence = self.state.diverged[&peer].divergence;
+            let divergence = self.state.diverged[&peer].divergence.clone();
             self.send_rejection(peer, self.state.storage.accepted_epoch, divergence);
         }
     }

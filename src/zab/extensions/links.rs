@@ -51,7 +51,7 @@ impl<P: Payload> Zab<P> {
     /// Returns the voters that a server can reach and has not rejected.
     pub(crate) fn available_voters(&self, state: &State<P>) -> ServerSet {
         let voters = self.voter_config(state).voters();
-        let reachable = voters.intersection(&state.links.unwrap_or(voters));
+        let reachable = voters.intersection(state.links.as_ref().unwrap_or(&voters));
         reachable.difference(&state.rejected_peers())
     }
 
@@ -80,16 +80,16 @@ impl<P: Payload> Zab<P> {
 impl<P: Payload> Step<'_, '_, P> {
     /// Handles a new set of links. A lost link has the same effect as a timeout of that peer.
     pub(crate) fn on_links(&mut self, links: ServerSet) -> StepOutcome {
-        if self.state.links == Some(links) {
+        if self.state.links.as_ref() == Some(&links) {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
         let before = self.candidacy();
-        self.state.to_mut().links = Some(links);
+        self.state.to_mut().links = Some(links.clone());
         mutant!(self.hooks, return links_changed(self));
         let peers = match &self.state.role {
             Role::Looking(_) => ServerSet::EMPTY,
             Role::Following(follower) => ServerSet::of(follower.leader),
-            Role::Leading(leader) => leader.active,
+            Role::Leading(leader) => leader.active.clone(),
         };
         for lost in peers.difference(&links).iter() {
             if let outcome @ StepOutcome::StartedElection(_) = self.on_peer_timeout(lost) {
@@ -140,7 +140,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns whether the runtime has reported that there is no link to `server`.
     pub(crate) fn is_unreachable(&self, server: ServerId) -> bool {
-        let links = self.state.links;
+        let links = self.state.links.clone();
         let is_unreachable =
             server != self.me && links.is_some_and(|links| !links.contains(server));
         mutant!(self.hooks, is_unreachable = is_unreachable());

@@ -206,7 +206,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let supporters = ServerSet::of(leader).union(&ServerSet::of(vote.leader));
         vote.leader != leader
             && self.is_valid_vote(leader, &vote)
-            && (self.state.links).is_none_or(|links| links.contains(vote.leader))
+            && (self.state.links.as_ref()).is_none_or(|links| links.contains(vote.leader))
             && !self.is_quorum(&supporters)
     }
 

@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn membership_waits_only_for_running_servers_that_it_depends_on() {
         use Readiness::{CatchingUp, NoQuorum, Ready};
-        type Ids = &'static [u8];
+        type Ids = &'static [u64];
         let cases: [(Ids, Ids, Ids, Readiness); 9] = [
             (&[1, 2], &[1], &[], NoQuorum),
             (&[1, 2], &[1], &[2], CatchingUp),

@@ -29,7 +29,7 @@ pub(crate) const NOT_CAUGHT_UP: Zxid = Zxid(u64::MAX);
 
 /// The servers that take part in a discovery, including the leader, grouped by the state of their
 /// disks.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DiskGroups {
     /// Servers that know that an epoch was established.
     intact: ServerSet,
@@ -93,11 +93,11 @@ impl<P: Payload> Zab<P> {
         });
         let may_be_new = is_bootstrap || resized.is_some();
         let mut counted = if (may_be_new && is_complete) || is_forced {
-            all
+            all.clone()
         } else if may_be_new {
             trusted.union(&disks.new)
         } else {
-            trusted
+            trusted.clone()
         };
 
         // If the other voters are not a quorum, every past quorum included a trusted server, which
@@ -109,7 +109,7 @@ impl<P: Payload> Zab<P> {
             && previous.is_none_or(|record| !others(&record.voters).is_majority_of(&record.voters));
         mutant!(self.hooks, is_in_every_quorum = trusted_in_every_quorum());
         if is_in_every_quorum && !self.is_quorum(voter_config, &counted) {
-            counted = all;
+            counted = all.clone();
         }
         mutant!(self.hooks, counted = counted_disks(all));
         counted
@@ -136,7 +136,7 @@ impl<P: Payload> State<P> {
     pub(crate) fn counted_servers(&self, me: ServerId) -> ServerSet {
         let active = self
             .leading()
-            .map_or(ServerSet::EMPTY, |leader| leader.active);
+            .map_or(ServerSet::EMPTY, |leader| leader.active.clone());
         let servers = active.iter().chain([me]);
         servers
             .filter(|id| self.counts_toward_quorum(*id))

@@ -72,10 +72,10 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
         sent.extend(
             responses
                 .into_iter()
-                .map(|(to, message)| (ServerId(sid), to, message)),
+                .map(|(to, message)| (ServerId(u64::from(sid)), to, message)),
         );
         while let Some((from, to, message)) = sent.pop_front() {
-            let responses = servers[usize::from(to.0) - 1].step(Input::Peer(from, message));
+            let responses = servers[to.0 as usize - 1].step(Input::Peer(from, message));
             sent.extend(
                 responses
                     .into_iter()

@@ -17,7 +17,7 @@ const OWN: ServerId = ServerId(1);
 const PEER: ServerId = ServerId(2);
 
 fn address(server: ServerId) -> SocketAddr {
-    ([10, 0, 0, server.0], 2888).into()
+    ([10, 0, 0, server.0 as u8], 2888).into()
 }
 
 /// Delivers datagrams from a non-member to a server. A peer must still connect afterwards.
@@ -72,7 +72,7 @@ fn transport(id: ServerId) -> Transport {
         admits_non_members: false,
         failure_timeout: None,
         incarnation: id.0.into(),
-        seed: [id.0; 32],
+        seed: [id.0 as u8; 32],
     };
     let mut transport = Transport::new(settings, IDENTITY.clone());
     transport.set_members([OWN, PEER].map(|id| (id, String::new())).into());
@@ -151,7 +151,7 @@ pub const MESSAGES: Target = Target {
             let received = server.inputs.iter().filter_map(|input| match input {
                 Input::Peer(from, message) => {
                     let bytes = postcard::to_stdvec(message).expect("in memory");
-                    Some([vec![from.0], bytes].concat())
+                    Some([vec![from.0 as u8], bytes].concat())
                 }
                 _ => None,
             });
@@ -159,7 +159,7 @@ pub const MESSAGES: Target = Target {
             let groups = received.chunks(8).map(pieces::join);
             seeds.extend(groups.map(|group| [vec![number as u8], group].concat()));
         }
-        let golden = golden().map(|bytes| pieces::join([[vec![PEER.0], bytes].concat()]));
+        let golden = golden().map(|bytes| pieces::join([[vec![PEER.0 as u8], bytes].concat()]));
         seeds.extend(golden.map(|group| [vec![0], group].concat()));
         seeds
     },
@@ -177,7 +177,7 @@ pub const MESSAGES: Target = Target {
             };
             let again = postcard::to_stdvec(&message).expect("in memory");
             assert_eq!(postcard::from_bytes(&again).as_ref(), Ok(&message));
-            server.step(Input::Peer(ServerId(*from), message));
+            server.step(Input::Peer(ServerId(u64::from(*from)), message));
             server.step(Input::Timeout(Timer::Zab(zab::Timer::Heartbeat)));
             server.step(Input::Timeout(Timer::Session));
         }

@@ -46,7 +46,7 @@ pub fn majority_wiped_and_moved(world: &mut World) {
             for peer in [1, 2] {
                 let (now, previous) = (server.io.now, Ok(vec![address(90 + peer)]));
                 let mut transport = server.link_layer.transport();
-                transport.set_addresses(now, ServerId(peer), previous);
+                transport.set_addresses(now, ServerId(u64::from(peer)), previous);
             }
         });
     });

@@ -121,7 +121,7 @@ pub fn successor_hangs(world: &mut World) {
     world.direct_clients(Workload::Writes, Some(follower));
     let (since, epoch) = (world.now, world.oracle.epoch());
     world.inject_fault(FaultKind::Pause, successor, 3 * SOON);
-    let to = Some(ServerId(successor));
+    let to = Some(ServerId(u64::from(successor)));
     world.ask(CLIENTS, Request::MoveLeader { to });
     check_outage(world, since, OUTAGE);
     if world.oracle.epoch() == epoch {

@@ -115,7 +115,7 @@ pub fn unknown(world: &mut World) {
     world.ask(
         CLIENTS,
         Request::MoveLeader {
-            to: Some(ServerId(new)),
+            to: Some(ServerId(u64::from(new))),
         },
     );
     world.within(SOON, "the new member leads", |world| {
@@ -133,7 +133,7 @@ pub fn unknown(world: &mut World) {
 /// While a follower is down, an attacker without the key connects with its id and announces a later
 /// accepted epoch. The leader must not receive that message.
 pub fn forged_datagram(world: &mut World) {
-    let (leader, [sid, _]) = (ServerId(world.leader()), world.followers());
+    let (leader, [sid, _]) = (ServerId(u64::from(world.leader())), world.followers());
     world.kill(sid);
     world.advance(SECOND);
     let epoch = world.oracle.epoch();
@@ -146,7 +146,7 @@ pub fn forged_datagram(world: &mut World) {
     let config = Machine::new(sid, &Settings::PLAIN, members, &root, None, world.now).configure();
     let transport = server::runtime::transport(&config, 1, [0; 32]);
     let mut forger = LinkLayer::new(transport.expect("no credentials are configured"));
-    let hosts = [leader, ServerId(sid)].map(|id| (id, String::new()));
+    let hosts = [leader, ServerId(u64::from(sid))].map(|id| (id, String::new()));
     forger.transport().set_members(hosts.into());
     let mut sockets = Sockets::default();
     sockets.set_peers([leader].into_iter());

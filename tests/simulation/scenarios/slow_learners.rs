@@ -32,7 +32,10 @@ pub fn hung_disk(world: &mut World) {
             "server {sid} has {unsaved} transactions that are not durable"
         ));
     }
-    if zab(world, leader).learners().contains(ServerId(sid)) {
+    if zab(world, leader)
+        .learners()
+        .contains(ServerId(u64::from(sid)))
+    {
         world.fail(format!("server {sid} counts as synchronized"));
     }
     let sent = world.network.sent_to.get(&sid).copied().unwrap_or_default();
@@ -42,7 +45,9 @@ pub fn hung_disk(world: &mut World) {
 
     world.machine(sid).disk_hangs_until = world.now;
     world.within(SOON, "the follower counts again", |world| {
-        zab(world, leader).learners().contains(ServerId(sid))
+        zab(world, leader)
+            .learners()
+            .contains(ServerId(u64::from(sid)))
     });
     world.advance(SECOND);
     check_caught_up(world, sid);

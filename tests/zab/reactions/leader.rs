@@ -9,7 +9,7 @@ use zab::{
     PeerState, Timer, lineage,
 };
 
-const LEADER: u8 = 3;
+const LEADER: u64 = 3;
 
 /// Returns a cluster in which server 3 of three is elected and has two transactions of epoch 1.
 /// Server 4 is an observer, and server 5 is not a member.
@@ -69,7 +69,7 @@ fn established() -> Cluster {
     cluster
 }
 
-fn deliver_from(cluster: &mut Cluster, from: u8, message: Message<Numbers>) {
+fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Numbers>) {
     let (src, dst) = (s(from), s(LEADER));
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);

@@ -9,7 +9,7 @@ use zab::{
     lineage,
 };
 
-const OBSERVER: u8 = 4;
+const OBSERVER: u64 = 4;
 
 /// Returns an observer to which server 3 has proposed epoch 5. The observer has accepted epoch 9
 /// from another leader, and its history is from epoch 1.
@@ -43,7 +43,7 @@ fn voter() -> Cluster {
     cluster
 }
 
-fn follow(cluster: &mut Cluster, learner: u8) {
+fn follow(cluster: &mut Cluster, learner: u64) {
     let leads = Notification {
         round: Round::default(),
         peer_state: PeerState::Leading { has_quorum: true },

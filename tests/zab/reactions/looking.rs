@@ -41,7 +41,7 @@ fn rejection() -> Message<Numbers> {
 }
 
 /// Returns a vote for a server whose history is from epoch 1 and ends at `last_zxid`.
-fn vote(count: u32, leader: u8, last_zxid: Zxid) -> Message<Numbers> {
+fn vote(count: u32, leader: u64, last_zxid: Zxid) -> Message<Numbers> {
     let vote = Vote {
         leader: s(leader),
         current_epoch: Epoch(1),
@@ -54,11 +54,11 @@ fn vote(count: u32, leader: u8, last_zxid: Zxid) -> Message<Numbers> {
 }
 
 /// Returns a vote for a server with an empty history.
-fn vote_for_nothing(count: u32, leader: u8) -> Message<Numbers> {
+fn vote_for_nothing(count: u32, leader: u64) -> Message<Numbers> {
     notification_of(count, PeerState::Looking(nothing(leader)))
 }
 
-fn nothing(leader: u8) -> Vote {
+fn nothing(leader: u64) -> Vote {
     Vote {
         leader: s(leader),
         current_epoch: Epoch(0),
@@ -70,7 +70,7 @@ fn nothing(leader: u8) -> Vote {
 }
 
 /// Returns a vote for a server whose history is the most recent and contains a membership.
-fn vote_by_members(count: u32, leader: u8) -> Message<Numbers> {
+fn vote_by_members(count: u32, leader: u64) -> Message<Numbers> {
     let vote = Vote {
         current_epoch: Epoch(1),
         last_zxid: z(1, 9),

@@ -8,7 +8,7 @@ const STEP_MS: u64 = 10;
 /// An ensemble with an observer, and a client of the server `sid` that watches the root.
 struct Run {
     ensemble: Ensemble,
-    sid: u8,
+    sid: u64,
     connection: u64,
     session: SessionId,
     sent_at: Duration,

@@ -17,7 +17,7 @@ fn searching(disk_state: DiskState, wait: Option<u32>) -> TestServer {
     server
 }
 
-fn contact(server: &mut TestServer, peer: u8, has_data: bool) -> StepOutcome {
+fn contact(server: &mut TestServer, peer: u64, has_data: bool) -> StepOutcome {
     let peer = ServerId(peer);
     server.step().on_contact(Contact { peer, has_data })
 }
@@ -30,13 +30,13 @@ fn heartbeats_until_candidate(server: &mut TestServer) -> Option<u32> {
     })
 }
 
-fn notify(server: &mut TestServer, peer: u8, peer_state: PeerState) -> StepOutcome {
+fn notify(server: &mut TestServer, peer: u64, peer_state: PeerState) -> StepOutcome {
     let round = Round::first(Epoch(0));
     let notification = Notification { round, peer_state };
     server.step().on_notification(ServerId(peer), notification)
 }
 
-fn vote(candidate: u8, last_zxid: Zxid) -> PeerState {
+fn vote(candidate: u64, last_zxid: Zxid) -> PeerState {
     let summary = StateSummary {
         current_epoch: last_zxid.epoch(),
         last_zxid,
@@ -51,7 +51,7 @@ fn vote(candidate: u8, last_zxid: Zxid) -> PeerState {
 
 #[test]
 fn search_ends_when_all_voters_are_empty_or_the_time_is_up() {
-    let duration = |disk_state, wait, empty: &[u8]| {
+    let duration = |disk_state, wait, empty: &[u64]| {
         let mut server = searching(disk_state, wait);
         for peer in empty {
             let _ = contact(&mut server, *peer, false);
@@ -108,7 +108,7 @@ fn searching_server_supports_only_servers_with_data() {
 
 #[test]
 fn late_evidence_stops_an_attempt_to_start_an_ensemble() {
-    let outcome = |leader: Option<u8>| {
+    let outcome = |leader: Option<u64>| {
         let mut server = searching(DiskState::New, Some(1));
         server.step().advance_search();
         match leader {
@@ -124,7 +124,10 @@ fn late_evidence_stops_an_attempt_to_start_an_ensemble() {
         StepOutcome::StartedElection(ElectionReason::EnsembleExists),
         true,
     );
-    assert_eq!([outcome(Some(1)), outcome(Some(2))], [stopped; 2]);
+    assert_eq!(
+        [outcome(Some(1)), outcome(Some(2))],
+        [stopped.clone(), stopped]
+    );
     assert_eq!(outcome(Some(3)), (StepOutcome::Handled, false));
     assert_eq!(outcome(None), (StepOutcome::Handled, true));
 }

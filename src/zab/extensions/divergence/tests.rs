@@ -35,15 +35,15 @@ fn rejecting_2() -> TestServer {
     server
 }
 
-fn vote(candidate: u8, summary: StateSummary) -> Vote {
+fn vote(candidate: u64, summary: StateSummary) -> Vote {
     Vote::for_self(ServerId(candidate), summary, Zxid::ZERO, false)
 }
 
-fn exclude(server: &mut TestServer, peer: u8) -> StepOutcome {
+fn exclude(server: &mut TestServer, peer: u64) -> StepOutcome {
     server.step().exclude(ServerId(peer), SUMMARY, DIVERGENCE)
 }
 
-fn stepped_down(peer: u8) -> StepOutcome {
+fn stepped_down(peer: u64) -> StepOutcome {
     StepOutcome::StartedElection(ElectionReason::Diverged(ServerId(peer)))
 }
 
@@ -110,8 +110,11 @@ fn sole_voter_has_committed_its_entire_history() {
     let committed =
         |txns: &[u8], records: &[_]| with_history(txns, records).step().known_committed();
     let [alone, together] = [&[1][..], &[1, 2, 3]].map(|voters| record(1, Zxid::ZERO, voters));
-    assert_eq!(committed(&[1, 2], &[alone]), at(2));
-    assert_eq!(committed(&[1, 2], &[together]), Zxid::ZERO);
+    assert_eq!(committed(&[1, 2], std::slice::from_ref(&alone)), at(2));
+    assert_eq!(
+        committed(&[1, 2], std::slice::from_ref(&together)),
+        Zxid::ZERO
+    );
     let empty_epoch = record(2, at(2), &[1]);
     assert_eq!(committed(&[1, 2], &[together, empty_epoch]), Zxid::ZERO);
     // The server was the sole voter only until it proposed other voters.
@@ -212,7 +215,7 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
 /// no effect.
 #[test]
 fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
-    let outcome = |established, followers: &[u8], peer| {
+    let outcome = |established, followers: &[u64], peer| {
         let mut server = TestServer::new();
         let mut step = server.step();
         step.lead(round(1));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use types::Round;
 use types::quorum::Membership;
 
-fn disks(intact: &[u8], bootstrapping: &[u8], new: &[u8], wiped: &[u8]) -> DiskGroups {
+fn disks(intact: &[u64], bootstrapping: &[u64], new: &[u64], wiped: &[u64]) -> DiskGroups {
     DiskGroups {
         intact: set(intact),
         bootstrapping: set(bootstrapping),
@@ -25,7 +25,7 @@ fn recovering_voters(
     lineage: &Lineage,
     disks: DiskGroups,
 ) -> Option<ServerSet> {
-    let counted = zab.counted_disks(history, lineage, disks);
+    let counted = zab.counted_disks(history, lineage, disks.clone());
     let is_quorum = zab.is_quorum(zab.voter_config_of(history), &counted);
     is_quorum.then(|| disks.empty().difference(&counted))
 }
@@ -63,7 +63,7 @@ fn leader_in(stage: Stage<Numbers>) -> TestServer {
 }
 
 /// Returns an established leader with one transaction and one recovering voter.
-fn established(voter: u8, caught_up_at: Zxid) -> TestServer {
+fn established(voter: u64, caught_up_at: Zxid) -> TestServer {
     let mut server = leader_in(Stage::Broadcast(Broadcast {
         epoch: Epoch(1),
         initial: Zxid::ZERO,
@@ -137,15 +137,15 @@ fn empty_disks_do_not_count_once_there_is_data() {
 #[test]
 fn new_disks_count_when_the_configured_voters_change() {
     let alone = record(1, Zxid::ZERO, &[1]);
-    let start = |disks| recovering(&[1], &[alone], disks);
+    let start = |disks| recovering(&[1], std::slice::from_ref(&alone), disks);
     let two_new = disks(&[1], &[], &[2, 3], &[]);
-    assert_eq!(start(two_new), Some(set(&[])));
+    assert_eq!(start(two_new.clone()), Some(set(&[])));
     assert_eq!(start(disks(&[1], &[], &[2], &[3])), Some(set(&[])));
     assert_eq!(start(disks(&[1], &[], &[], &[3])), None);
     assert_eq!(start(disks(&[], &[], &[2, 3], &[1])), None);
     // The voters of an epoch without transactions are irrelevant.
     let idle = [record(1, Zxid::ZERO, &[1, 2, 3]), record(2, at(1), &[1])];
-    assert_eq!(recovering(&[1], &idle, two_new), None);
+    assert_eq!(recovering(&[1], &idle, two_new.clone()), None);
     // So are the configured voters if the history contains a membership.
     assert_eq!(recovering(&[PROPOSE_123], &[alone], two_new), None);
 }
@@ -160,7 +160,7 @@ fn wiped_disks_count_in_the_first_epoch_after_a_forced_recovery() {
 
 #[test]
 fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
-    let start = |previous: &[u8], voters: &[u8], disks| {
+    let start = |previous: &[u64], voters: &[u64], disks| {
         let zab = Zab::new(Config::new(Membership::majority(set(voters))));
         let lineage = Lineage::of(vec![record(1, Zxid::ZERO, previous)]);
         recovering_voters(&zab, &history(&[1]), &lineage, disks)
@@ -243,7 +243,7 @@ fn recovering_voter_is_not_up_to_date() {
 
 #[test]
 fn recovering_leader_marks_its_disk_as_wiped() {
-    let disk_state = |recovering: &[u8]| {
+    let disk_state = |recovering: &[u64]| {
         let mut server = established(2, NOT_CAUGHT_UP);
         server
             .step()

@@ -55,7 +55,11 @@ impl Ensemble {
                 return encodings;
             }
             self.run_ms(1);
-            let is_encoding = self.world.encoded.iter().any(|(_, to)| to.0 == sid);
+            let is_encoding = self
+                .world
+                .encoded
+                .iter()
+                .any(|(_, to)| to.0 == u64::from(sid));
             encodings += usize::from(is_encoding && !was_encoding);
             was_encoding = is_encoding;
         }
@@ -127,7 +131,7 @@ fn nothing_is_sent_to_or_queued_for_a_dead_follower() {
         let (dead, other) = (learners[0], learners[1]);
         let queued = |ensemble: &Ensemble| {
             let transport = ensemble.server(leader).link_layer.transport();
-            transport.buffered_bytes(ServerId(dead))
+            transport.buffered_bytes(ServerId(u64::from(dead)))
         };
         // An earlier rejoin must not make the leader keep sending.
         ensemble.world.kill(dead);

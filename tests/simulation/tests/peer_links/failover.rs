@@ -148,7 +148,9 @@ fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
     for (ended, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
         ensemble.world.iterate(leader, |server| {
             let notice = PeerMsg::Zab(Message::Notice(Notice::NotLeading(Some(ended))));
-            server.link_layer.send(ServerId(follower), &notice);
+            server
+                .link_layer
+                .send(ServerId(u64::from(follower)), &notice);
         });
         ensemble.run_ms(1);
         assert_eq!(ensemble.state(follower).serving(), still_serves, "{ended}");
