@@ -42,6 +42,15 @@ fn a_search_that_stops_early_is_incomplete_and_not_failed() {
 }
 
 #[test]
+fn report_lists_the_differences_from_a_real_server() {
+    let (text, _) = check("run production --servers 2 --writes 1 --batches");
+    assert!(text.contains("max_batch_bytes=2"), "{text}");
+    assert!(!text.contains("flow_control=off"), "{text}");
+    let (text, _) = check("run zab --servers 2 --writes 1");
+    assert!(text.contains("flow_control=off"), "{text}");
+}
+
+#[test]
 fn a_sample_is_not_reported_as_exhaustive() {
     for (case, is_sampled) in [
         ("generated", true),

@@ -30,6 +30,8 @@ const QUICK_EXTRAS: &[&str] = &[
     "ensemble (2,1,2,0) reconfigure 1=2,3",
     "alone (3,2,0,0) wipes 1",
     "health (3,1,0,0) link failures 1",
+    "production (3,1,0,1) link failures 1 batches por",
+    "fresh (3,1,0,0) batches por",
     "unbounded 3 servers; in flight: 2",
     "service renewals (2,0,0,1,0)",
     "disk purging (2,1,1) corruption all",

@@ -114,7 +114,7 @@ pub fn remarks(runs: &[Run]) -> String {
                 "{name} {bounds}: {frontier} states were still to be explored"
             ));
         }
-        notes.extend(run.remark.clone());
+        notes.extend(run.remark.clone().filter(|it| !notes.contains(it)));
     }
     let probability = collision_probability(runs);
     notes.push(format!(

@@ -43,6 +43,7 @@ fn weight(action: &Action) -> u64 {
         | Action::Wipe(_)
         | Action::Alone(_)
         | Action::Links { .. }
+        | Action::Delay(_)
         | Action::Report { .. }
         | Action::Heartbeat(_) => 1,
         // These are never local actions.

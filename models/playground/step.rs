@@ -72,6 +72,7 @@ impl fmt::Display for Step {
                 // These never occur: a run delivers messages by number, and has no outages, health
                 // reports, contacts or whole phases.
                 Action::Deliver(_)
+                | Action::Delay(_)
                 | Action::Report { .. }
                 | Action::Contact { .. }
                 | Action::Discover { .. }

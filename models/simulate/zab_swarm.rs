@@ -235,7 +235,7 @@ impl RandomWalk for Environment {
             Action::Write(_) => Event::Write,
             Action::Timeout(_) => Event::Timeout,
             Action::PeerTimeout { .. } => Event::PeerTimeout,
-            Action::Links { .. } | Action::Report { .. } => Event::Links,
+            Action::Links { .. } | Action::Delay(_) | Action::Report { .. } => Event::Links,
             Action::Crash { .. } => Event::Crash,
             Action::Outage(_) => Event::Outage,
             Action::DiskError { .. } => Event::DiskError,

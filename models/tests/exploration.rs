@@ -65,7 +65,9 @@ fn explorer_serves_the_model_title_steps_and_distinct_states() {
 #[test]
 fn hashed_and_exact_state_counts_agree() {
     for spec in catalogue::ALL {
-        let small = [Bounds::new(3, 1, 0, 0), Bounds::new(2, 1, 1, 0)];
+        // With a write, three empty servers have too many states for an exact comparison.
+        let writes = u8::from(spec.setting.name != "fresh");
+        let small = [Bounds::new(3, writes, 0, 0), Bounds::new(2, 1, 1, 0)];
         for bounds in small {
             let compared = exact::compare(spec.unmodified(bounds), LIMITS);
             assert!(compared.agree(), "{}", compared.line());

@@ -13,6 +13,7 @@ use crate::liveness::convergence::environment;
 use crate::mutants::cases;
 use crate::zab::bounds::{Bounds, Reconfiguration};
 use crate::zab::catalogue::{self, Spec};
+use crate::zab::features::{BATCHES, LINK_FAILURE, PENDING};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::state::World;
 use crate::zab::successors::SuccessorCache;
@@ -21,7 +22,7 @@ use search::intern::fingerprint;
 use stateright::Model as _;
 use std::collections::{BTreeSet, HashSet};
 use verification::Mutant;
-use zab::State;
+use zab::{Message, State};
 
 /// Returns the setting with each reduction disabled in turn, and finally with all disabled.
 fn less_reduced_settings(reduced: Setting) -> [(&'static str, Setting); 4] {
@@ -297,6 +298,80 @@ fn por_preserves_reachable_storage_contents() {
         println!("{bounds}: {} of {}", por.len(), all.len());
         assert_eq!(por, all, "{bounds}");
     }
+}
+
+/// Returns all states of a search, including those within macro steps.
+fn all_states(model: &Environment) -> Vec<World> {
+    let all = std::sync::Mutex::new(Vec::new());
+    let memory = SuccessorCache::default();
+    let visit = |world: &World, _| {
+        let mut all = all.lock().expect("no thread panics");
+        all.push(world.clone());
+        if model.bounds.por {
+            model.each_macro_step(&memory, world, |path| all.extend_from_slice(path));
+        }
+    };
+    let outcome = engine::search_and_visit(
+        model,
+        Limits::none_in_tests(1),
+        &Progress::default(),
+        &visit,
+    );
+    assert_eq!(outcome.end, End::Complete);
+    all.into_inner().expect("no thread panics")
+}
+
+#[test]
+fn reductions_with_flow_control_preserve_the_states_of_running_servers() {
+    for (name, bounds) in [
+        ("production", Bounds::new(2, 1, 1, 1)),
+        ("production", Bounds::new(2, 1, 0, 1).with(PENDING)),
+        ("fresh", Bounds::new(2, 1, 0, 1)),
+    ] {
+        let spec = catalogue::find(name).expect("it is in the catalogue");
+        let bounds = bounds.with(BATCHES | LINK_FAILURE);
+        let [all, reduced] = [bounds.without_reductions(), bounds.with_por()].map(|bounds| {
+            let servers = |world: &World| {
+                let hashes = world.ids().map(|id| world.state(id).map(fingerprint));
+                Some((hashes.collect::<Option<Vec<_>>>()?, world.budget.code()))
+            };
+            BTreeSet::from_iter(
+                all_states(&spec.unmodified(bounds))
+                    .iter()
+                    .filter_map(servers),
+            )
+        });
+        assert!(
+            all == reduced,
+            "{name} {bounds}: {} of {}",
+            reduced.len(),
+            all.len()
+        );
+    }
+}
+
+#[test]
+fn one_batch_and_one_delay_exercise_flow_control() {
+    let spec = catalogue::find("production").expect("it is in the catalogue");
+    let model = spec.unmodified(Bounds {
+        crashes: 0,
+        ..spec.bounds[0]
+    });
+    let worlds = all_states(&model);
+    let servers = || {
+        worlds
+            .iter()
+            .flat_map(|it| it.ids().filter_map(|id| it.state(id)))
+    };
+    let early = || servers().filter_map(|it| it.inflow.early());
+    assert!(early().any(|it| it.commit.is_some() && !it.proposals.is_empty()));
+    assert!(servers().any(|it| it.progress(types::ServerId(1)).is_stalled));
+    assert!(
+        servers().any(|it| it.committed().counter() == 1),
+        "half of the batch is committed"
+    );
+    let mut messages = worlds.iter().flat_map(World::network);
+    assert!(messages.any(|it| matches!(it.message, Message::Fetch(_))));
 }
 
 /// A different invariant may be violated first, because a server that learns of a commit earlier

@@ -8,7 +8,7 @@
 
 use crate::{Mutant, Mutated};
 use std::cmp::Ordering;
-use types::{Epoch, Round, ServerId};
+use types::{Epoch, Round, ServerId, Zxid};
 use zab::{
     Difference, DurableMark, Election, Elections, Message, Notification, Payload, Role, Stage,
 };
@@ -157,6 +157,16 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
         } else {
             Epoch(0) // Disables the rules that depend on the current epoch.
         };
+        // The zxid up to which the sender will always ignore the transactions of an epoch.
+        let logged = |epoch| {
+            (grows && self.mutant().keeps_histories()).then(|| {
+                match from.durable.current_epoch.cmp(&epoch) {
+                    Ordering::Less => Zxid::ZERO,
+                    Ordering::Equal => from.durable.last_zxid,
+                    Ordering::Greater => Zxid(u64::MAX),
+                }
+            })
+        };
         match message {
             Message::Notification(n) => match self.config.elections {
                 Elections::External => true,
@@ -193,7 +203,7 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                     // The leader responds to an old Ack with the next transaction, which it has
                     // usually sent before. The response is new if it is a snapshot because the log
                     // was compacted. It is also new if the sender has become a voter, or was
-                    // dropped when the proposals were made.
+                    // dropped when the proposals were made, or if it is a part of a batch.
                     let snapshot_helps = to.state.is_some_and(|leader| {
                         let history = &leader.storage().history;
                         *zxid < history.start() && from.durable.last_zxid < history.snapshot().zxid
@@ -204,12 +214,15 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                         .is_some_and(|known| known >= zxid);
                     let misses_none =
                         !faults.compacts && !faults.reconfigures && !faults.drops_learners;
-                    known && misses_none && !snapshot_helps
+                    let is_old = sends_singly(self) || logged(*epoch) > Some(*zxid);
+                    known && misses_none && !snapshot_helps && is_old
                 }
                 Leadership::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
             },
-            // Only models that keep all messages use flow control.
-            Message::Fetch(_) => false,
+            Message::Fetch(fetch) => {
+                let is_served = !faults.compacts && logged(fetch.epoch) >= Some(fetch.through);
+                is_served || matches!(stage(to, fetch.epoch), Leadership::Over)
+            }
             // A notice only starts a timer, and the checker may fire any timer at any time.
             Message::Notice(_) => true,
             // A rejection is sent only once, and only after a fault.
@@ -221,9 +234,11 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 Leadership::Possible
                 | Leadership::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
                 // A sender that has moved to a later epoch ignores the response. A sender that has
-                // adopted this epoch may still accept it, if it is a snapshot.
+                // adopted this epoch may still accept it, if it is a snapshot. With flow control,
+                // the leader also records its response.
                 Leadership::Now(Stage::Broadcast(_)) => {
-                    least_epoch(self, from.id, from.durable, faults) > *epoch
+                    self.config.flow_control.is_none()
+                        && least_epoch(self, from.id, from.durable, faults) > *epoch
                 }
             },
         }
@@ -288,6 +303,11 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 || one.election(no_faults) == other.election(no_faults)
                     && may_lead(self, one) == may_lead(self, other))
     }
+}
+
+/// Returns whether a leader sends each transaction in its own message to every active learner.
+fn sends_singly<P: Payload>(zab: &Zab<P>) -> bool {
+    zab.config.max_batch_bytes == 1 && zab.config.flow_control.is_none()
 }
 
 /// Returns the earliest epoch in which a server can still follow. For a voter this is its

@@ -53,6 +53,8 @@ pub enum Action {
     Snapshot(ServerId),
     /// The heartbeat timer of a server fires, and the server retransmits its status.
     Heartbeat(ServerId),
+    /// A server waits so long for transactions or their Ack that the timers of flow control fire.
+    Delay(ServerId),
     /// In a model of whole phases, `server` is elected and runs discovery with `peers`.
     Discover { server: ServerId, peers: Links },
     /// In a model of whole phases, the leader `server` synchronizes `peer` or sends it a proposal.
@@ -82,6 +84,7 @@ impl Action {
             | Self::Snapshot(server)
             | Self::Discover { server, .. }
             | Self::Replicate { server, .. }
+            | Self::Delay(server)
             | Self::Heartbeat(server) => server,
             Self::Outage(_) => unreachable!("an outage is a crash of each server"),
         }
@@ -93,7 +96,7 @@ impl Action {
         match self {
             Self::Write(_) => spent.writes = 1,
             Self::Timeout(_) => spent.timeouts = 1,
-            Self::PeerTimeout { .. } | Self::Links { .. } | Self::Report { .. } => {
+            Self::PeerTimeout { .. } | Self::Links { .. } | Self::Report { .. } | Self::Delay(_) => {
                 spent.link_failures = 1
             }
             Self::Crash { .. } => spent.crashes = 1,
@@ -139,6 +142,7 @@ impl Action {
             Self::Restart(_) => key(10, 0),
             Self::Snapshot(_) => key(11, 0),
             Self::Heartbeat(_) => key(12, 0),
+            Self::Delay(_) => key(15, 0),
             Self::Alone(_) => key(13, 0),
             Self::Links { links, .. } => key(14, links.0.into()),
             Self::Report { report, .. } => key(20, report as u16),

@@ -38,7 +38,8 @@ pub struct Bounds {
     pub wipes: u8,
     /// Number of times that a leader loses contact with one learner. In the model `links`: number
     /// of times that a server detects a change in its set of reachable peers. In the model `health`:
-    /// number of reports about a disk or a transfer
+    /// number of reports about a disk or a transfer. In the models `production` and `fresh`: number
+    /// of delays after which the timers of flow control fire
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub link_failures: u8,
     /// Number of snapshots. Each snapshot lets its server discard older transactions
@@ -89,7 +90,7 @@ pub enum BoundsError {
     TooManyWeights,
     #[error("--weights must give at least one of the --servers a weight above 0")]
     NoVoter,
-    #[error("--por is only for the model zab")]
+    #[error("--por is only for the models zab, production and fresh")]
     PorModel,
     #[error(
         "--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, \

@@ -46,6 +46,7 @@ const ENSEMBLE: Setting = Setting {
     links: false,
     health: false,
     flow_control: false,
+    delays: false,
     strict_reconfig: false,
     whole_phases: false,
 };
@@ -113,6 +114,24 @@ const PROGRESS: Setting = Setting {
     ..ZAB
 };
 
+/// The features of a server, except for consultation and the rules of the first start. Those rules
+/// would multiply the number of states by twenty, so only [`FRESH`] has them.
+const PRODUCTION: Setting = Setting {
+    name: "production",
+    heartbeats: true,
+    flow_control: true,
+    delays: true,
+    strict_reconfig: true,
+    ..ENSEMBLE
+};
+
+const FRESH: Setting = Setting {
+    name: "fresh",
+    bootstrap: Some(bootstrap::BOUNDED),
+    disks: Disks::Replaced,
+    ..PRODUCTION
+};
+
 const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
 
 /// Invariants that a run with one write can exercise.
@@ -143,6 +162,14 @@ const MULTI_WRITE_INVARIANTS: &[&str] = &[
     "history_identified",
     "reconfigured_by_both",
     "activated_after_commit",
+];
+
+/// Invariants that one batch of two transactions can exercise.
+const BATCH_INVARIANTS: &[&str] = &[
+    "prefix_consistency",
+    "agreement",
+    "total_order",
+    "local_primary_order",
 ];
 
 /// Invariants that state one rule of the protocol each. The unbounded model omits them.
@@ -456,6 +483,36 @@ pub const ALL: &[Spec] = &[
         ],
         invariants: &[PROGRESS_INVARIANTS],
     },
+    Spec {
+        setting: PRODUCTION,
+        about: "all four phases, with the real election, flow control and batches",
+        bounds: &[
+            Bounds::new(3, 1, 0, 1)
+                .with(BATCHES | LINK_FAILURE)
+                .with_por(),
+            Bounds::new(2, 1, 1, 1)
+                .with(BATCHES | LINK_FAILURE | PENDING)
+                .with_por(),
+            Bounds::new(2, 2, 0, 0)
+                .with(BATCHES | LINK_FAILURE)
+                .without_reductions(),
+        ],
+        invariants: &[
+            SINGLE_WRITE_INVARIANTS,
+            BATCH_INVARIANTS,
+            ELECTION_INVARIANTS,
+        ],
+    },
+    Spec {
+        setting: FRESH,
+        about: "the model production from empty disks, with the bootstrap rule and epoch ids",
+        bounds: &[
+            Bounds::new(3, 1, 0, 0).with(BATCHES).with_por(),
+            Bounds::new(3, 1, 0, 1).with(BATCHES).with_por(),
+            Bounds::new(2, 1, 1, 1).with(BATCHES | LINK_FAILURE),
+        ],
+        invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
+    },
 ];
 
 /// Returns the model with this name.
@@ -484,8 +541,7 @@ impl Spec {
             // These models wipe voters, so they need no observer.
             Disks::Replaced | Disks::UsedAlone => 0,
         };
-        let is_zab = self.setting.name == ZAB.name;
-        if bounds.por && !is_zab {
+        if bounds.por && ![ZAB.name, PRODUCTION.name, FRESH.name].contains(&self.setting.name) {
             return Err(BoundsError::PorModel);
         }
         let of_phases = Bounds {
@@ -498,7 +554,14 @@ impl Spec {
         if self.setting.whole_phases && bounds != of_phases {
             return Err(BoundsError::PhaseBounds);
         }
-        Bounds { wipes, ..bounds }.validate()?;
+        // Only the rules of partial-order reduction that are specific to Zab restrict the bounds.
+        let por = bounds.por && self.setting.has_zab_por();
+        Bounds {
+            wipes,
+            por,
+            ..bounds
+        }
+        .validate()?;
         Ok(bounds)
     }
 

@@ -94,6 +94,10 @@ impl Checked for Environment {
         Some(&self.coverage)
     }
 
+    fn remark(&self) -> Option<String> {
+        Some(self.describe_differences())
+    }
+
     fn epilogue(&self, last: &World, property: &str) -> String {
         let liveness = self.liveness.as_ref();
         liveness.map_or_else(String::new, |liveness| {
@@ -178,6 +182,7 @@ fn saved(action: &Action) -> Value {
         }
         Action::Restart(server) => json!({ "restart": { "server": server } }),
         Action::Snapshot(server) => json!({ "snapshot": { "server": server } }),
+        Action::Delay(server) => json!({ "delay": { "server": server } }),
         Action::Heartbeat(server) => json!({ "heartbeat": { "server": server } }),
     }
 }

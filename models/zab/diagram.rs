@@ -67,6 +67,7 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
         Action::Timeout(_)
         | Action::PeerTimeout { .. }
         | Action::Links { .. }
+        | Action::Delay(_)
         | Action::Report { .. } => Mark::Timeout,
         _ => Mark::Step,
     };

@@ -140,7 +140,11 @@ impl Environment {
                 actions.extend((budget.timeouts > 0).then_some(Action::Timeout(server)));
             }
         }
-        if budget.link_failures > 0 && self.setting.links {
+        let is_waiting = self.setting.delays && waits_for_transfer(state);
+        if self.setting.delays {
+            actions
+                .extend((is_waiting && budget.link_failures > 0).then_some(Action::Delay(server)));
+        } else if budget.link_failures > 0 && self.setting.links {
             let is_new = |links: &Links| state.links() != Some(links.servers());
             let all = Links::all(server, self.size()).filter(is_new);
             actions.extend(all.map(|links| Action::Links { server, links }));
@@ -154,10 +158,21 @@ impl Environment {
         }
         service_actions(server, state, budget, actions);
         faults::of_server(self, process, budget, server, actions);
-        if self.setting.heartbeats && !bootstrap::is_timed(state) {
+        if self.setting.heartbeats && !bootstrap::is_timed(state) && !is_waiting {
             actions.push(Action::Heartbeat(server));
         }
     }
+}
+
+/// Returns whether flow control measures how long this server waits: it is a learner with a gap,
+/// or a leader with a learner that has not acknowledged everything.
+fn waits_for_transfer(state: &State<Writes>) -> bool {
+    let last = state.storage().history.last_zxid();
+    let mut acked = state
+        .broadcast()
+        .into_iter()
+        .flat_map(|it| it.acked.values());
+    state.inflow.has_gap() || acked.any(|zxid| *zxid < last)
 }
 
 /// Appends the writes and snapshots that the service of a running server can request.

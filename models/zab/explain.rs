@@ -83,6 +83,7 @@ pub fn describe_action(action: &Action) -> String {
         }
         Action::Restart(server) => format!("server {server} starts"),
         Action::Snapshot(server) => format!("server {server} takes a snapshot"),
+        Action::Delay(server) => format!("the flow control timers of server {server} fire"),
         Action::Heartbeat(server) => format!("server {server} sends a heartbeat"),
     }
 }

@@ -13,6 +13,7 @@ pub mod catalogue;
 mod checked;
 pub mod coverage;
 pub mod diagram;
+mod differences;
 mod durations;
 mod enabled;
 pub(crate) mod explain;

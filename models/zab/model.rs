@@ -18,10 +18,11 @@ use smallvec::SmallVec;
 use stateright::Property;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use types::ServerId;
 use verification::Mutant;
 use verification::invariants::{Invariant, Record};
-use zab::{Bootstrap, Config, Elections, FlowControl, Storage, Zab};
+use zab::{Bootstrap, Config, Elections, FlowControl, Settings, Storage, Zab};
 
 pub use super::action::Action;
 
@@ -59,6 +60,9 @@ pub struct Setting {
     pub health: bool,
     /// Whether the servers use flow control, with every limit set to one transaction.
     pub flow_control: bool,
+    /// Whether the timers of a server that waits for transactions or their Ack fire only in an
+    /// [`Action::Delay`]. If so, the link failure budget limits the number of these actions.
+    pub delays: bool,
     /// Whether a leader proposes a membership only if its servers are ready, as in a real server.
     pub strict_reconfig: bool,
     /// Whether one action runs a whole phase between a leader and its learners, and no message
@@ -170,9 +174,10 @@ impl Environment {
     ) -> Self {
         let setting = if bounds.unreduced {
             setting.unreduced()
-        } else if bounds.batches {
+        } else if bounds.batches && !setting.flow_control {
             // A retransmission can start or end within a batch, so it may be a new message. The
-            // reductions that omit heartbeats and old Acks assume that it is only a duplicate.
+            // reduction that omits heartbeats assumes that it is only a duplicate. The models with
+            // flow control always have heartbeats.
             Setting {
                 symmetry: setting.symmetry,
                 ..setting.unreduced()
@@ -193,19 +198,27 @@ impl Environment {
             disk_timeout: durations::DISK,
             commit_timeout: durations::PEER,
             establish_timeout: durations::ESTABLISH,
-            ..Config::new(bounds.membership())
+            flow_control: None,
+            // The environment delivers no summaries, so a server must not wait for them.
+            consultation_wait: Duration::ZERO,
+            ..Config::production(bounds.membership(), Settings::default())
         };
         if setting.flow_control {
             (config.learner_log_bytes, config.retain_bytes) = (1, 1);
             (config.retain, config.repeat_window) = (2, 1);
             config.flow_control = Some(FlowControl {
-                stall_timeout: 2 * durations::HEARTBEAT,
+                // With a budget for delays, the first one must be able to stall a learner.
+                stall_timeout: if setting.delays {
+                    durations::HEARTBEAT / 2
+                } else {
+                    2 * durations::HEARTBEAT
+                },
                 probe_delay: durations::HEARTBEAT,
                 fetch_tick: durations::HEARTBEAT,
                 max_fetch_ticks: 1,
                 min_window_bytes: 1,
                 max_window_bytes: 1,
-                early_bytes: 1,
+                early_bytes: config.max_batch_bytes,
                 unsaved_bytes: 1,
             });
         }

@@ -304,13 +304,15 @@ impl Environment {
 
     /// Returns the faults that can still occur, or whose earlier effects can still matter.
     fn faults(&self, rules: RemainingFaults) -> FaultModel {
+        // A delay uses the budget for link failures, but it ends no role.
+        let drops_learners = self.bounds.link_failures > 0 && !self.setting.delays;
         FaultModel {
             compacts: self.bounds.snapshots > 0,
-            drops_learners: self.bounds.link_failures > 0,
+            drops_learners,
             reconfigures: self.bounds.reconfigure.is_some(),
             wipes_disks: self.setting.disks != Disks::Intact,
             crashes: rules.crashes,
-            steps_down: rules.steps_down,
+            steps_down: rules.steps_down && (!self.setting.delays || self.bounds.timeouts > 0),
         }
     }
 

@@ -9,19 +9,28 @@
 
 use super::action::Action;
 use super::faults;
-use super::model::Environment;
+use super::model::{Environment, Setting};
 use super::state::{Budget, HashSums, LocalStep, Process, Timing, World};
 use super::successors::SuccessorCache;
 use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::{Message, Role, State};
+use zab::{Elections, Message, Role, State};
+
+impl Setting {
+    /// Returns whether the reduction may use the rules that are arguments about Zab. They assume
+    /// the election oracle and no flow control. The other rules hold for any actor.
+    pub(super) fn has_zab_por(&self) -> bool {
+        self.elections == Elections::External && !self.flow_control
+    }
+}
 
 impl Timing {
     /// Classifies an action that changes a server from `before` to `after`.
-    pub fn of(action: Action, before: &Process, after: &Process) -> Self {
+    pub fn of(setting: &Setting, action: Action, before: &Process, after: &Process) -> Self {
         let is_early = match action {
-            Action::Deliver(_) if before == after => true,
+            Action::Deliver(_) | Action::Heartbeat(_) if before == after => true,
+            _ if !setting.has_zab_por() => return Self::Any,
             Action::Deliver(envelope) => match envelope.message {
                 Message::Commit(_) => before.follows(),
                 Message::FollowerInfo(_) => has_started(before) && has_started(after),
@@ -82,10 +91,11 @@ impl Environment {
                 macro_step.take(step);
             }
         }
-        let mut outages = Vec::new();
-        faults::outage_actions(self, world, &mut outages);
-        for outage in outages {
-            let next = self.successor(memory, world, outage);
+        let mut shared = Vec::new();
+        faults::outage_actions(self, world, &mut shared);
+        faults::replacements(self, world, &mut shared);
+        for action in shared {
+            let next = self.successor(memory, world, action);
             macro_step.pass(next, MacroStep::take_early_steps);
         }
     }
@@ -133,7 +143,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     }
 
     fn take(&mut self, step: &LocalStep) {
-        if self.is_premature(step) {
+        if self.model.setting.has_zab_por() && self.is_premature(step) {
             return;
         }
         // With a single server, postponing would hide every state in which it is not the leader.
@@ -164,20 +174,33 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
 
     /// Takes early steps until none is left.
     fn take_early_steps(&mut self) {
+        match self.after_early_step() {
+            None => (self.end)(&self.path),
+            next => self.continue_if_safe(|on| on.pass(next, Self::take_early_steps)),
+        }
+    }
+
+    /// Returns the state after one early step, or `None` if there is no such step.
+    fn after_early_step(&self) -> Option<World> {
         let all = self.world().ids().flat_map(|id| self.early_steps(id));
         // Any order is correct. Choosing by hash makes the final state independent of server ids.
         let hash = |world: &World| HashSums::of(world).seal(world.budget);
-        let all = all.filter_map(|step| self.after(step));
-        match all.min_by(|one, other| hash(one).cmp(&hash(other))) {
-            None => (self.end)(&self.path),
-            next => self.continue_if_safe(|on| on.pass(next, Self::take_early_steps)),
+        let mut all = all.filter_map(|step| self.after(step));
+        if self.model.setting.symmetry {
+            all.min_by_key(hash)
+        } else {
+            all.next()
         }
     }
 
     /// Returns the steps of a server that can be taken immediately.
     fn early_steps(&self, server: ServerId) -> impl Iterator<Item = &'static LocalStep> {
         let (world, node) = (self.world(), self.world().node(server));
-        let is_safe = || disks_are_safe(world.budget) && !self.may_lead_alone(server);
+        let is_safe = || {
+            self.model.setting.has_zab_por()
+                && disks_are_safe(world.budget)
+                && !self.may_lead_alone(server)
+        };
         let own = match &node.process.state {
             None => Some(Action::Restart(server)),
             Some(_) if !node.process.unsaved.is_empty() && is_safe() => Some(Action::Flush(server)),
@@ -188,8 +211,13 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         } else {
             self.model.deliveries(node)
         };
+        let others = self.model.setting.heartbeats.then(|| {
+            self.model
+                .own_steps_of(&self.memory.nodes, node, world.budget)
+        });
         let early = deliveries
             .iter()
+            .chain(others.into_iter().flatten())
             .filter(|step| step.timing == Timing::Early);
         let own = own.and_then(|action| self.model.step_of(world, action));
         own.into_iter().chain(early.copied())

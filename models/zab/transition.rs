@@ -269,7 +269,7 @@ impl Environment {
             number: self.steps.fetch_add(1, Relaxed),
             server,
             spends: action.spends(),
-            timing: Timing::of(action, before, &after),
+            timing: Timing::of(&self.setting, action, before, &after),
             after,
             after_number: after.number(),
             remote_effects: remote_effects.collect(),
@@ -305,6 +305,10 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Links { links, .. }, _) => Input::Local(Msg::Links(links.servers())),
         (Action::Report { report, .. }, _) => Input::Local(report.input()),
         (Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
+        (Action::Delay(_), _) => {
+            let timers = [Timer::Probe, Timer::Heartbeat, Timer::Fetch];
+            return timers.into_iter().map(Input::Timeout).collect();
+        }
         // The timers of flow control fire at least as often as the heartbeat.
         (Action::Heartbeat(_), _) if state.inflow.has_gap() => {
             return [Timer::Heartbeat, Timer::Fetch]

@@ -58,6 +58,7 @@ fn alike(a: &State<Numbers>, b: &State<Numbers>) -> bool {
         (a, b) => a == b,
     };
     roles
+        && a.inflow == b.inflow
         && a.storage() == b.storage()
         && (a.committed(), a.durable(), a.pending_saves())
             == (b.committed(), b.durable(), b.pending_saves())
@@ -132,10 +133,10 @@ fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
     all
 }
 
-fn check_all(elections: Elections, seeds: u64) -> (usize, usize) {
+fn check_all(start: impl Fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
     let (mut obsolete_seen, mut sent) = (0, 0);
     with_seeds("obsolete", seeds, |seed| {
-        let mut walk = Walk::new(seed, elections);
+        let mut walk = start(seed);
         let mut obsolete: HashSet<Envelope> = HashSet::new();
         let last_failure = [0, 100, 400, 800][walk.random.below(4)];
         let last_timeout = [0, 100, 400, 800][walk.random.below(4)];
@@ -178,7 +179,12 @@ fn check_all(elections: Elections, seeds: u64) -> (usize, usize) {
 fn superseded_message_stays_superseded_and_adds_no_effect() {
     let mut seen = 0;
     with_seeds("superseded", 150, |seed| {
-        let mut walk = Walk::new(seed, Elections::Held);
+        let start = if seed % 3 == 0 {
+            Walk::with_flow_control
+        } else {
+            Walk::new
+        };
+        let mut walk = start(seed, Elections::Held);
         let last_failure = [0, 100, 400][walk.random.below(3)];
         let last_timeout = [0, 100, 400][walk.random.below(3)];
         let mut known: HashSet<(Envelope, Envelope)> = HashSet::new();
@@ -213,15 +219,25 @@ fn superseded_message_stays_superseded_and_adds_no_effect() {
 
 #[test]
 fn obsolete_message_has_no_effect_with_external_elections() {
-    let (obsolete, sent) = check_all(Elections::External, 150);
+    let (obsolete, sent) = check_all(|seed| Walk::new(seed, Elections::External), 150);
     println!("{obsolete} of {sent} messages became obsolete");
     assert!(one_seed() || 4 * obsolete > sent, "the rule rarely applies");
 }
 
 #[test]
 fn obsolete_message_has_no_effect_with_real_elections() {
-    let (obsolete, sent) = check_all(Elections::Held, 150);
+    let (obsolete, sent) = check_all(|seed| Walk::new(seed, Elections::Held), 150);
     println!("{obsolete} of {sent} messages became obsolete");
+}
+
+#[test]
+fn obsolete_message_has_no_effect_with_flow_control_and_batches() {
+    let (obsolete, sent) = check_all(|seed| Walk::with_flow_control(seed, Elections::Held), 150);
+    println!("{obsolete} of {sent} messages became obsolete");
+    assert!(
+        one_seed() || 10 * obsolete > sent,
+        "the rule rarely applies"
+    );
 }
 
 #[test]

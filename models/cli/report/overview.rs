@@ -27,6 +27,8 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("links", "partial network partitions"),
     ("health", "hung disks and leadership transfer"),
     ("progress", "stalled learners and gap repair"),
+    ("production", "elections, flow control and batches"),
+    ("fresh", "the same from empty disks"),
     ("unbounded", "executions of any length (abstracted)"),
     ("service", "sessions, znodes and watches"),
     ("replica", "whole servers with clients and elections"),
@@ -90,11 +92,17 @@ pub fn scope(runs: &[Run]) -> String {
          spec/0-assumptions.md.",
         summary::collision_probability(runs)
     );
+    let closest = runs.iter().find(|run| run.name == "production");
+    let differences = closest.and_then(|run| run.remark.as_ref()).map(|remark| {
+        let text = format!("{remark} For the other models of Zab, add --verbose.");
+        wrapped("", 2, &text) + "\n\n"
+    });
     format!(
         "Bounds of the largest search of each model. The numbers are (servers, writes, timeouts, \
          crashes),\nfor the service (servers, elections, crashes, reconnects, expirations),\n\
-         for disk (devices, writes, crashes), and for mixed (elections, writes, crashes):\n{}\n{}\n",
+         for disk (devices, writes, crashes), and for mixed (elections, writes, crashes):\n{}\n{}{}\n",
         largest.collect::<String>(),
+        differences.unwrap_or_default(),
         wrapped("Assumptions: ", 2, &assumptions)
     )
 }

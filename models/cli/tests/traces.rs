@@ -510,6 +510,8 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "links",
         "health",
         "progress",
+        "production",
+        "fresh",
         "unbounded",
         "service",
         "replica",

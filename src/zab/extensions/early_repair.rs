@@ -9,8 +9,8 @@
 //!
 //! The next heartbeat repeats these messages, but that wait would take much longer than the whole
 //! election. With [`FlowControl`](crate::FlowControl), a server therefore repeats such a message as
-//! soon as its peer is ready for it. Each message here is one that a heartbeat also causes, so the
-//! models without flow control cover its effects.
+//! soon as its peer is ready for it. Each message here is one that a heartbeat also causes. The
+//! model `production` checks these rules.
 //!
 //! Spec: `spec/1-election.md`.
 

@@ -36,7 +36,7 @@ const UNBOUNDED_STATES: &str = "30000";
 
 /// The arguments of each run, longest run first. Each run uses one thread, because concurrent
 /// threads would lose counts.
-const RUNS: [&[&str]; 17] = [
+const RUNS: [&[&str]; 18] = [
     &["run", "zab"],
     &["run", "unbounded"],
     &["live", "zab"],
@@ -49,6 +49,7 @@ const RUNS: [&[&str]; 17] = [
     &["run", "bootstrap"],
     &["run", "strict"],
     &["run", "progress"],
+    &["run", "production"],
     &["live", "health"],
     &["live", "ensemble"],
     &["live", "election"],
