@@ -8,8 +8,8 @@ mod erase;
 pub mod liveness;
 pub mod mutants;
 pub mod playground;
+mod rng;
 pub mod service;
-pub mod simulate;
 #[cfg(test)]
 mod tests;
 pub mod unbounded;

@@ -1,4 +1,4 @@
-# Random walks of the checker on several machines, as an indexed job. Build the image first:
+# Random runs of the checker on several machines, as an indexed job. Build the image first:
 #   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
 #   kubectl apply -f simulate.yaml
 #   kubectl wait --for=jsonpath='{.status.conditions[0].status}'=True --timeout=24h \
@@ -31,7 +31,7 @@ spec:
             - sh
             - -c
             - >-
-              exec check simulate ensemble --runs 1000000
+              exec check simulate --runs 1000000
               --shard "$((JOB_COMPLETION_INDEX + 1))/$OF" --results /dev/stdout
           resources:
             requests: {cpu: "2", memory: 2Gi}

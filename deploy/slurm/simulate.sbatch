@@ -1,6 +1,6 @@
 #!/bin/sh
-# Random walks of the checker on many machines, as a Slurm array.
-#   sbatch --array=1-16 deploy/slurm/simulate.sbatch ensemble --runs 1000000
+# Random runs of the checker on many machines, as a Slurm array.
+#   sbatch --array=1-16 deploy/slurm/simulate.sbatch --runs 1000000
 #   check merge simulated-*.json          when all have ended
 #SBATCH --job-name=keepright-simulate
 #SBATCH --cpus-per-task=4

@@ -29,7 +29,7 @@ pub enum Error {
     #[error(transparent)]
     Journal(#[from] replay::Error),
     #[error(transparent)]
-    Simulation(#[from] models::simulate::Error),
+    Simulation(#[from] simulate::Error),
     #[error(transparent)]
     Distributed(#[from] distributed::Error),
 }

@@ -34,7 +34,6 @@ use error::{Error, Result};
 use explore::output::{OutputFiles, OutputOptions};
 use limits::{BasicLimits, SearchLimits};
 use models::playground::Playground;
-use models::simulate;
 use report::{json, list};
 use select::Plan;
 use std::io::IsTerminal;
@@ -155,7 +154,7 @@ enum Command {
     /// Prove with an SMT solver that abstract Zab is safe for any number of servers
     #[command(after_help = help::PROVE)]
     Prove(prove::Options),
-    /// Run random walks with more faults and writes than an exhaustive search can cover
+    /// Explore whole replicas under random, overlapping faults, and check their promises
     #[command(after_help = help::SIMULATE)]
     Simulate {
         #[command(flatten)]
@@ -188,6 +187,11 @@ enum Command {
         mutant: Option<String>,
         #[command(flatten)]
         bounds: AllBounds,
+        #[command(
+            flatten,
+            next_help_heading = "A run of check simulate (the model simulation)"
+        )]
+        run: simulate::RunOptions,
     },
     /// Replay saved counterexamples, or the journals of real servers, against the current code
     #[command(after_help = help::REPLAY)]
@@ -263,15 +267,35 @@ impl Cli {
                 options,
                 files,
                 limits,
-            } => Ok(simulate::simulate(&options, limits.get(), &files)?),
-            Command::Merge { results, files } => Ok(simulate::merge(&results, &files)?),
+            } => Ok(simulate::simulate(
+                &options,
+                &select::bugs(),
+                limits.get(),
+                &files,
+            )?),
+            Command::Merge { results, files } => {
+                Ok(simulate::merge(&results, &select::bugs(), &files)?)
+            }
             Command::Explore {
                 model,
                 port,
                 mutant,
                 bounds,
+                run,
             } => {
                 match model {
+                    Some(model) if model == simulate::NAME => {
+                        bounds.check_applicable(None)?;
+                        let recording = run.record(mutant.as_deref(), &select::bugs())?;
+                        let address = recording.address();
+                        outln!("The whole run is at http://localhost:{port}/#/steps/{address}");
+                        recording.into_exploration().serve(port)?;
+                    }
+                    _ if run != simulate::RunOptions::default() => {
+                        return Err(Error::usage(
+                            "--plan and --only apply only to check explore simulation",
+                        ));
+                    }
                     Some(model) => select::open(&model, mutant.as_deref(), &bounds)?.serve(port)?,
                     None => serve_playground(&bounds, port)?,
                 }

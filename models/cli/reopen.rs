@@ -2,7 +2,7 @@
 
 use crate::bounds::{AllBounds, Target};
 use crate::error::{Error, Result};
-use crate::select::first_case;
+use crate::select::{bugs, first_case};
 use clap::Parser;
 use explore::exploration::Exploration;
 use explore::mutant::{Case, Mutation};
@@ -21,6 +21,8 @@ use verification::invariants::REDUCTION_INVARIANTS;
 struct Flags {
     #[command(flatten)]
     bounds: AllBounds,
+    #[command(flatten)]
+    run: simulate::RunOptions,
 }
 
 /// Builds the model that `trace` names, with its bounds, mutant and invariant.
@@ -30,6 +32,12 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
         let first = error.lines().next().unwrap_or_default();
         Error::usage(format!("cannot parse the bounds {bounds:?}: {first}"))
     })?;
+    if trace.model == simulate::NAME {
+        return Ok(flags
+            .run
+            .record(mutant_name(trace), &bugs())?
+            .into_exploration());
+    }
     let of_zab = catalogue::ALL.iter().flat_map(|spec| spec.invariants());
     let of_zab: Vec<_> = of_zab.chain(convergence::IDS).collect();
     Ok(match flags.bounds.target(&trace.model)? {

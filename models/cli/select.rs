@@ -15,6 +15,25 @@ use protocols::claims::Claimed;
 use protocols::kind::Kind;
 use std::collections::BTreeSet;
 
+/// Returns the mutants and the historical bugs that `check simulate` can run.
+pub fn bugs() -> Vec<simulate::Bug> {
+    let named = |name| simulate::Bug {
+        name: Some(name),
+        ..simulate::Bug::default()
+    };
+    let of_protocol = models::mutants::cases::all().map(|case| simulate::Bug {
+        protocol: case.mutant,
+        ..named(case.name)
+    });
+    let of_service = models::service::mutants::ALL
+        .iter()
+        .map(|case| simulate::Bug {
+            service: models::service::mutants::hooks(case.mutant),
+            ..named(case.name)
+        });
+    of_protocol.chain(of_service).collect()
+}
+
 /// The searches to run and the known weaknesses to look for.
 pub struct Plan {
     pub runs: Vec<Box<dyn Exploration>>,

@@ -2,7 +2,7 @@
 
 use super::run::{Delivery, Frame, Run};
 use super::step::Step;
-use crate::simulate::rng::Rng;
+use crate::rng::Rng;
 use crate::zab::model::Action;
 
 /// Extends `run` by `count` steps and returns them. Stops early at a new violation, so that the

@@ -9,12 +9,12 @@
 use super::committed::{CommittedHistory, CommittedTxn};
 use super::explain::{describe_change, describe_op, describe_result, name};
 use super::record::{RequestLog, Ret, data, slot};
-use super::reference::{Caller, Change, Watch};
 use super::script::{Feature, Op, Scenario, Script, Sessions, WatchKind, privileged_id};
 use super::state::{Client, Connection, Position, Violations, Waiting};
 use jute::{
     ConnectRequest, ConnectResponse, EventType, Reply, Request, Response, SetWatches, WatchEvent,
 };
+use promises::reference::{Caller, Change, Watch};
 use service::watches::NO_ZXID;
 use service::{ClientInput, ClientOutput};
 use smallvec::SmallVec;
@@ -343,7 +343,9 @@ impl<'a> Receiver<'a> {
 
     fn on_read(&mut self, number: u8, op: Op, reply: &Reply) {
         let (zxid, own) = (reply.zxid, self.client.ghost.own);
-        let caller = Caller::of(self.scenario, self.number, number, self.client.session);
+        let caller = self
+            .scenario
+            .caller(self.number, number, self.client.session);
         let (request, watches) = (op.request(0), &mut self.client.watches);
         match self
             .history
@@ -591,7 +593,7 @@ impl<'a> Receiver<'a> {
         let all: Vec<_> = fired.chain(kept).collect();
         let caller = Caller {
             is_privileged: self.is_privileged(),
-            ..Caller::of(self.scenario, self.number, 0, self.client.session)
+            ..self.scenario.caller(self.number, 0, self.client.session)
         };
         let seen = self.client.seen;
         for (watch, event) in all {

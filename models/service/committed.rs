@@ -7,10 +7,10 @@
 use super::client::number_of;
 use super::oracle::Transaction;
 use super::record::data;
-use super::reference::{CONFIG, Caller, Change, PRIVATE, ReferenceTree};
 use super::script::{Op, Scenario};
 use super::state::Position;
 use jute::{Request, Response};
+use promises::reference::{Caller, Change, ReferenceTree};
 use service::leader::NO_CXID;
 use std::sync::Arc;
 use types::Zxid;
@@ -59,7 +59,7 @@ impl CommittedTxn {
         reference.begin(zxid, txn.time);
         let result = cause.map(|(caller, request)| reference.write(caller, &request));
         if result.is_none() {
-            apply_internal(&mut reference, txn.session, &txn.body);
+            reference.apply_internal(txn.session, &txn.body);
         }
         Self {
             zxid,
@@ -68,7 +68,7 @@ impl CommittedTxn {
             closes: matches!(txn.body, TxnBody::CloseSession { .. }),
             rejects: txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
             result,
-            difference: difference(&tree, &reference),
+            difference: reference.difference(&tree),
             reference,
             tree,
             deletion,
@@ -96,7 +96,7 @@ impl Cause {
         is_specified.then(|| Self {
             op,
             data: data(client, number),
-            caller: Caller::of(scenario, client, number, session),
+            caller: scenario.caller(client, number, session),
         })
     }
 }
@@ -147,61 +147,6 @@ impl CommittedHistory {
         });
         all.filter(move |(position, _)| *position > after)
     }
-}
-
-/// Applies a transaction that no write of a script has caused: the creation of the initial znodes,
-/// the expiry of a session, the deletion of an unused znode, or a change to the member list.
-fn apply_internal(reference: &mut ReferenceTree, session: SessionId, body: &TxnBody) {
-    match body {
-        TxnBody::CloseSession { .. } => reference.close(session),
-        TxnBody::Reconfigure { data } => _ = reference.set_data(CONFIG, data, -1),
-        _ if session != SessionId::default() => {}
-        TxnBody::Create {
-            path,
-            data,
-            acl,
-            lifetime,
-            ..
-        } if !path.starts_with(PRIVATE) => {
-            reference.insert(path, data, acl, *lifetime, session);
-        }
-        TxnBody::Delete { path } => reference.remove(path),
-        TxnBody::SetData { path, data, .. } if path == CONFIG => {
-            reference.set_data(path, data, -1);
-        }
-        _ => {}
-    }
-}
-
-/// Describes a difference between the production tree and the specification. The subtree
-/// `/zookeeper` holds private data, so only reads compare it.
-fn difference(tree: &Tree, reference: &ReferenceTree) -> Option<String> {
-    if let Some(session) = reference
-        .closed
-        .iter()
-        .find(|id| tree.sessions().contains_key(*id))
-    {
-        return Some(format!("session {session} is open, but it has ended"));
-    }
-    let is_compared = |path: &str| !path.starts_with("/zookeeper");
-    // An extra znode changes the stat of its parent.
-    let mut znodes = reference
-        .znodes
-        .iter()
-        .filter(|(path, _)| is_compared(path));
-    znodes.find_map(|(path, expected)| {
-        let Some(node) = tree.node(path) else {
-            return Some(format!("{path} is missing"));
-        };
-        let found = (node.stat(), node.lifetime(), node.data, &**node.acl);
-        let correct = (
-            expected.stat,
-            expected.lifetime,
-            (&expected.data).into(),
-            &*expected.acl,
-        );
-        (found != correct).then(|| format!("{path} is {found:?} instead of {correct:?}"))
-    })
 }
 
 /// Returns the path that a transaction deletes, if it is the leader's deletion of an unused znode.

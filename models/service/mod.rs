@@ -25,7 +25,6 @@ mod monitor;
 pub mod mutants;
 mod oracle;
 mod record;
-mod reference;
 pub mod script;
 pub mod scripted;
 mod startup;

@@ -197,7 +197,7 @@ pub fn find(name: &str) -> Option<Mutant> {
 }
 
 /// Returns the hooks that inject `mutant`, or `None` for the unmodified service.
-pub(super) fn hooks(mutant: Mutant) -> Option<&'static dyn Hooks> {
+pub fn hooks(mutant: Mutant) -> Option<&'static dyn Hooks> {
     let case = ALL.iter().find(|case| case.mutant == mutant)?;
     Some(&case.mutant)
 }

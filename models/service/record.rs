@@ -5,9 +5,9 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use super::reference::{Caller, ReferenceTree};
 use super::script::{Access, Op, Scenario};
 use jute::{MultiResult, Response};
+use promises::reference::{Caller, ReferenceTree};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 use znode::{ErrorCode, Lifetime, SessionId};
 
@@ -160,7 +160,7 @@ impl RequestLog {
             );
         }
         tree.changes.clear();
-        let mut tester = LinearizabilityTester::new(tree);
+        let mut tester = LinearizabilityTester::new(Sequential(tree));
         let mut returned = 0;
         let mut complete = |tester: &mut LinearizabilityTester<_, _>, slots: u32| {
             for (slot, request) in &sent {
@@ -194,7 +194,7 @@ fn step(scenario: &Scenario, slot: usize) -> Event {
         return Event::Unused(path);
     }
     let (ops, session) = (scenario.clients[client].ops, SessionId(client as i64 + 1));
-    let caller = || Caller::of(scenario, client, number as u8, session);
+    let caller = || scenario.caller(client, number as u8, session);
     match (ops.get(number), ops.get(number + 1)) {
         (None, _) => Event::Expired(session),
         (Some(Op::Sync(_)), Some(get @ Op::Get(..))) => Event::SyncedRead(caller(), get.request(0)),
@@ -202,22 +202,26 @@ fn step(scenario: &Scenario, slot: usize) -> Event {
     }
 }
 
-impl SequentialSpec for ReferenceTree {
+/// Adapts the sequential specification to stateright's linearizability tester.
+#[derive(Clone)]
+struct Sequential(ReferenceTree);
+
+impl SequentialSpec for Sequential {
     type Op = Event;
     type Ret = Ret;
 
     fn invoke(&mut self, event: &Event) -> Ret {
         let mut result = Ok(Response::Empty);
         match event {
-            Event::Write(caller, request) => result = self.write(*caller, request),
+            Event::Write(caller, request) => result = self.0.write(*caller, request),
             Event::SyncedRead(caller, request) => {
-                result = self.read(*caller, request, &mut [].into())
+                result = self.0.read(*caller, request, &mut [].into())
             }
-            Event::Expired(session) => self.close(*session),
+            Event::Expired(session) => self.0.close(*session),
             // The invariant `unused_deleted` checks whether the znode was unused.
-            Event::Unused(path) => self.remove(path),
+            Event::Unused(path) => self.0.remove(path),
         }
-        self.changes.clear();
+        self.0.changes.clear();
         Ret::of(&result)
     }
 }

@@ -1,177 +1,164 @@
-//! Describes the runs of one model, and reports their result.
+//! The input of one run. The same plan always gives the same run.
 
-use super::error::Error;
-use super::simulation::{self, Simulation};
-use super::stats::Stats;
-use crate::service;
-use console::outln;
-use display::conclusion::{Conclusion, Verdict};
-use display::table::{grouped, rate, seconds};
-use display::unknown::unknown;
-use explore::output::OutputFiles;
-use serde::{Deserialize, Serialize};
-use std::ops::Range;
-use std::time::Duration;
-use types::shard::Shard;
+use crate::setup::Setup;
+use promises::faults::{Fault, FaultKind, Generator, ParseFaultError};
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+use types::rng::Rng;
 
-/// The models that can be simulated, each with its default number of runs.
-pub const MODELS: &[(&str, u64)] = &[
-    ("election", 10_000),
-    ("zab", 8_000),
-    ("ensemble", 4_000),
-    ("replaced", 4_000),
-    ("alone", 4_000),
-    (service::NAME, 30_000),
+/// The kinds of faults that apply to replicas. The others need real files or a real transport.
+pub(crate) const KINDS: [FaultKind; 22] = [
+    FaultKind::DegradedNetwork,
+    FaultKind::Links,
+    FaultKind::Isolation,
+    FaultKind::NarrowLinks,
+    FaultKind::Pause,
+    FaultKind::Restart,
+    FaultKind::Kill,
+    FaultKind::Power,
+    FaultKind::PowerAll,
+    FaultKind::SlowDisk,
+    FaultKind::HungDisk,
+    FaultKind::Clock,
+    FaultKind::Connections,
+    FaultKind::SilentClient,
+    FaultKind::Reconfiguration,
+    FaultKind::MoveLeader,
+    FaultKind::EditedFile,
+    FaultKind::EmptyDisk,
+    FaultKind::StaleFile,
+    FaultKind::OldCopy,
+    FaultKind::OldDisk,
+    FaultKind::KillAll,
 ];
 
-/// The default for `--steps`.
-pub const DEFAULT_STEPS: usize = 1000;
+/// The time within which faults begin.
+pub(crate) const DURATION_MS: u64 = 30_000;
+/// The largest number of ordinary clients.
+const MAX_CLIENTS: u64 = 4;
 
-/// The settings that all shards of a simulation share.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Settings {
-    pub model: String,
-    pub mutant: Option<String>,
-    pub invariant: Option<String>,
-    /// The maximum number of steps in a run.
-    pub steps: usize,
-}
-
-/// The runs of one model.
+/// The input of one run.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    pub settings: Settings,
-    pub simulation: Box<dyn Simulation>,
-    pub seeds: Range<u64>,
-    /// The seeds of all shards.
-    pub all_seeds: Range<u64>,
-    /// Whether the simulation is not a shard, and has at least the default numbers of runs and
-    /// steps. Only then must every expected kind of event occur.
-    is_full_size: bool,
+    /// Determines the servers, their settings, and the requests of the clients.
+    pub(crate) seed: u64,
+    /// The number of ordinary clients.
+    pub(crate) clients: u64,
+    pub(crate) faults: Vec<Fault>,
 }
 
 impl Plan {
-    /// Plans `runs` runs or the default number, starting with `seed`, or one shard of them.
-    pub fn new(
-        settings: Settings,
-        seed: u64,
-        runs: Option<u64>,
-        shard: Option<Shard>,
-    ) -> Result<Self, Error> {
-        let Settings {
-            model,
-            mutant,
-            invariant,
-            steps,
-        } = &settings;
-        let Some(&(_, default_runs)) = MODELS.iter().find(|(name, _)| name == model) else {
-            let known = MODELS.iter().map(|(name, _)| *name);
-            return Err(Error::UnknownName(unknown("model", model, known)));
+    /// Draws a plan. It has only some kinds of faults, so that those occur often (swarm testing).
+    pub(crate) fn draw(seed: u64) -> Self {
+        let mut rng = Rng::new(!seed);
+        let count = rng.pick(&[1, 2, 3, 5, 8, 16]);
+        let mut kinds: Vec<FaultKind> = (0..count).map(|_| rng.pick(&KINDS)).collect();
+        if Setup::draw(seed).reconfigures && rng.one_in(2) {
+            kinds.extend(vec![FaultKind::Reconfiguration; 1 + count / 4]);
+        }
+        if kinds.contains(&FaultKind::OldDisk) {
+            kinds.push(FaultKind::EmptyDisk); // Only a disk that was replaced can return.
+        }
+        let generator = Generator {
+            kinds: &kinds,
+            duration_ms: DURATION_MS,
+            interval_ms: rng.pick(&[400, 1000, 2000, 4000]),
         };
-        let runs = runs.unwrap_or(default_runs);
-        let all_seeds = seed..seed.checked_add(runs).ok_or(Error::SeedOverflow)?;
-        Ok(Self {
-            simulation: simulation::find(model, mutant.as_deref(), invariant.as_deref())?,
-            is_full_size: shard.is_none() && runs >= default_runs && *steps >= DEFAULT_STEPS,
-            seeds: shard.map_or(all_seeds.clone(), |shard| shard.part(&all_seeds)),
-            all_seeds,
-            settings,
-        })
+        Self {
+            seed,
+            clients: 1 + rng.below(MAX_CLIENTS),
+            faults: generator.draw(&mut rng),
+        }
     }
 
-    /// Returns the arguments of `check` that make the runs for `seeds`.
-    pub fn arguments(&self, seeds: &Range<u64>) -> String {
-        let mut arguments = format!("simulate {}", self.settings.model);
-        if let Some(mutant) = &self.settings.mutant {
-            arguments += &format!(" --mutant {mutant}");
-        }
-        if let Some(invariant) = &self.settings.invariant {
-            arguments += &format!(" --invariant {invariant}");
-        }
-        if self.settings.steps != DEFAULT_STEPS {
-            arguments += &format!(" --steps {}", self.settings.steps);
-        }
-        let (seed, runs) = (seeds.start, seeds.end - seeds.start);
-        format!("{arguments} --seed {seed} --runs {runs}")
-    }
-
-    /// Prints the report for `stats`. Returns whether the simulation passed.
-    pub fn report(
-        &self,
-        stats: &Stats,
-        elapsed: Duration,
-        files: &OutputFiles,
-    ) -> Result<bool, Error> {
-        outln!("{}\n", stats.tables(&*self.simulation));
-        let missing_events = stats.missing_events(&*self.simulation);
-        if !missing_events.is_empty() {
-            outln!("events that never occurred: {}", missing_events.join(", "));
-        }
-        let missing_witnesses = stats.missing_witnesses().join(", ");
-        if !missing_witnesses.is_empty() {
-            outln!("witnesses that were never found: {missing_witnesses}");
-        }
-        if let Some(seed) = stats.failed_seed {
-            let (text, trace) = self.simulation.describe(seed, self.settings.steps).unzip();
-            let text = text.as_deref().unwrap_or(
-                "the run failed once but not when repeated; this is a bug in the simulator",
-            );
-            outln!("\nseed {seed}: {text}");
-            files.write(trace.as_ref())?;
-            let arguments = self.arguments(&(seed..seed.saturating_add(1)));
-            outln!("To repeat this run: check {arguments}");
-        }
-        let planned = self.seeds.end - self.seeds.start;
-        let has_missing_events = self.is_full_size && !missing_events.is_empty();
-        let (verdict, remark) = verdict(
-            stats,
-            planned,
-            has_missing_events,
-            self.settings.mutant.is_some(),
-        );
-        let conclusion = Conclusion::new(verdict, self.totals(stats, planned, elapsed) + remark);
-        conclusion.print();
-        outln!();
-        Ok(conclusion.is_passed())
-    }
-
-    /// Describes the runs that were made.
-    fn totals(&self, stats: &Stats, planned: u64, elapsed: Duration) -> String {
-        let mut heading = self.settings.model.clone();
-        if let Some(mutant) = &self.settings.mutant {
-            heading += &format!(" with mutant {mutant}");
-        }
-        let seeds = match planned {
-            0 => "no seeds".to_owned(),
-            _ => format!("seeds {} to {}", self.seeds.start, self.seeds.end - 1),
+    /// Returns a plan that differs in a few faults.
+    pub(crate) fn vary(&self, rng: &mut Rng) -> Self {
+        let generator = Generator {
+            kinds: &KINDS,
+            duration_ms: DURATION_MS,
+            interval_ms: 1000,
         };
-        let [mut runs, steps, longest] =
-            [stats.runs, stats.steps, stats.longest].map(|count| grouped(count as usize));
-        if stats.runs != planned {
-            runs += &format!(" of {}", grouped(planned as usize));
+        let mut plan = self.clone();
+        for _ in 0..=rng.below(6) {
+            generator.vary(rng, &mut plan.faults);
         }
-        let (time, rate) = (seconds(elapsed), rate(stats.steps as usize, elapsed));
-        format!(
-            "{heading}, {seeds}: {runs} runs, {steps} steps in {time} ({rate} steps/s), {longest} steps in the longest run"
-        )
+        plan
+    }
+
+    /// Removes faults, repetitions and clients for as long as the plan `fails`.
+    pub(crate) fn shrink(mut self, fails: impl Fn(&Self) -> bool) -> Self {
+        loop {
+            let before = self.clone();
+            promises::faults::shrink(&mut self.faults, |faults| {
+                fails(&Self {
+                    faults: faults.to_vec(),
+                    ..before
+                })
+            });
+            let mut attempt = |change: &dyn Fn(&mut Self)| {
+                let mut simpler = self.clone();
+                change(&mut simpler);
+                if simpler != self && fails(&simpler) {
+                    self = simpler;
+                }
+            };
+            attempt(&|plan| plan.clients = 0);
+            attempt(&|plan| plan.clients = plan.clients.saturating_sub(1));
+            for index in 0..before.faults.len() {
+                attempt(&|plan| {
+                    if let Some(fault) = plan.faults.get_mut(index) {
+                        fault.times = fault.times.div_ceil(2);
+                    }
+                });
+            }
+            if self == before {
+                return self;
+            }
+        }
     }
 }
 
-/// Returns the verdict of a simulation, and a remark to append to its totals.
-pub fn verdict(
-    stats: &Stats,
-    planned: u64,
-    has_missing_events: bool,
-    is_mutant: bool,
-) -> (Verdict, &'static str) {
-    match stats.failed_seed {
-        Some(_) if is_mutant => (Verdict::Passed, "; the mutant was caught"),
-        Some(_) => (Verdict::Failed, ""),
-        None if stats.runs < planned => (Verdict::Incomplete, "; no run has failed so far"),
-        None if is_mutant => (
-            Verdict::Failed,
-            "; the mutant was not caught; try more --runs",
-        ),
-        None if has_missing_events => (Verdict::Failed, "; an expected event never occurred"),
-        None => (Verdict::Passed, ""),
+/// Formats the plan as `SEED/CLIENTS/FAULT/FAULT...`.
+impl Display for Plan {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.seed, self.clients)?;
+        self.faults
+            .iter()
+            .try_for_each(|fault| write!(f, "/{fault}"))
+    }
+}
+
+/// The reason why a text is not a plan.
+#[derive(Debug, thiserror::Error)]
+pub enum ParsePlanError {
+    /// The seed or the number of clients is invalid.
+    #[error("a plan is SEED/CLIENTS/FAULT/FAULT..., with at most {MAX_CLIENTS} clients")]
+    Start,
+    /// A fault is invalid.
+    #[error(transparent)]
+    Fault(#[from] ParseFaultError),
+    /// Only the simulation of whole servers has this kind of fault.
+    #[error("the fault {0:?} does not apply to replicas; use one of {KINDS:?}")]
+    Kind(FaultKind),
+}
+
+impl FromStr for Plan {
+    type Err = ParsePlanError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut parts = text.split('/');
+        let mut number = |most: u64| {
+            let number = parts.next().and_then(|part| part.parse().ok());
+            number.filter(|it| *it <= most).ok_or(ParsePlanError::Start)
+        };
+        let plan = Self {
+            seed: number(u64::MAX)?,
+            clients: number(MAX_CLIENTS)?,
+            faults: parts.map(str::parse).collect::<Result<_, _>>()?,
+        };
+        match plan.faults.iter().find(|it| !KINDS.contains(&it.kind)) {
+            Some(fault) => Err(ParsePlanError::Kind(fault.kind)),
+            None => Ok(plan),
+        }
     }
 }

@@ -6,7 +6,7 @@
 //! Spec: `spec/14-induction.md`.
 
 use super::zab;
-use crate::simulate::rng::Rng;
+use crate::rng::Rng;
 use crate::zab::bounds::Bounds;
 use crate::zab::model::Action;
 use crate::zab::state::{Envelope, World};

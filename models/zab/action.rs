@@ -218,11 +218,6 @@ impl OutageOutcome {
     const DOWN: u8 = 0xff;
     pub(super) const ALL_DOWN: Self = Self(u64::MAX);
 
-    /// Returns whether the outcome of one crash fits in one byte.
-    pub(super) fn can_store(left: &CrashOutcome) -> bool {
-        left.kept <= 14 && left.torn <= 15
-    }
-
     pub(super) fn with(self, server: ServerId, left: CrashOutcome) -> Self {
         let mut bytes = self.0.to_le_bytes();
         bytes[server.0 as usize - 1] = left.kept.min(14) << 4 | left.torn.min(15);

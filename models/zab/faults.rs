@@ -119,42 +119,6 @@ pub fn outage_actions(model: &Environment, world: &World, actions: &mut Vec<Acti
     }
 }
 
-/// Chooses one possible outage, or returns `None` if no outage is possible. `pick(n)` must return a
-/// number below `n`.
-pub fn random_outage(
-    model: &Environment,
-    world: &World,
-    mut pick: impl FnMut(usize) -> usize,
-) -> Option<OutageOutcome> {
-    let mut outage = OutageOutcome::ALL_DOWN;
-    if world.budget.outages == 0 {
-        return None;
-    }
-    for server in world.ids() {
-        let process = world.server(server);
-        if process.state.is_some() {
-            let all = process.crash_outcomes(model.zab.mutant());
-            let all: Vec<_> = all.filter(OutageOutcome::can_store).collect();
-            outage = outage.with(server, all[pick(all.len())]);
-        }
-    }
-    (outage != OutageOutcome::ALL_DOWN).then_some(outage)
-}
-
-/// Returns whether an outage with this outcome is possible in `world`.
-pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutcome) -> bool {
-    let is_up = |id: &ServerId| world.server(*id).state.is_some();
-    let is_possible = |(id, left)| {
-        let mut outcomes = world.server(id).get().crash_outcomes(model.zab.mutant());
-        outcomes.any(|possible| possible == left)
-    };
-    let crashed = outage.of_servers().map(|(id, _)| id);
-    world.budget.outages > 0
-        && outage != OutageOutcome::ALL_DOWN
-        && crashed.eq(world.ids().filter(is_up))
-        && outage.of_servers().all(is_possible)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

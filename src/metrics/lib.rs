@@ -4,11 +4,13 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+mod disk_monitor;
 mod distribution;
 mod process;
 mod protocol;
 mod sizes;
 
+pub use disk_monitor::DiskMonitor;
 pub use distribution::{Aggregate, Distribution};
 pub use process::{max_files, open_files};
 pub use protocol::{Advance, ProtocolMetrics, ProtocolTracker, between};

@@ -9,12 +9,12 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::diagnosis::Diagnosis;
-use crate::disk_monitor::DiskMonitor;
 use crate::journal::Journal;
 use crate::state_log::StateLogger;
 use crate::timers::Timers;
 use crate::zookeeper::{Action, Migration};
 use members::PeerAddress;
+use metrics::DiskMonitor;
 use peer::link_layer::LinkLayer;
 use peer::transport::Datagrams;
 use port::ConnectionId;

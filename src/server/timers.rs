@@ -2,10 +2,10 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
+use types::rng::Rng;
 
 /// The deadline of each timer. There are few timers, so a linear search finds the earliest one.
 pub struct Timers<T> {

@@ -9,6 +9,7 @@ mod mutant;
 pub mod nesting;
 pub mod persistent;
 pub mod quorum;
+pub mod rng;
 pub mod rtt;
 pub mod shard;
 pub mod spelling;

@@ -18,6 +18,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "regressions"
 PROGRAM = WORK / "target" / "debug" / "keepright-simulate"
+CHECKER = PROGRAM.with_name("check")
+# The time in which `check simulate` must find a bug on one thread.
+EXPLORER_SECONDS = 300
 # The number of seeds in which random runs must find a bug.
 SEEDS = 3000
 # Every crate that contains a fix depends on this crate.
@@ -45,7 +48,7 @@ def pattern(fix):
 
 def is_simulated(fault):
     """Returns whether a scenario or a random run detects a bug."""
-    return "scenario" in fault or "kind" in fault
+    return "scenario" in fault or "kind" in fault or "promise" in fault
 
 
 def problems(fixes, faults):
@@ -57,7 +60,7 @@ def problems(fixes, faults):
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no bug uses the fix {name}"
     scenarios = (ROOT / "tests/simulation/scenarios/mod.rs").read_text()
-    kinds = (ROOT / "tests/simulation/faults.rs").read_text()
+    kinds = (ROOT / "models/promises/faults.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
@@ -85,7 +88,7 @@ def weave(fixes, faults):
 
 
 def build(woven):
-    """Copies the files that have changed, and builds the simulator in the copy."""
+    """Copies the files that have changed, and builds the simulator and the checker in the copy."""
     for folder, folders, files in os.walk(ROOT):
         folders[:] = [name for name in folders if name != "target" and not name.startswith(".")]
         for path in (Path(folder, name) for name in files if name != ".git"):
@@ -95,7 +98,7 @@ def build(woven):
             if not copy.exists() or copy.read_bytes() != content:
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 copy.write_bytes(content)
-    command = "cargo build --locked -p keepright-simulation".split()
+    command = "cargo build --locked -p keepright-simulation -p keepright-check".split()
     built = subprocess.run([*command, "--target-dir", WORK / "target"], cwd=WORK / "tree", capture_output=True, text=True)
     if built.returncode != 0:
         sys.exit(f"{built.stderr}\nFAILED: the copy does not build")
@@ -103,7 +106,8 @@ def build(woven):
 
 def simulate(fault, is_on, arguments):
     """Runs the simulator with or without a bug. Returns whether it passed, and its output lines."""
-    command = [PROGRAM, *map(str, arguments)]
+    program = [CHECKER, "simulate"] if "promise" in fault else [PROGRAM]
+    command = [*program, *map(str, arguments)]
     if is_on and "mutant" in fault:
         command += ["--mutant", fault["mutant"]]
     environment = {**os.environ, "KEEPRIGHT_FAULT": fault["name"] if is_on else ""}
@@ -114,6 +118,12 @@ def simulate(fault, is_on, arguments):
 def detect(fault):
     """Runs a bug's scenario, or searches random seeds. Returns the arguments that replay the run,
     and its failure, which is None if no run failed."""
+    if "promise" in fault:
+        only = ["--only", fault["promise"]]
+        search = [*only, "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS]
+        text = " ".join(" ".join(simulate(fault, True, search)[1]).split())
+        found = re.search(r"BROKEN: (.*?) To repeat .*?--plan (\S+)", text)
+        return ["--plan", found[2] if found else "1/1", *only], found and found[1]
     if "scenario" in fault:
         arguments = ["--seed", fault.get("seed", 1), "--scenario", fault["scenario"]]
         has_passed, lines = simulate(fault, True, arguments)
@@ -139,7 +149,7 @@ def verify(fault):
         verdict, failure = "NOT FOUND", ""
     else:
         verdict = "" if re.search(fault["expect"], failure) else "FOR ANOTHER REASON: "
-    print(f"{fault['name']:34} {arguments[1]:4} {seconds:7.2f}  {verdict}{failure[:120]}", flush=True)
+    print(f"{fault['name']:34} {str(arguments[1]).split('/')[0]:>4} {seconds:7.2f}  {verdict}{failure[:120]}", flush=True)
     return not verdict
 
 

@@ -5,7 +5,7 @@
 
 use super::World;
 use super::machine::Machine;
-use super::oracle::Oracle;
+use promises::oracle::Oracle;
 use storage::inspect::{FileState, fsck};
 use storage::testing::{oldest, open};
 use types::Zxid;

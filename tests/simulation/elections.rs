@@ -23,7 +23,7 @@ const OUTAGE: Duration = Duration::from_secs(4);
 impl World {
     /// Returns the server that leads the latest epoch, if it serves and is not paused.
     fn current_leader(&self) -> Option<u8> {
-        let sid = self.oracle.leader()?;
+        let sid = self.oracle.leader().map(|id| id as u8)?;
         let machine = &self.machines[&sid];
         (machine.leads() && machine.serves() && self.remaining_pause(sid).is_none()).then_some(sid)
     }
@@ -75,12 +75,7 @@ impl World {
         }
         // From now on the ensemble must survive the loss of its leader. A new voter that is needed
         // for that must therefore count, unless the leader has lost contact with it.
-        let leader = self
-            .oracle
-            .leader()
-            .map(|id| ServerId(id.into()))
-            .into_iter()
-            .collect();
+        let leader = self.oracle.leader().map(ServerId).into_iter().collect();
         let is_leader_gone = self.current_leader().is_none();
         if let Some(sid) = self.operator.new_voter.take()
             && self
@@ -94,7 +89,7 @@ impl World {
             self.machine(sid).has_data = true;
         }
         if std::mem::take(&mut self.operator.loses_leader)
-            && let Some(leader) = self.oracle.leader()
+            && let Some(leader) = self.oracle.leader().map(|id| id as u8)
         {
             self.note(|| format!("the leader, server {leader}, dies after a reconfiguration"));
             self.kill(leader);

@@ -2,12 +2,12 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
-use super::client::Client;
 use super::faults::FaultKind;
 use super::machine::Machine;
 use super::run_log::HOLE;
 use super::{CLIENTS, FLUSH, Failure, Options, Settings, World, simulate};
 use jute::{CreateMode, Request};
+use promises::client::Client;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use storage::testing::{Fault, Plan};
@@ -238,7 +238,7 @@ pub(super) fn of(settings: Settings) -> Options {
 #[derive(Clone, Debug)]
 pub struct Rollover {
     /// The servers that were leaders.
-    pub leaders: BTreeSet<u8>,
+    pub leaders: BTreeSet<u64>,
     /// The highest request latency.
     pub slowest: Duration,
 }

@@ -1,4 +1,4 @@
-//! The kinds of faults, and the random fault schedule.
+//! Injects the faults of a random schedule.
 //!
 //! Each run enables a random subset of the kinds (swarm testing). Rare combinations then occur in
 //! some runs, without being masked by other faults.
@@ -9,146 +9,26 @@ use super::experiments::create;
 use super::network::Network;
 use super::{CLIENTS, Event, THINK_TIMES_MS, World, run_log};
 use jute::Request;
-use server::rng::Rng;
+pub use promises::faults::FaultKind;
+use promises::faults::{Generator, KINDS, MAX_WAIT_MS};
 use std::time::Duration;
 use storage::testing::{Fault, Plan};
+use types::rng::Rng;
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FaultKind {
-    /// The network loses, duplicates, delays and corrupts datagrams.
-    DegradedNetwork,
-    /// Random links fail, most of them in one direction.
-    Links,
-    /// One server is partitioned from the others.
-    Isolation,
-    /// A server process pauses.
-    Pause,
-    /// A process is killed.
-    Kill,
-    /// All processes are killed.
-    KillAll,
-    /// One machine loses power.
-    Power,
-    /// All machines lose power at the same time.
-    PowerAll,
-    /// A disk operation fails.
-    DiskError,
-    /// A disk is full.
-    DiskFull,
-    /// A server's fsyncs are slow.
-    SlowDisk,
-    /// A clock jumps.
-    Clock,
-    /// A machine restarts with an empty disk.
-    EmptyDisk,
-    /// The connections of a server's clients break.
-    Connections,
-    /// A client pauses for longer than its session timeout.
-    SilentClient,
-    /// The operator restarts all servers, one at a time.
-    RollingRestart,
-    /// The directory of a server is copied, or replaced by an old copy.
-    OldCopy,
-    /// The operator changes the membership.
-    Reconfiguration,
-    /// A server starts with the data of another ensemble.
-    ForeignData,
-    /// Old datagrams are delivered again.
-    Replay,
-    /// An attacker without the ensemble key sends datagrams from the members' addresses.
-    Forgery,
-    /// The operator rotates the ensemble key.
-    NewKey,
-    /// A process runs out of file descriptors.
-    Descriptors,
-    /// A client stops reading its responses.
-    NonReadingClient,
-    /// A client stalls in the middle of a request.
-    HalfRequest,
-    /// A client floods its server with reads, and may not read the responses.
-    GreedyClient,
-    /// A server's fsyncs do not return.
-    HungDisk,
-    /// The links of a server have little bandwidth. It may also restart and have to catch up.
-    NarrowLinks,
-    /// A machine restarts with an empty disk and the configuration file of its installation.
-    StaleFile,
-    /// A quorum of the voters restarts with empty disks.
-    EmptyQuorum,
-    /// The leader restarts more than 100 times, while one member is down.
-    Elections,
-    /// The operator changes the membership, and the leader dies once that is acknowledged.
-    FatalReconfiguration,
-    /// The operator moves the leadership to a server that has just failed.
-    FailedSuccessor,
-    /// A client writes a large value, and requests many copies of it right behind that write.
-    GrowingResponses,
-    /// The paths of one or all servers silently drop datagrams that passed before.
-    MtuBlackHole,
-    /// The NAT gateway forgets the flows of a server.
-    NatRebinding,
-    /// A machine gets a new address, with or without a restart. DNS follows later.
-    AddressChange,
+/// Returns whether a run injects the fault at most once, because it is expensive to simulate.
+fn is_expensive(kind: FaultKind) -> bool {
+    use FaultKind::{Elections, Forgery, GreedyClient, GrowingResponses};
+    matches!(kind, Elections | Forgery | GreedyClient | GrowingResponses)
 }
 
-impl FaultKind {
-    /// Returns whether a run injects the fault at most once, because it is expensive to simulate.
-    fn is_expensive(self) -> bool {
-        use FaultKind::{Elections, Forgery, GreedyClient, GrowingResponses};
-        matches!(self, Elections | Forgery | GreedyClient | GrowingResponses)
-    }
-
-    /// Returns whether the fault makes a running server or a link fail.
-    fn is_failure(self) -> bool {
-        use FaultKind::{AddressChange, HungDisk, Isolation, Links, NarrowLinks, Pause, SlowDisk};
-        matches!(
-            self,
-            Links | Isolation | Pause | SlowDisk | HungDisk | NarrowLinks | AddressChange
-        )
-    }
+/// Returns whether the fault makes a running server or a link fail.
+fn is_failure(kind: FaultKind) -> bool {
+    use FaultKind::{AddressChange, HungDisk, Isolation, Links, NarrowLinks, Pause, SlowDisk};
+    matches!(
+        kind,
+        Links | Isolation | Pause | SlowDisk | HungDisk | NarrowLinks | AddressChange
+    )
 }
-
-/// All kinds of faults. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 37] = [
-    FaultKind::DegradedNetwork,
-    FaultKind::Links,
-    FaultKind::Isolation,
-    FaultKind::Pause,
-    FaultKind::Kill,
-    FaultKind::KillAll,
-    FaultKind::Power,
-    FaultKind::PowerAll,
-    FaultKind::DiskError,
-    FaultKind::DiskFull,
-    FaultKind::SlowDisk,
-    FaultKind::Clock,
-    FaultKind::EmptyDisk,
-    FaultKind::Connections,
-    FaultKind::SilentClient,
-    FaultKind::RollingRestart,
-    FaultKind::OldCopy,
-    FaultKind::Reconfiguration,
-    FaultKind::ForeignData,
-    FaultKind::Replay,
-    FaultKind::Forgery,
-    FaultKind::NewKey,
-    FaultKind::Descriptors,
-    FaultKind::NonReadingClient,
-    FaultKind::HalfRequest,
-    FaultKind::GreedyClient,
-    FaultKind::HungDisk,
-    FaultKind::NarrowLinks,
-    FaultKind::StaleFile,
-    FaultKind::EmptyQuorum,
-    FaultKind::Elections,
-    FaultKind::FatalReconfiguration,
-    FaultKind::FailedSuccessor,
-    FaultKind::GrowingResponses,
-    FaultKind::MtuBlackHole,
-    FaultKind::NatRebinding,
-    FaultKind::AddressChange,
-];
 
 /// The end of a temporary fault.
 #[derive(Clone, Copy, Debug)]
@@ -172,6 +52,9 @@ const NARROW_BANDWIDTHS: [u64; 3] = [100 << 10, 150 << 10, 1 << 20];
 /// IPv6 and with IPv4, and a WireGuard tunnel.
 const SMALL_PAYLOADS: [usize; 4] = [1200, 1232, 1252, 1392];
 
+/// The mean time between two faults.
+const FAULT_INTERVAL_MS: u64 = 1600;
+
 /// The time before and after each fault in which the clients apply their full load.
 const LOAD_BEFORE: Duration = Duration::from_millis(200);
 const LOAD_AFTER: Duration = Duration::from_millis(100);
@@ -194,8 +77,11 @@ impl World {
         loop {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
                 FaultKind::Reconfiguration => reconfigures,
+                // Only `check simulate` has these faults.
+                FaultKind::EditedFile | FaultKind::OldDisk => false,
                 FaultKind::FatalReconfiguration
                 | FaultKind::FailedSuccessor
+                | FaultKind::MoveLeader
                 | FaultKind::StaleFile => reconfigures && self.plan.below(2) == 0,
                 FaultKind::Forgery | FaultKind::NewKey if !has_key => false,
                 FaultKind::NatRebinding if !self.settings.behind_nat => false,
@@ -214,31 +100,59 @@ impl World {
     /// depend only on the seed, so skipping some faults does not change the others.
     pub(super) fn inject_faults(&mut self, kinds: Vec<FaultKind>, duration: Duration) {
         let end = self.now + duration;
-        let mut plan = Rng::new(self.plan.next_u64());
-        for number in 1.. {
-            if self.now >= end || self.failure.is_some() || kinds.is_empty() {
+        let generator = Generator {
+            kinds: &kinds,
+            duration_ms: duration.as_millis() as u64,
+            interval_ms: FAULT_INTERVAL_MS,
+        };
+        let schedule = generator.draw(&mut Rng::new(self.plan.next_u64()));
+        let numbered = (1..).zip(schedule).flat_map(|(number, fault)| {
+            fault
+                .occurrences()
+                .map(move |it| (number, it.at_ms == fault.at_ms, it))
+        });
+        let mut occurrences: Vec<_> = numbered.collect();
+        occurrences.sort_by_key(|(_, _, fault)| fault.at_ms);
+        let mut previous_ms = 0;
+        for (number, is_first, fault) in occurrences {
+            let gap_ms = fault.at_ms - std::mem::replace(&mut previous_ms, fault.at_ms);
+            self.await_next_fault(Duration::from_millis(gap_ms));
+            if self.now >= end || self.failure.is_some() {
                 return;
             }
-            // Some pauses are long enough for the progress check to apply after the previous fault.
-            let least_ms = [20, 20, 2000][plan.below(3) as usize];
-            self.await_next_fault(Duration::from_millis(least_ms + plan.below(1500)));
-            let kind = kinds[plan.below(kinds.len() as u64) as usize];
-            let own = Rng::new(plan.next_u64());
-            if self.subset.leaves_out(number) {
+            let kind = fault.kind;
+            if self.subset.leaves_out(number)
+                || is_expensive(kind) && self.faults.contains_key(&kind)
+            {
                 continue;
             }
-            if kind.is_expensive() && self.faults.contains_key(&kind) {
-                continue;
+            if fault.waits {
+                self.await_change();
             }
-            run_log::on_fault(number);
-            let rng = std::mem::replace(&mut self.rng, own);
+            if is_first {
+                run_log::on_fault(number);
+            }
+            let rng = std::mem::replace(&mut self.rng, Rng::new(fault.seed));
             let previous = self.last_fault.replace(kind);
-            if self.inject_random(kind) {
-                *self.faults.entry(kind).or_default() += 1;
+            if self.inject_random(kind, Duration::from_millis(fault.lasts_ms)) {
+                *self.faults.entry(kind).or_default() += u64::from(is_first);
             } else {
                 self.last_fault = previous;
             }
             self.rng = rng;
+        }
+        self.await_next_fault(end.saturating_duration_since(self.now));
+    }
+
+    /// Advances time until a server starts or stops leading or serving, or for [`MAX_WAIT_MS`].
+    fn await_change(&mut self) {
+        let status = |world: &Self| {
+            Vec::from_iter(world.machines.values().map(|it| (it.leads(), it.serves())))
+        };
+        let before = status(self);
+        let end = self.now + Duration::from_millis(MAX_WAIT_MS);
+        while self.now < end && status(self) == before {
+            self.advance(Duration::from_millis(1));
         }
     }
 
@@ -269,8 +183,8 @@ impl World {
     }
 
     /// Injects a fault with random parameters. Returns false if the fault is not possible now.
-    fn inject_random(&mut self, kind: FaultKind) -> bool {
-        let (sid, lasts) = (self.any_server(), self.millis(50, 6000));
+    fn inject_random(&mut self, kind: FaultKind, lasts: Duration) -> bool {
+        let sid = self.any_server();
         match kind {
             FaultKind::EmptyDisk => return self.wipe_at_random(sid, false),
             FaultKind::StaleFile => return self.wipe_at_random(sid, true),
@@ -289,8 +203,8 @@ impl World {
 
     /// Injects a fault. `sid` applies to faults of one server, and `lasts` to temporary faults.
     pub(super) fn inject_fault(&mut self, kind: FaultKind, sid: u8, lasts: Duration) {
-        if kind.is_failure() {
-            self.health.on_failure(sid);
+        if is_failure(kind) {
+            self.on_failure(sid);
         }
         match kind {
             FaultKind::DegradedNetwork => {
@@ -339,6 +253,16 @@ impl World {
                 self.kill(sid);
                 self.restart_later(sid);
             }
+            FaultKind::Restart => {
+                self.stop(sid);
+                self.restart_later(sid);
+            }
+            FaultKind::MoveLeader => {
+                self.note(|| format!("the operator moves the leadership to server {sid}"));
+                let to = Some(types::ServerId(u64::from(sid)));
+                self.clients[CLIENTS].burst = vec![Request::MoveLeader { to }];
+            }
+            FaultKind::EditedFile | FaultKind::OldDisk => unreachable!("no run enables {kind:?}"),
             FaultKind::KillAll => {
                 self.note(|| "all servers are killed".to_owned());
                 for sid in self.sids() {
@@ -483,7 +407,7 @@ impl World {
     }
 
     pub(super) fn kill(&mut self, sid: u8) {
-        self.health.on_failure(sid);
+        self.on_failure(sid);
         let rng = &mut self.rng;
         if let Some(machine) = self.machines.get_mut(&sid) {
             machine.kill(rng);
@@ -492,7 +416,7 @@ impl World {
     }
 
     pub(super) fn cut_power(&mut self, sid: u8) {
-        self.health.on_failure(sid);
+        self.on_failure(sid);
         let rng = &mut self.rng;
         if let Some(machine) = self.machines.get_mut(&sid) {
             machine.cut_power(rng);

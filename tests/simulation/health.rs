@@ -10,6 +10,7 @@ use super::machine::Machine;
 use super::{Event, FLUSH, World};
 use bytes::Bytes;
 use jute::ConnectRequest;
+use promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
 use service::{ClientInput, Input};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -22,8 +23,6 @@ use znode::SessionId;
 pub const MAX_STALL: Duration = Duration::from_secs(2);
 /// The interval at which the check runs.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
-/// The time without a commit after which the check submits its own writes.
-const PROBE_AFTER: Duration = Duration::from_millis(500);
 
 /// The simulated time that the progress check has covered while faults were injected.
 #[derive(Clone, Copy, Debug, Default)]
@@ -58,27 +57,15 @@ pub struct Health {
     pub is_monitored: bool,
     /// Whether faults are being injected, so that the time counts toward the coverage.
     pub is_measured: bool,
-    /// The time since which a healthy quorum has been connected and nothing new has failed.
-    since: Option<Instant>,
+    progress: Progress,
     /// The time at which each server's datagrams in transit have all arrived.
     last_arrivals: BTreeMap<u8, Instant>,
-    /// The time at which the datagrams of all failed servers have arrived. Until then, their peers
-    /// cannot detect the failures.
-    detectable_at: Option<Instant>,
     /// The open connections of the check's own writes, as server, process id and connection id.
     probes: Vec<(u8, u64, u64)>,
     pub coverage: Coverage,
 }
 
 impl Health {
-    /// Restarts the time limit, because the server `sid` or a link has just failed. No protocol
-    /// makes progress if each new leader fails before its first commit.
-    pub fn on_failure(&mut self, sid: u8) {
-        self.since = None;
-        let last_arrival = self.last_arrivals.get(&sid).copied();
-        self.detectable_at = self.detectable_at.max(last_arrival);
-    }
-
     /// Records that a datagram from the server `sid` will arrive at the time `at`.
     pub fn on_datagram_sent(&mut self, sid: u8, at: Instant) {
         let last = self.last_arrivals.entry(sid).or_insert(at);
@@ -106,6 +93,26 @@ impl Machine {
 }
 
 impl World {
+    /// Records that a server or its links have failed. Its peers cannot detect that before its last
+    /// datagram has arrived.
+    pub(super) fn on_failure(&mut self, sid: u8) {
+        let last_arrival = self.health.last_arrivals.get(&sid).copied();
+        let at = last_arrival.unwrap_or(self.now).max(self.now) - self.began;
+        let was_ready = self.machines.values().all(Machine::serves);
+        self.health
+            .progress
+            .on_failure(ServerId(u64::from(sid)), at, was_ready);
+    }
+
+    /// Checks that no client is still connected to a session that has expired.
+    pub(super) fn check_connected_sessions(&mut self) {
+        let mut clients = self.clients.iter();
+        if let Err(violation) = clients.try_for_each(|it| it.check_session(self.now, &self.oracle))
+        {
+            self.fail(violation.what);
+        }
+    }
+
     /// Starts the checks of a random run.
     pub(super) fn start_monitoring(&mut self) {
         self.health.is_monitored = true;
@@ -126,18 +133,10 @@ impl World {
         self.schedule(SAMPLE_INTERVAL, Event::Sample);
         self.machines.values_mut().for_each(Machine::update_data);
         let memberships = self.deciding_memberships();
-        let quorum = self.healthy_quorum(&memberships);
-        let stable_for = match quorum {
-            Some(_) => {
-                let start = self.health.detectable_at.unwrap_or(self.now).max(self.now);
-                let since = *self.health.since.get_or_insert(start);
-                Some(self.now.saturating_duration_since(since))
-            }
-            None => {
-                self.health.since = None;
-                None
-            }
-        };
+        let quorums = self.healthy_quorums(&memberships);
+        let quorum = quorums.first().cloned();
+        self.health.progress.update(self.now - self.began, &quorums);
+        let stable_for = self.health.progress.stable_for(self.now - self.began);
         let is_enforced = stable_for.is_some_and(|time| time >= MAX_STALL);
         if self.health.is_measured {
             let is_whole = |quorum: ServerSet| {
@@ -166,38 +165,38 @@ impl World {
         let stall = stable_for.min(self.now - self.began - self.oracle.last_write);
         let longest = &mut self.health.coverage.longest_stall;
         *longest = stall.max(*longest);
-        if stall >= MAX_STALL {
-            let faults = self.describe_faults();
-            self.fail(format!(
-                "no write commits for {MAX_STALL:?}, although the servers {quorum:?} are a healthy, connected quorum{faults}"
-            ));
-        } else if stall >= PROBE_AFTER {
-            quorum.iter().for_each(|sid| self.probe(sid.0 as u8));
+        let init_limit = Duration::from_millis(10 * self.settings.tick_ms);
+        let limits = StallLimits {
+            undisturbed: MAX_STALL,
+            disturbed: 4 * MAX_STALL + init_limit,
+        };
+        match self
+            .health
+            .progress
+            .check(self.now - self.began, self.oracle.last_write, limits)
+        {
+            Err(violation) => self.fail(violation.what + &self.describe_faults()),
+            Ok(stall) if stall >= PROBE_AFTER => {
+                quorum.iter().for_each(|sid| self.probe(sid.0 as u8))
+            }
+            Ok(_) => {}
         }
     }
 
     /// Returns the memberships of which a commit may need a quorum: the committed ones, and those
     /// that a running server has logged since.
     fn deciding_memberships(&self) -> Vec<Membership> {
-        let mut memberships = self.committed_memberships();
         let running = self.machines.values().filter(|m| m.foreign_data.is_none());
-        for process in running.filter_map(|machine| machine.process.as_ref()) {
-            let changes = process.event_loop.state().zab().storage().history.changes();
-            for (zxid, change) in changes {
-                if let zab::Change::Propose(membership) = change
-                    && *zxid > self.oracle.last()
-                {
-                    memberships.push(membership.clone());
-                }
-            }
-        }
-        memberships
+        let processes = running.filter_map(|machine| machine.process.as_ref());
+        let histories = processes.map(|it| &it.event_loop.state().zab().storage().history);
+        self.oracle
+            .deciding_memberships(&self.initial_members, histories)
     }
 
-    /// Returns healthy servers that are connected to each other and suffice for a commit.
-    pub(super) fn healthy_quorum(&self, memberships: &[Membership]) -> Option<ServerSet> {
+    /// Returns each set of healthy servers that are connected and suffice for a commit.
+    pub(super) fn healthy_quorums(&self, memberships: &[Membership]) -> Vec<ServerSet> {
         if self.network.is_degraded() {
-            return None;
+            return Vec::new();
         }
         let is_healthy = |machine: &&Machine| {
             machine.defect(self.now).is_none()
@@ -209,7 +208,7 @@ impl World {
         let healthy: Vec<ServerId> = healthy
             .map(|machine| ServerId(u64::from(machine.sid)))
             .collect();
-        let (blank, everyone) = (self.blank_servers(), (1_u32 << healthy.len()) - 1);
+        let blank = self.blank_servers();
         let suffices = |servers: &ServerSet| {
             let with_data = servers.difference(&blank);
             memberships.iter().all(|membership| {
@@ -225,22 +224,11 @@ impl World {
                 membership.is_quorum(&with_data) || is_pair
             })
         };
-        let is_connected = |servers: &ServerSet| {
-            let mut cuts = self.network.cut.iter().filter(|(from, to)| from != to);
-            !cuts.any(|(from, to)| {
-                servers.contains(ServerId(u64::from(*from)))
-                    && servers.contains(ServerId(u64::from(*to)))
-            })
-        };
-        let subset = |mask: u32| {
-            let chosen = (0..).zip(&healthy).filter(|(bit, _)| mask >> bit & 1 == 1);
-            chosen.map(|(_, sid)| *sid).collect::<ServerSet>()
-        };
-        if !suffices(&subset(everyone)) {
-            return None;
-        }
-        let mut subsets = (1..=everyone).rev().map(subset);
-        subsets.find(|servers| is_connected(servers) && suffices(servers))
+        let mut sets = connected_sets(&healthy, |from, to| {
+            self.network.cut.contains(&(from.0 as u8, to.0 as u8))
+        });
+        sets.retain(suffices);
+        sets
     }
 
     /// Returns whether a learner is receiving the history of a leader whose links are narrow. It

@@ -9,10 +9,8 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
-mod client;
 mod disks;
 mod elections;
-mod event_queue;
 mod experiments;
 mod faults;
 mod foreign;
@@ -23,7 +21,6 @@ mod limits;
 mod machine;
 mod network;
 mod operator;
-mod oracle;
 mod phases;
 mod port;
 mod restores;
@@ -38,8 +35,6 @@ mod tests;
 mod wipes;
 mod write_cost;
 
-use client::Client;
-use event_queue::EventQueue;
 use faults::End;
 use foreign::Replay;
 use health::Health;
@@ -48,11 +43,12 @@ use machine::{Around, Machine};
 use members::Members;
 use network::Network;
 use operator::Operator;
-use oracle::Oracle;
 use peer::encoding::Encoding;
+use promises::client::Client;
+use promises::event_queue::EventQueue;
+use promises::oracle::Oracle;
 use routes::{Route, Routes};
 use server::event_loop::EventLoop;
-use server::rng::Rng;
 use sockets::Sent;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +57,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use streams::Stream;
 use types::ServerId;
+use types::rng::Rng;
 use verification::Mutant;
 
 pub use experiments::{
@@ -68,11 +65,11 @@ pub use experiments::{
     measure_loss, move_leader, move_leader_under_faults, one_fault, resynchronize,
     sweep_power_loss, work, write_large,
 };
-pub use faults::{FaultKind, KINDS};
 pub use health::Coverage;
 pub use large_trees::on_large_tree;
 pub use machine::Settings;
 pub use phases::Report;
+pub use promises::faults::{FaultKind, KINDS};
 pub use run_log::MARKS;
 pub use scenarios::{SCENARIOS, Scenario};
 pub use shrink::{Subset, shrink};
@@ -588,6 +585,7 @@ impl World {
         }
         let state = process.event_loop.state();
         self.oracle.now = elapsed;
+        let expiries = self.oracle.expiries();
         let checked = match machine.foreign_data {
             None if self.health.is_monitored => {
                 let actor = (process.event_loop.replica(), state);
@@ -595,9 +593,12 @@ impl World {
                 let checked = self
                     .limits
                     .observe((sid, process_id), actor, limit, &self.oracle);
-                checked.and_then(|()| self.oracle.observe(sid, state))
+                checked.and_then(|()| Ok(self.oracle.observe(u64::from(sid), state)?))
             }
-            None => self.oracle.observe(sid, state),
+            None => self
+                .oracle
+                .observe(u64::from(sid), state)
+                .map_err(String::from),
             Some(foreign) => foreign.check(sid, state),
         };
         if sent.iter().any(|sent| sent.bytes.len() > 1000) {
@@ -608,6 +609,9 @@ impl World {
         }
         if let Err(error) = checked {
             self.fail(error);
+        }
+        if self.oracle.expiries() > expiries {
+            self.check_connected_sessions();
         }
         for encoding in encodings {
             let to = encoding.to();
@@ -664,7 +668,7 @@ impl World {
         if machine.process.is_some() || machine.is_retired {
             return;
         }
-        self.oracle.on_restart(sid);
+        self.oracle.on_restart(u64::from(sid));
         let times = (wall(elapsed, machine.skew_ms), BEGINNING + elapsed);
         match machine.start(now, times, &mut self.rng) {
             Ok(()) => self.iterate(sid, |_| ()),

@@ -6,10 +6,10 @@
 //! Spec: `spec/11-simulation.md`.
 
 use super::World;
-use super::client::LEASE_MS;
 use super::health::SAMPLE_INTERVAL;
-use super::oracle::Oracle;
 use super::run_log;
+use promises::client::LEASE_MS;
+use promises::oracle::Oracle;
 use service::replica::State;
 use service::{Replica, ZooKeeper};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,9 +1,9 @@
 //! The simulated network between servers. It loses, duplicates, delays, reorders and corrupts
 //! datagrams. Links can have limited bandwidth, a small MTU, or fail in one direction.
 
-use server::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use types::rng::Rng;
 
 /// The queue capacity of a link with limited bandwidth.
 const QUEUE_BYTES: u64 = 256 << 10;

@@ -101,14 +101,7 @@ impl World {
     /// Returns the committed memberships of which a decision needs a quorum: two during a
     /// reconfiguration, and otherwise one.
     pub(super) fn committed_memberships(&self) -> Vec<Membership> {
-        let count = if self.oracle.is_membership_active() {
-            1
-        } else {
-            2
-        };
-        let all = self.oracle.memberships.iter().take(count);
-        let all = all.map(|members| members.as_ref().unwrap_or(&self.initial_members));
-        all.map(|members| members.membership().clone()).collect()
+        self.oracle.deciding_memberships(&self.initial_members, [])
     }
 
     /// Returns whether a server is a member.
@@ -218,7 +211,7 @@ impl World {
             return self.kill(sid);
         }
         self.note(|| format!("server {sid} is stopped"));
-        self.health.on_failure(sid);
+        self.on_failure(sid);
         self.iterate(sid, |server| {
             server.end_iteration();
             server.send_shutdown_notice();

@@ -4,10 +4,10 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
-use super::client::Client;
 use super::experiments::create;
 use super::machine::Machine;
 use super::{Coverage, FaultKind, THINK_TIMES_MS, World};
+use promises::client::Client;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use types::{Epoch, ServerId, Zxid};
@@ -61,6 +61,7 @@ pub struct Report {
 
 impl World {
     pub(super) fn run(&mut self, fault_duration: Duration) {
+        self.oracle = promises::oracle::Oracle::with_specification();
         // Clients must act often enough to keep their sessions alive.
         let longest = self.session_timeout.as_millis() as u64 / 4;
         self.think_time_ms = THINK_TIMES_MS[self.rng.below(3) as usize].min(longest);
@@ -231,7 +232,7 @@ impl World {
 
     fn check_clients(&self) -> Result<(), String> {
         let mut clients = self.clients.iter();
-        clients.try_for_each(|client| client.check_history(&self.oracle))
+        clients.try_for_each(|client| Ok(client.check_history(&self.oracle)?))
     }
 
     /// Checks for leaks: servers hold only the connections and watches of connected clients, and no

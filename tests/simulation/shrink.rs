@@ -50,21 +50,13 @@ pub fn shrink(options: &Options, failure: &Failure) -> (Options, Failure) {
         };
         best = (shorter, failure);
     }
-    let mut size = best.1.faults.len().div_ceil(2);
-    while size > 0 {
-        let mut first = 0;
-        while first < best.1.faults.len() {
-            let happened = (0..).zip(&best.1.faults);
-            let kept = happened.filter(|(index, _)| !(first..first + size).contains(index));
-            let kept: BTreeSet<u64> = kept.map(|(_, fault)| *fault).collect();
-            let fewer = with(&best.0, |options| options.subset.faults = Some(kept));
-            match tries(&fewer) {
-                Some(failure) => best = (fewer, failure),
-                None => first += size,
-            }
-        }
-        size = if size > 1 { size.div_ceil(2) } else { 0 };
-    }
+    promises::faults::shrink(&mut best.1.faults.clone(), |kept| {
+        let kept = kept.iter().copied().collect();
+        let fewer = with(&best.0, |options| options.subset.faults = Some(kept));
+        tries(&fewer)
+            .map(|failure| best = (fewer, failure))
+            .is_some()
+    });
     for clients in 1..CLIENTS {
         let fewer = with(&best.0, |options| options.subset.clients = Some(clients));
         if let Some(failure) = tries(&fewer) {

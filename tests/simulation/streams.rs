@@ -4,9 +4,9 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
-use super::client::Step;
 use super::port::{MAX_UNREAD_BYTES, connection};
 use super::{CLIENT_DELAY, CLIENTS, Event, World};
+use promises::client::Step;
 use service::{ClientInput, ClientOutput};
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -43,13 +43,7 @@ impl World {
         let is_response = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
         // The port builds only one deferred response at a time, so these do not add up in memory.
         let is_deferred = matches!(output, ClientOutput::LongRead(_));
-        let message = match output {
-            ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
-            ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
-            ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.respond())),
-            ClientOutput::Event(event) => Some(jute::encode_event(&event)),
-            ClientOutput::Close => None,
-        };
+        let message = promises::client::encode(output);
         let Some(known) = self.streams.get_mut(&stream) else {
             return; // The stream has ended, but the actor does not know yet.
         };
@@ -120,7 +114,7 @@ impl World {
         let received = self.clients[number].receive(self.now, &message[4..], &mut self.oracle);
         match received {
             Ok(messages) => self.send_all(stream, messages),
-            Err(error) => self.fail(error),
+            Err(violation) => self.fail(violation.what),
         }
         if std::mem::take(&mut self.clients[number].has_reconfigured) {
             self.on_reconfigured();
@@ -161,8 +155,7 @@ impl World {
 
     /// Carries out a client's next action.
     pub(super) fn let_client_act(&mut self, number: usize) {
-        let (now, floor) = (self.now, self.oracle.seen);
-        match self.clients[number].act(now, &mut self.rng, floor) {
+        match self.clients[number].act(self.now, &mut self.rng, &mut self.oracle) {
             Step::Idle => {}
             Step::Connect(connect_request) => {
                 let mut sids = self.sids();

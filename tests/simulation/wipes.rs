@@ -10,23 +10,21 @@ use super::World;
 use super::faults::{End, FaultKind};
 use super::machine::Machine;
 use members::Members;
+use promises::progress::reports_serving;
 use std::time::Duration;
 use storage::testing::Plan;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet};
-use zab::DiskState;
 
 /// The time for which no other fault begins after a wipe that needs evidence of the ensemble.
 const WATCH: Duration = Duration::from_secs(4);
 
 impl Machine {
-    /// Ends the blank state of a server that serves, and whose disk records that it has recovered.
+    /// Ends the blank state of a server that reports that it serves.
     pub(super) fn update_data(&mut self) {
         if let Some(process) = self.process.as_ref().filter(|_| !self.has_data) {
-            let zab = process.event_loop.state().zab();
-            self.has_data = self.serves()
-                && zab.storage().disk_state == DiskState::Intact
-                && zab.pending_saves() == 0;
+            let server = &process.event_loop;
+            self.has_data = reports_serving(server.replica(), server.state());
         }
     }
 }

@@ -12,13 +12,13 @@ use super::routes::{Route, Routes};
 use super::{BEGINNING, CONNECTIONS, scratch};
 use bytes::Bytes;
 use jute::{ConnectRequest, Request, Response};
-use server::rng::Rng;
 use service::{ClientInput, ClientOutput, Input};
 use stateright::actor::Id;
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use types::Zxid;
+use types::rng::Rng;
 use znode::SessionId;
 
 /// The simulated duration of a round.

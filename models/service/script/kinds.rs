@@ -1,6 +1,7 @@
 //! The kinds of ACLs, watches, znodes and sessions that scripts use.
 
-use znode::{Acl, AclList, AuthId, Perms, acl};
+pub use promises::reference::{WatchKind, privileged_id};
+use znode::{Acl, AclList, Perms, acl};
 
 /// The ACL of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -11,11 +12,6 @@ pub enum Access {
     Restricted,
 }
 
-/// Returns the identity of a privileged client.
-pub(in crate::service) fn privileged_id() -> AuthId {
-    AuthId::new("digest", "insider:hash")
-}
-
 impl Access {
     /// Returns the entries of the ACL.
     pub fn acl(self) -> AclList {
@@ -24,30 +20,6 @@ impl Access {
             Self::Public => acl::open_unsafe(),
             Self::Restricted => [Acl { perms, who }].into(),
         }
-    }
-}
-
-/// A kind of watch, as client libraries distinguish them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum WatchKind {
-    /// Set by getData, or by exists on an existing znode.
-    Data,
-    /// Set by exists on a missing znode.
-    Exist,
-    /// Set by getChildren.
-    Child,
-    /// Set by ClickHouse Keeper's listing with data. It also covers the data of the children.
-    Contents,
-    /// Set by addWatch. It stays until it is removed.
-    Persistent,
-    /// Like `Persistent`, but it also covers the znode's descendants.
-    Recursive,
-}
-
-impl WatchKind {
-    /// Returns whether the watch stays after it fires.
-    pub fn stays(self) -> bool {
-        matches!(self, Self::Persistent | Self::Recursive)
     }
 }
 

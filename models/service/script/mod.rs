@@ -17,6 +17,7 @@ pub use op::{MembershipChange, Op};
 
 use families::edges;
 use jute::CreateMode;
+use promises::reference::{Caller, Features};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -78,6 +79,17 @@ pub(super) struct Settings {
     pub timeouts_ms: (i32, i32),
 }
 
+impl Settings {
+    /// Returns the settings that the sequential specification depends on.
+    pub fn features(self) -> Features {
+        Features {
+            ephemerals: self.sessions != Sessions::Local,
+            ttl: self.feature == Some(Feature::Ttl),
+            quotas: self.feature == Some(Feature::Quotas),
+        }
+    }
+}
+
 /// A set of clients with their scripts, and the initial znodes.
 #[derive(Debug)]
 pub struct Scenario {
@@ -116,6 +128,17 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    /// Returns the sender of the operation `number` of the script of `client`.
+    pub(super) fn caller(&self, client: usize, number: u8, session: znode::SessionId) -> Caller {
+        let script = &self.clients[client];
+        Caller {
+            session,
+            is_privileged: script.is_privileged || script.authenticates_before(number),
+            is_superuser: script.is_superuser,
+            features: self.settings().features(),
+        }
+    }
+
     /// Returns the variants of a family, or nothing for any other scenario.
     pub fn variants(&self) -> &'static [Self] {
         static GENERATED: Mutex<BTreeMap<&str, &[Scenario]>> = Mutex::new(BTreeMap::new());

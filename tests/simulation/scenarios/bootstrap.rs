@@ -2,10 +2,10 @@
 //!
 //! Spec: `spec/11-simulation.md` and `spec/15-bootstrap.md`.
 
-use super::super::client::Workload;
 use super::super::machine::{address, line};
 use super::super::{Settings, World};
 use super::{RECONFIGURABLE, SECOND, SHORT_TICKS, SOON};
+use promises::client::Workload;
 use std::time::Duration;
 use types::ServerId;
 

@@ -3,9 +3,9 @@
 //! Spec: `spec/11-simulation.md`, `spec/6-server.md` and `spec/5-service.md`.
 
 use super::super::World;
-use super::super::client::Workload;
 use super::super::network::Network;
 use super::SECOND;
+use promises::client::Workload;
 use std::time::Duration;
 use types::Zxid;
 

@@ -3,10 +3,10 @@
 //! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
 
 use super::super::World;
-use super::super::client::{Client, Workload};
 use super::super::experiments::create;
 use super::{SECOND, SOON};
 use jute::{CreateMode, Request};
+use promises::client::{Client, Workload};
 use std::time::Duration;
 use types::Zxid;
 use znode::acl;

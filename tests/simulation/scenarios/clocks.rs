@@ -3,10 +3,10 @@
 //! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
 
 use super::super::World;
-use super::super::client::{Client, Workload};
 use super::clients::create_as;
 use super::{SECOND, SOON};
 use jute::CreateMode;
+use promises::client::{Client, Workload};
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -6,10 +6,10 @@
 
 use super::super::{BEGINNING, World};
 use super::SECOND;
-use server::rng::Rng;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use types::rng::Rng;
 
 /// The log of the second of three epochs is missing.
 pub fn log_missing(world: &mut World) {

@@ -5,12 +5,12 @@
 //!
 //! Spec: `spec/11-simulation.md` and `spec/1-election.md`.
 
-use super::super::client::Workload;
 use super::super::faults::FaultKind;
 use super::super::{CLIENTS, Settings, World};
 use super::leaders::{check_outage, restart};
 use super::{SECOND, SOON, USUAL_TICKS};
 use jute::Request;
+use promises::client::Workload;
 use std::time::Duration;
 use types::ServerId;
 use zab::DiskHealth;

@@ -4,12 +4,12 @@
 //!
 //! Spec: `spec/11-simulation.md` and `spec/10-lineage.md`.
 
-use super::super::client::Workload;
 use super::super::experiments::of;
 use super::super::foreign::{Foreign, run_foreign_ensemble};
-use super::super::oracle::Oracle;
 use super::super::{Settings, World, run_log};
 use super::{SECOND, SOON};
+use promises::client::Workload;
+use promises::oracle::Oracle;
 use std::path::PathBuf;
 
 /// A follower runs standalone for a while. Then the whole ensemble restarts with it.

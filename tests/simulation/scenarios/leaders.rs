@@ -5,7 +5,6 @@
 //!
 //! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
 
-use super::super::client::Workload;
 use super::super::faults::FaultKind;
 use super::super::foreign::ATTACKER;
 use super::super::machine::{Machine, line};
@@ -14,6 +13,7 @@ use super::super::{CLIENTS, Settings, World};
 use super::{SECOND, SOON};
 use jute::Request;
 use peer::link_layer::LinkLayer;
+use promises::client::Workload;
 use service::PeerMsg;
 use std::time::{Duration, Instant};
 use types::quorum::ServerSet;

@@ -2,9 +2,9 @@
 
 use super::{CLIENTS, SECOND, SOON};
 use crate::World;
-use crate::client::Workload;
 use crate::machine::line;
 use jute::{Reconfiguration, Request};
+use promises::client::Workload;
 use service::reconfig;
 use std::time::Duration;
 use types::ServerId;

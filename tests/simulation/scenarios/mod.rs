@@ -19,11 +19,11 @@ mod slow_learners;
 #[cfg(test)]
 mod tests;
 
-use super::client::{Client, Workload};
 use super::experiments::{ADMINISTERED, of};
 use super::machine::{Machine, line};
 use super::{CLIENTS, Failure, Settings, World, simulate};
 use jute::{Reconfiguration, Request};
+use promises::client::{Client, Workload};
 use std::time::Duration;
 use verification::Mutant;
 

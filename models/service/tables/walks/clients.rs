@@ -5,10 +5,10 @@ use super::ensemble::{Ensemble, HANDSHAKE_TICKS};
 use super::requests::{Generator, may_end_local_session};
 use crate::service::alone::{connection, new_session, resumption};
 use crate::service::client::ADDRESS;
-use crate::service::reference::Caller;
 use crate::service::script::privileged_id;
 use crate::service::tables::Verdict;
 use jute::{Request, Response};
+use promises::reference::Caller;
 use service::{ClientInput, Effect};
 use types::Zxid;
 use znode::{AuthId, ErrorCode, SessionId};
@@ -59,7 +59,7 @@ impl Ensemble {
                 session: request.session,
                 is_privileged,
                 is_superuser,
-                settings: self.settings,
+                features: self.settings.features(),
             },
             stage: Stage::Held,
             closing: Closing::Forbidden,

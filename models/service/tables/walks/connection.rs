@@ -1,10 +1,10 @@
 //! The specification of one connection: which outputs it may get, and which it must have got.
 
 use crate::service::committed::CommittedTxn;
-use crate::service::reference::{Caller, Watch};
 use crate::service::script::WatchKind;
 use crate::service::tables::Verdict;
 use jute::{ConnectRequest, EventType, Reply, Request, Response, SetWatches, WatchEvent};
+use promises::reference::{Caller, Watch};
 use service::watches::NO_ZXID;
 use std::collections::{BTreeSet, VecDeque};
 use types::Zxid;

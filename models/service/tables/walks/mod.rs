@@ -13,9 +13,9 @@ mod requests;
 mod servers;
 
 use super::Verdict;
+use crate::rng::Rng;
 use crate::service::alone::Alone;
 use crate::service::script::{Feature, Sessions, Settings};
-use crate::simulate::rng::Rng;
 use connection::Stage;
 use ensemble::{Ensemble, Server, TICK_MS};
 use jute::Request;

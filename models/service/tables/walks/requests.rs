@@ -1,9 +1,9 @@
 //! Generates requests of every kind, with valid and invalid arguments.
 
-use crate::service::reference::{CONFIG, PRIVATE, ReferenceTree};
+use crate::rng::Rng;
 use crate::service::script::privileged_id;
-use crate::simulate::rng::Rng;
 use jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request, SetWatches};
+use promises::reference::{CONFIG, PRIVATE, ReferenceTree};
 use types::Zxid;
 use znode::{Acl, AuthId, Data, Perms, Stat, acl};
 

@@ -2,9 +2,9 @@
 
 use super::{Ensemble, NETWORK};
 use crate::Settings;
-use server::rng::Rng;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use types::rng::Rng;
 
 /// The failed links, as pairs of sender and receiver.
 type FailedLinks = BTreeSet<(u8, u8)>;

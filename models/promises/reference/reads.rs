@@ -3,15 +3,37 @@
 //! Spec: `spec/5-service.md`.
 
 use super::{ADDRESS, Caller, Change, ReferenceTree, Znode, is_below};
-use crate::service::script::WatchKind::{
-    self, Child, Contents, Data, Exist, Persistent, Recursive,
-};
+use WatchKind::{Child, Contents, Data, Exist, Persistent, Recursive};
 use jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, Kinds, Listed, MultiResult, Request, Response,
 };
 use std::collections::BTreeSet;
 use types::Zxid;
 use znode::{ErrorCode, Lifetime, Perms};
+
+/// A kind of watch, as client libraries distinguish them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum WatchKind {
+    /// Set by getData, or by exists on an existing znode.
+    Data,
+    /// Set by exists on a missing znode.
+    Exist,
+    /// Set by getChildren.
+    Child,
+    /// Set by ClickHouse Keeper's listing with data. It also covers the data of the children.
+    Contents,
+    /// Set by addWatch. It stays until it is removed.
+    Persistent,
+    /// Like `Persistent`, but it also covers the znode's descendants.
+    Recursive,
+}
+
+impl WatchKind {
+    /// Returns whether the watch stays after it fires.
+    pub fn stays(self) -> bool {
+        matches!(self, Self::Persistent | Self::Recursive)
+    }
+}
 
 /// A watch that a client has registered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,12 +46,12 @@ pub struct Watch {
 
 impl Watch {
     /// Returns whether the watch covers the znode at `path`.
-    pub(crate) fn covers(&self, path: &str) -> bool {
+    pub fn covers(&self, path: &str) -> bool {
         self.path == path || self.kind == Recursive && is_below(path, &self.path)
     }
 
     /// Returns whether `change` fires the watch, provided that the client may learn of it.
-    pub(crate) fn matches(&self, change: &Change) -> bool {
+    pub fn matches(&self, change: &Change) -> bool {
         let kinds: &[WatchKind] = match change.kind {
             _ if change.is_child_data => &[Contents],
             // An exists watch normally fires on creation. If an ACL hides the creation, a later
@@ -44,6 +66,10 @@ impl Watch {
 
 impl ReferenceTree {
     /// Executes a request that needs no transaction, and updates the `watches` of its connection.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error code that a server must send.
     pub fn read(
         &self,
         caller: Caller,
@@ -151,7 +177,11 @@ impl ReferenceTree {
     }
 
     /// Returns the event that setWatches sends for a watch of a client that has seen the zxid
-    /// `seen`. Returns `NoAuth` if the client may not read the znode.
+    /// `seen`.
+    ///
+    /// # Errors
+    ///
+    /// Returns `NoAuth` if the client may not read the znode.
     pub fn missed(
         &self,
         caller: Caller,

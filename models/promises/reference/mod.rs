@@ -1,21 +1,20 @@
 //! A sequential specification of ZooKeeper: the result and the effect of each request.
 //!
 //! It shares only the types of requests and responses with the production code, so that it cannot
-//! share its bugs. This file specifies the writes. [`reads`] specifies the reads and the watches.
+//! share its bugs. This file specifies the writes. `reads` specifies the reads and the watches.
 //!
 //! Spec: `spec/5-service.md`.
 
 mod reads;
 
-pub use reads::Watch;
+pub use reads::{Watch, WatchKind};
 
-use super::script::{Feature, Scenario, Sessions, Settings, privileged_id};
 use ErrorCode::{BadArguments, BadVersion, InvalidAcl, NoAuth, NoNode, NodeExists, NotEmpty};
 use jute::{CreateMode, EventType, KeeperWrite, MultiResult, Request, Response};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use types::Zxid;
-use znode::{Acl, AuthId, Data, ErrorCode, Lifetime, Perms, SessionId, Stat, Ttl};
+use znode::{Acl, AuthId, Data, ErrorCode, Lifetime, Perms, SessionId, Stat, Tree, Ttl, TxnBody};
 
 /// The znodes that always exist.
 const BUILT_IN: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
@@ -29,6 +28,7 @@ const ADDRESS: &str = "127.0.0.1";
 /// The state of the specification.
 #[derive(Clone, Debug)]
 pub struct ReferenceTree {
+    /// The znodes, by path.
     pub znodes: BTreeMap<Arc<str>, Arc<Znode>>,
     /// The sessions that have ended.
     pub closed: BTreeSet<SessionId>,
@@ -40,11 +40,16 @@ pub struct ReferenceTree {
     time: i64,
 }
 
+/// A znode of the specification.
 #[derive(Clone, Debug)]
 pub struct Znode {
+    /// The value.
     pub data: Data,
+    /// The access control list.
     pub acl: Vec<Acl>,
+    /// The metadata that clients can read.
     pub stat: Stat,
+    /// The condition under which the servers delete the znode.
     pub lifetime: Lifetime,
     /// The number of children that were ever created.
     created: u32,
@@ -53,7 +58,9 @@ pub struct Znode {
 /// A change that can fire watches.
 #[derive(Clone, Debug)]
 pub struct Change {
+    /// The type of the resulting event.
     pub kind: EventType,
+    /// The path in the resulting event.
     pub path: String,
     /// Whether the change is to the data of a child of `path`.
     is_child_data: bool,
@@ -64,24 +71,33 @@ pub struct Change {
 /// The sender of a request, and the settings of the servers.
 #[derive(Clone, Copy, Debug, Hash)]
 pub struct Caller {
+    /// The session that sends the request.
     pub session: SessionId,
+    /// Whether the client has authenticated as [`privileged_id`].
     pub is_privileged: bool,
+    /// Whether the client is exempt from all ACLs.
     pub is_superuser: bool,
-    pub(super) settings: Settings,
+    /// The settings of the servers.
+    pub features: Features,
+}
+
+/// The settings of the servers that affect the result of a request.
+#[derive(Clone, Copy, Debug, Hash)]
+pub struct Features {
+    /// Whether the session may own ephemerals. A local session may only if it can be upgraded.
+    pub ephemerals: bool,
+    /// Whether znodes may have a TTL.
+    pub ttl: bool,
+    /// Whether hard quotas are enforced.
+    pub quotas: bool,
+}
+
+/// Returns the identity of a privileged client.
+pub fn privileged_id() -> AuthId {
+    AuthId::new("digest", "insider:hash")
 }
 
 impl Caller {
-    /// Returns the sender of the operation `number` of the script of `client`.
-    pub fn of(scenario: &Scenario, client: usize, number: u8, session: SessionId) -> Self {
-        let script = &scenario.clients[client];
-        Self {
-            session,
-            is_privileged: script.is_privileged || script.authenticates_before(number),
-            is_superuser: script.is_superuser,
-            settings: scenario.settings(),
-        }
-    }
-
     /// Returns whether the caller may learn of a change.
     pub fn may_see(self, change: &Change) -> bool {
         self.is_superuser || change.is_visible(self.is_privileged)
@@ -94,6 +110,7 @@ impl Caller {
 }
 
 impl Change {
+    /// Returns whether a client that is not the superuser may learn of the change.
     pub fn is_visible(&self, is_privileged: bool) -> bool {
         self.visible[usize::from(is_privileged)]
     }
@@ -159,6 +176,10 @@ impl ReferenceTree {
     }
 
     /// Executes a write and returns its result.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error code that a server must send.
     pub fn write(&mut self, caller: Caller, request: &Request) -> Result<Response, ErrorCode> {
         if self.closed.contains(&caller.session) {
             return Err(ErrorCode::SessionExpired);
@@ -177,6 +198,58 @@ impl ReferenceTree {
                 MultiResult::SetData(stat) => Response::Stat(stat),
                 _ => Response::Empty,
             },
+        })
+    }
+
+    /// Applies a transaction that no client write has caused: the creation of initial znodes, the
+    /// expiry of a session, the deletion of an unused znode, or a change to the member list.
+    pub fn apply_internal(&mut self, session: SessionId, body: &TxnBody) {
+        match body {
+            TxnBody::CloseSession { .. } => self.close(session),
+            TxnBody::Reconfigure { data } => _ = self.set_data(CONFIG, data, -1),
+            _ if session != SessionId::default() => {}
+            TxnBody::Create {
+                path,
+                data,
+                acl,
+                lifetime,
+                ..
+            } if !path.starts_with(PRIVATE) => {
+                self.insert(path, data, acl, *lifetime, session);
+            }
+            TxnBody::Delete { path } => self.remove(path),
+            TxnBody::SetData { path, data, .. } if path == CONFIG => {
+                self.set_data(path, data, -1);
+            }
+            _ => {}
+        }
+    }
+
+    /// Describes a difference between the production tree and the specification. The subtree
+    /// `/zookeeper` holds private data, so only reads compare it.
+    pub fn difference(&self, tree: &Tree) -> Option<String> {
+        if let Some(session) = self
+            .closed
+            .iter()
+            .find(|id| tree.sessions().contains_key(*id))
+        {
+            return Some(format!("session {session} is open, but it has ended"));
+        }
+        let is_compared = |path: &str| !path.starts_with("/zookeeper");
+        // An extra znode changes the stat of its parent.
+        let mut znodes = self.znodes.iter().filter(|(path, _)| is_compared(path));
+        znodes.find_map(|(path, expected)| {
+            let Some(node) = tree.node(path) else {
+                return Some(format!("{path} is missing"));
+            };
+            let found = (node.stat(), node.lifetime(), node.data, &**node.acl);
+            let correct = (
+                expected.stat,
+                expected.lifetime,
+                (&expected.data).into(),
+                &*expected.acl,
+            );
+            (found != correct).then(|| format!("{path} is {found:?} instead of {correct:?}"))
         })
     }
 
@@ -322,7 +395,7 @@ impl ReferenceTree {
         acl: &[Acl],
         mode: CreateMode,
     ) -> Result<String, ErrorCode> {
-        let (lifetime, is_sequential) = lifetime(caller.settings, mode)?;
+        let (lifetime, is_sequential) = lifetime(caller.features, mode)?;
         if !path.contains('/') || path.contains('\0') {
             return Err(BadArguments);
         }
@@ -385,7 +458,7 @@ impl ReferenceTree {
         count: i32,
         bytes: i32,
     ) -> Result<(), ErrorCode> {
-        if caller.settings.feature != Some(Feature::Quotas) {
+        if !caller.features.quotas {
             return Ok(());
         }
         let limits_of = |top| {
@@ -538,19 +611,19 @@ impl ReferenceTree {
 }
 
 /// Returns the lifetime of a new znode, and whether its name is sequential.
-fn lifetime(settings: Settings, mode: CreateMode) -> Result<(Lifetime, bool), ErrorCode> {
+fn lifetime(features: Features, mode: CreateMode) -> Result<(Lifetime, bool), ErrorCode> {
     use CreateMode::{
         Container, Ephemeral, EphemeralSequential, Persistent, PersistentSequential,
         SequentialContainer, SequentialTtl,
     };
     let lifetime = match mode {
         Persistent | PersistentSequential => Lifetime::Persistent,
-        Ephemeral | EphemeralSequential if settings.sessions == Sessions::Local => {
+        Ephemeral | EphemeralSequential if !features.ephemerals => {
             return Err(ErrorCode::EphemeralOnLocalSession);
         }
         Ephemeral | EphemeralSequential => Lifetime::Ephemeral,
         Container | SequentialContainer => Lifetime::Container,
-        CreateMode::Ttl(ms) | SequentialTtl(ms) if settings.feature == Some(Feature::Ttl) => {
+        CreateMode::Ttl(ms) | SequentialTtl(ms) if features.ttl => {
             Lifetime::Ttl(Ttl::new(ms).ok_or(BadArguments)?)
         }
         CreateMode::Ttl(_) | SequentialTtl(_) => return Err(ErrorCode::Unimplemented),

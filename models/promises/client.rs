@@ -4,15 +4,17 @@
 //! connection. It uses the oracle only to check responses and watch events, never to choose its
 //! requests.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
+//! Spec: `spec/promises.md` and `spec/5-service.md`.
 
 use super::oracle::Oracle;
+use crate::{Promise, Violation};
 use bytes::Bytes;
-use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
-use server::rng::Rng;
+use jute::{ConnectRequest, CreateMode, KeeperWrite, Reconfiguration, Request, SetWatches};
+use service::ClientOutput;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
-use types::Zxid;
+use types::rng::Rng;
+use types::{ServerId, Zxid};
 use znode::{CONFIG, ErrorCode, SessionId, acl};
 
 /// The maximum number of outstanding requests of a normal client.
@@ -34,9 +36,11 @@ const TTLS_MS: [i64; 3] = [300, LEASE_MS, 1_800_000];
 
 /// A client's next action.
 pub enum Step {
+    /// Do nothing.
     Idle,
     /// Open a connection and send this connect request.
     Connect(Vec<u8>),
+    /// Send these requests.
     Send(Vec<Vec<u8>>),
     /// Close the connection, because the server does not respond.
     Disconnect,
@@ -45,9 +49,13 @@ pub enum Step {
 /// The requests that a client generates when it has no planned ones.
 #[derive(Clone, Copy, Debug)]
 pub enum Workload {
+    /// A mix of ZooKeeper's reads and writes.
     Anything,
+    /// The same mix, with changes of ACLs and with the writes of ClickHouse Keeper.
+    Extended,
     /// Writes of 1,000 bytes.
     Writes,
+    /// Only pings, as from a client that holds a lock.
     Pings,
 }
 
@@ -86,11 +94,19 @@ struct Resumption {
     zxid: Zxid,
 }
 
+/// A client with one session at a time. Its messages include their length prefix.
 pub struct Client {
+    /// The number that identifies the client in messages and in its paths.
     pub number: usize,
     /// The id of its current connection.
     pub stream: Option<u64>,
     opened: bool,
+    /// The time at which it began to open the connection.
+    connected_at: Instant,
+    /// The silence after which a client library reports the connection as lost.
+    read_timeout: Duration,
+    /// Whether such a silence has occurred on the connection.
+    has_timed_out: bool,
     session: SessionId,
     password: Bytes,
     /// The session timeout that it requests.
@@ -123,6 +139,7 @@ pub struct Client {
     pub stalled_until: Instant,
     /// The client sends as many reads as it can until this time.
     pub greedy_until: Instant,
+    /// The number of times that a server has reported its session as expired.
     pub expirations: u64,
     /// The reconfiguration that the administrator client requests next.
     wanted: Option<Reconfiguration>,
@@ -134,6 +151,7 @@ pub struct Client {
     pub max_value_bytes: u64,
     /// Whether the last response acknowledged a reconfiguration.
     pub has_reconfigured: bool,
+    /// The requests that it generates.
     pub workload: Workload,
     /// The only server to connect to, or `None` for a random server.
     pub server: Option<u8>,
@@ -142,11 +160,15 @@ pub struct Client {
 }
 
 impl Client {
+    /// Creates a client that will request a session with this timeout.
     pub fn new(number: usize, timeout: Duration, now: Instant) -> Self {
         Self {
             number,
             stream: None,
             opened: false,
+            connected_at: now,
+            read_timeout: timeout * 2 / 3,
+            has_timed_out: false,
             session: SessionId(0),
             password: Bytes::from_static(&[0; 16]),
             timeout,
@@ -195,13 +217,15 @@ impl Client {
         self.wanted = members.filter(|_| !asks).cloned();
     }
 
-    /// Chooses the next action. `floor` is the latest zxid that any client has seen.
-    pub fn act(&mut self, now: Instant, rng: &mut Rng, floor: Zxid) -> Step {
+    /// Chooses the next action.
+    pub fn act(&mut self, now: Instant, rng: &mut Rng, oracle: &mut Oracle) -> Step {
         if self.is_absent || now < self.paused_until {
             return Step::Idle;
         }
         if self.stream.is_none() {
             self.last_contact = now;
+            self.connected_at = now;
+            self.has_timed_out = false;
             return Step::Connect(self.connect_request());
         }
         let waits = !self.opened || !self.waiting.is_empty();
@@ -211,10 +235,13 @@ impl Client {
         }
         let is_greedy = now < self.greedy_until;
         let window = if is_greedy { GREEDY_WINDOW } else { WINDOW };
-        if !self.opened || self.waiting.len() as u64 >= window {
+        let is_full = self.waiting.len() as u64 >= window;
+        // Client libraries send pings also while requests are outstanding.
+        let has_sent = |last: &Pending| now - last.at < self.timeout / 16;
+        if !self.opened || is_full && self.waiting.back().is_some_and(has_sent) {
             return Step::Idle;
         }
-        let requests = if self.only_pings {
+        let requests = if self.only_pings || is_full {
             vec![Request::Ping]
         } else if !self.burst.is_empty() {
             std::mem::take(&mut self.burst)
@@ -235,7 +262,7 @@ impl Client {
                 })
                 .collect()
         };
-        let encode = |request: Request| self.encode_request(now, floor, request);
+        let encode = |request: Request| self.encode_request(now, oracle, request);
         Step::Send(requests.into_iter().map(encode).collect())
     }
 
@@ -250,7 +277,7 @@ impl Client {
         })
     }
 
-    fn encode_request(&mut self, now: Instant, floor: Zxid, request: Request) -> Vec<u8> {
+    fn encode_request(&mut self, now: Instant, oracle: &mut Oracle, request: Request) -> Vec<u8> {
         let xid = match &request {
             Request::SetWatches(_) => SET_WATCHES,
             Request::Ping => PING,
@@ -260,10 +287,11 @@ impl Client {
             }
         };
         let bytes = jute::encode_request(xid, &request);
+        oracle.on_request(self.session, xid, &request);
         self.waiting.push_back(Pending {
             xid,
             request,
-            floor,
+            floor: oracle.seen,
             at: now,
         });
         bytes
@@ -271,7 +299,8 @@ impl Client {
 
     fn next_request(&self, rng: &mut Rng) -> Request {
         match self.workload {
-            Workload::Anything => self.random_request(rng),
+            Workload::Extended if rng.one_in(10) => rare_write(rng),
+            Workload::Anything | Workload::Extended => self.random_request(rng),
             Workload::Writes => Request::SetData {
                 path: "/".to_owned(),
                 data: vec![0; 1000].into(),
@@ -353,10 +382,10 @@ impl Client {
 
     /// Ends all injected faults of this client.
     pub fn end_faults(&mut self, now: Instant) {
-        self.paused_until = now;
-        self.not_reading_until = now;
-        self.stalled_until = now;
-        self.greedy_until = now;
+        self.paused_until = self.paused_until.min(now);
+        self.not_reading_until = self.not_reading_until.min(now);
+        self.stalled_until = self.stalled_until.min(now);
+        self.greedy_until = self.greedy_until.min(now);
         self.burst.clear();
     }
 
@@ -369,7 +398,94 @@ impl Client {
     }
 
     /// Handles and checks a message from the server. Returns the messages to send in response.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the message is wrong, or if it confirms a session that has expired.
     pub fn receive(
+        &mut self,
+        now: Instant,
+        message: &[u8],
+        oracle: &mut Oracle,
+    ) -> Result<Vec<Vec<u8>>, Violation> {
+        self.has_timed_out |= self.opened && now - self.last_contact >= self.read_timeout;
+        let messages = self.handle(now, message, oracle);
+        let messages = messages.map_err(|what| Promise::Consistency.violation(what))?;
+        self.check_session(now, oracle).map(|()| messages)
+    }
+
+    /// Returns whether a server has accepted the client's current connection.
+    pub fn is_open(&self) -> bool {
+        self.opened
+    }
+
+    /// Returns whether the connection is open, and the client has had no fault since it began.
+    fn is_responsive(&self) -> bool {
+        let faults = [
+            self.paused_until,
+            self.not_reading_until,
+            self.stalled_until,
+            self.greedy_until,
+        ];
+        self.opened && !self.is_absent && faults.iter().all(|end| *end <= self.connected_at)
+    }
+
+    /// Checks that the client cannot believe in a lock that it has lost. Call it after each commit.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the session has expired, although a client library would report it as connected.
+    pub fn check_session(&self, now: Instant, oracle: &Oracle) -> Result<(), Violation> {
+        let silence = now - self.last_contact;
+        let is_connected =
+            self.is_responsive() && !self.has_timed_out && silence < self.read_timeout;
+        match oracle.expiry_of(self.session) {
+            Some(at) if is_connected => Err(Promise::Sessions.violation(format!(
+                "the session of client {} has expired at {at:?}, but the client is still connected; \
+                 its last response is {silence:?} old, and its read timeout is {:?}",
+                self.number, self.read_timeout
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks the imminent loss of the connection to `server`, which is part of a healthy quorum.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless a fault of the client explains the loss.
+    pub fn check_loss_on_healthy_server(&self, server: ServerId) -> Result<(), Violation> {
+        if !self.is_responsive() {
+            return Ok(());
+        }
+        Err(Promise::Sessions.violation(format!(
+            "client {} loses its connection, although it is responsive and server {server} is part \
+             of a healthy quorum",
+            self.number
+        )))
+    }
+
+    /// Checks the client of a running server, after a healthy quorum has existed for `limit`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server has neither responded nor closed the connection in that time.
+    pub fn check_wait(
+        &self,
+        now: Instant,
+        limit: Duration,
+        server: ServerId,
+    ) -> Result<(), Violation> {
+        if !self.is_responsive() || self.waiting.front().is_none_or(|it| now - it.at < limit) {
+            return Ok(());
+        }
+        Err(Promise::Availability.violation(format!(
+            "server {server} keeps client {} waiting for {limit:?}, although a healthy quorum exists",
+            self.number
+        )))
+    }
+
+    fn handle(
         &mut self,
         now: Instant,
         message: &[u8],
@@ -451,7 +567,7 @@ impl Client {
         &mut self,
         now: Instant,
         response: jute::ConnectResponse,
-        oracle: &Oracle,
+        oracle: &mut Oracle,
     ) -> Result<Vec<Vec<u8>>, String> {
         if response.timeout_ms == 0 {
             if !oracle.is_over(self.session) {
@@ -467,6 +583,8 @@ impl Client {
             return Ok(Vec::new());
         }
         self.opened = true;
+        self.read_timeout =
+            Duration::from_millis(response.timeout_ms.unsigned_abs().into()) * 2 / 3;
         let resumes = self.session != SessionId(0);
         self.session = response.session;
         self.password = response.password;
@@ -487,7 +605,7 @@ impl Client {
             persistent: Vec::new(),
             recursive: Vec::new(),
         });
-        Ok(vec![self.encode_request(now, oracle.seen, again)])
+        Ok(vec![self.encode_request(now, oracle, again)])
     }
 
     fn on_event(&mut self, path: &str, oracle: &Oracle) -> Result<(), String> {
@@ -530,7 +648,16 @@ impl Client {
 
     /// Checks at the end of a run that no rejected request was committed, and that no request from
     /// an earlier connection was committed after the first reply on a resumed session.
-    pub fn check_history(&self, oracle: &Oracle) -> Result<(), String> {
+    ///
+    /// # Errors
+    ///
+    /// Fails at the first such request.
+    pub fn check_history(&self, oracle: &Oracle) -> Result<(), Violation> {
+        self.check_commits(oracle)
+            .map_err(|what| Promise::Consistency.violation(what))
+    }
+
+    fn check_commits(&self, oracle: &Oracle) -> Result<(), String> {
         for (session, xid) in &self.denied {
             if let Some((_, zxid)) = oracle.requests(*session).find(|(other, _)| other == xid) {
                 let number = self.number;
@@ -556,6 +683,34 @@ impl Client {
         }
         Ok(())
     }
+}
+
+/// Encodes a server's output as it would reach the client. `None` closes the connection.
+pub fn encode(output: ClientOutput) -> Option<Vec<u8>> {
+    match output {
+        ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
+        ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
+        ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.respond())),
+        ClientOutput::Event(event) => Some(jute::encode_event(&event)),
+        ClientOutput::Close => None,
+    }
+}
+
+fn rare_write(rng: &mut Rng) -> Request {
+    let path = format!("/k{}", rng.below(SHARED_ZNODES));
+    let version = rng.below(3) as i32 - 1;
+    let acl = acl::open_unsafe().to_vec();
+    Request::KeeperWrite(match rng.below(4) {
+        0 => return Request::SetAcl { path, acl, version },
+        1 => KeeperWrite::RemoveRecursive { path, limit: 5 },
+        2 => KeeperWrite::TryRemove { path, version },
+        _ => KeeperWrite::CreateIfNotExists {
+            path,
+            data: vec![1].into(),
+            acl,
+            mode: CreateMode::Persistent,
+        },
+    })
 }
 
 #[cfg(test)]

@@ -3,10 +3,11 @@
 //! Every server state and every response is checked against it. A transaction that contradicts it
 //! fails the run.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/promises.md`.
 
 use super::client::WatchKind;
-use super::run_log;
+use crate::specification::Specification;
+use crate::{Promise, Violation};
 use jute::{MultiResult, Reply, Request, Response};
 use members::Members;
 use service::replica::State;
@@ -15,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Excluded;
 use std::sync::Arc;
 use std::time::Duration;
+use types::quorum::Membership;
 use types::{Epoch, Zxid};
 use zab::{Broadcast, Change, Entry, History, Payload};
 use znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TreeEventKind, Txn, TxnBody};
@@ -33,10 +35,10 @@ pub struct Oracle {
     /// The index of each transaction in `commits`.
     indices: BTreeMap<Zxid, usize>,
     /// The last zxid that each server has committed since it started.
-    server_commits: BTreeMap<u8, Zxid>,
+    server_commits: BTreeMap<u64, Zxid>,
     /// Each server's history after its last step, including uncommitted transactions.
-    histories: BTreeMap<u8, History<ZooKeeper>>,
-    leaders: BTreeMap<Epoch, u8>,
+    histories: BTreeMap<u64, History<ZooKeeper>>,
+    leaders: BTreeMap<Epoch, u64>,
     /// The xid of the last committed request of each session.
     last_xids: BTreeMap<SessionId, i32>,
     /// Whether a new membership has been proposed but not yet activated.
@@ -58,9 +60,68 @@ pub struct Oracle {
     wrong: Option<String>,
     /// The latest zxid that any client has seen. A write that is sent later must get a higher zxid.
     pub seen: Zxid,
+    /// The number of writes whose responses have reached their clients.
+    pub acknowledged: u64,
+    /// The time of the last of those responses.
+    pub last_acknowledged: Duration,
+    /// The time at which each session has expired.
+    expired: BTreeMap<SessionId, Duration>,
+    /// The ensemble of the first server that has served.
+    ensemble: Option<zab::EnsembleId>,
+    specification: Option<Specification>,
 }
 
 impl Oracle {
+    /// Creates an oracle that also executes each write on the sequential specification. The history
+    /// must start empty, and all writes must come from a [`Client`](crate::client::Client).
+    pub fn with_specification() -> Self {
+        Self {
+            specification: Some(Specification::default()),
+            ..Self::default()
+        }
+    }
+
+    /// Records a request that a client sends.
+    pub(crate) fn on_request(&mut self, session: SessionId, xid: i32, request: &Request) {
+        if let Some(specification) = self.specification.as_mut().filter(|_| is_write(request)) {
+            specification.on_write(session, xid, request);
+        }
+    }
+
+    /// Returns the time at which a session has expired, if it has.
+    pub(crate) fn expiry_of(&self, session: SessionId) -> Option<Duration> {
+        self.expired.get(&session).copied()
+    }
+
+    /// Returns the number of sessions that have expired.
+    pub fn expiries(&self) -> usize {
+        self.expired.len()
+    }
+
+    /// Returns the memberships of which a commit may need a quorum: the one or two committed ones,
+    /// and those that any of `histories` has logged since.
+    pub fn deciding_memberships<'a>(
+        &self,
+        initial: &Members,
+        histories: impl IntoIterator<Item = &'a History<ZooKeeper>>,
+    ) -> Vec<Membership> {
+        let committed = self
+            .memberships
+            .iter()
+            .take(1 + usize::from(self.changes_members));
+        let committed = committed.map(|members| members.as_ref().unwrap_or(initial).membership());
+        let mut all: Vec<Membership> = committed.cloned().collect();
+        for (zxid, change) in histories.into_iter().flat_map(History::changes) {
+            if let Change::Propose(membership) = change
+                && *zxid > self.last()
+                && !all.contains(membership)
+            {
+                all.push(membership.clone());
+            }
+        }
+        all
+    }
+
     /// Returns the last committed zxid.
     pub fn last(&self) -> Zxid {
         self.commits
@@ -104,7 +165,7 @@ impl Oracle {
     }
 
     /// Returns the leader of the latest established epoch.
-    pub fn leader(&self) -> Option<u8> {
+    pub fn leader(&self) -> Option<u64> {
         self.leaders.values().next_back().copied()
     }
 
@@ -116,21 +177,33 @@ impl Oracle {
     }
 
     /// Returns the servers that have been leaders.
-    pub fn leaders(&self) -> BTreeSet<u8> {
+    pub fn leaders(&self) -> BTreeSet<u64> {
         self.leaders.values().copied().collect()
     }
 
     /// Resets the record of a server that restarts.
-    pub fn on_restart(&mut self, sid: u8) {
+    pub fn on_restart(&mut self, sid: u64) {
         self.server_commits.remove(&sid);
         self.histories.remove(&sid);
     }
 
     /// Checks a server after a step against the committed history, and appends its new commits.
-    pub fn observe(&mut self, sid: u8, state: &State) -> Result<(), String> {
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server contradicts that history, or belongs to a second ensemble.
+    pub fn observe(&mut self, sid: u64, state: &State) -> Result<(), Violation> {
         if self.has_ended {
             return Ok(());
         }
+
+        let leadership = self.check_ensemble(sid, state);
+        let commits = self.check_commits(sid, state);
+        commits.map_err(|what| Promise::Consistency.violation(what))?;
+        leadership.map_err(|what| Promise::OneEnsemble.violation(what))
+    }
+
+    fn check_ensemble(&mut self, sid: u64, state: &State) -> Result<(), String> {
         let zab = state.zab();
         // Count only established epochs. A leader that has exhausted its zxid counter keeps serving
         // while its next epoch is merely proposed.
@@ -147,6 +220,21 @@ impl Oracle {
                 ));
             }
         }
+        if zab.is_leading()
+            && zab.committed() > Zxid::ZERO
+            && let Some(own) = zab.storage().ensemble()
+            && let first = *self.ensemble.get_or_insert(own)
+            && first != own
+        {
+            return Err(format!(
+                "server {sid} serves a second ensemble, {own}, beside {first}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_commits(&mut self, sid: u64, state: &State) -> Result<(), String> {
+        let zab = state.zab();
         let (committed, history) = (zab.committed(), &zab.storage().history);
         let last_committed = self.server_commits.get(&sid).copied().unwrap_or(Zxid::ZERO);
         let ends = |history: &History<_>| (history.start(), history.last_zxid());
@@ -226,6 +314,14 @@ impl Oracle {
             };
             changes.entry(event.path).or_default().push(entry.zxid);
         }
+        if let Some(specification) = &mut self.specification
+            && let Err(wrong) = specification.on_commit(entry.zxid, &entry.txn, &tree)
+        {
+            self.wrong.get_or_insert(wrong);
+        }
+        if matches!(entry.txn.body, TxnBody::CloseSession { .. }) && entry.txn.cxid <= 0 {
+            self.expired.insert(entry.txn.session, self.now);
+        }
         match reconfig::change(&entry.txn.body) {
             Some(Change::Propose(_)) => {
                 self.changes_members = true;
@@ -270,7 +366,7 @@ impl Oracle {
             Lifetime::Container => node.cversion > 0,
             Lifetime::Persistent | Lifetime::Ephemeral => false,
         };
-        run_log::append(&format!("deleted unused znode {path}"));
+        tracing::info!("deleted unused znode {path}");
         if is_unused {
             return Ok(());
         }
@@ -285,7 +381,7 @@ impl Oracle {
         Some(&self.commits[self.index(zxid)?].tree)
     }
 
-    fn compare(&self, sid: u8, zxid: Zxid, tree: &Tree) -> Result<(), String> {
+    fn compare(&self, sid: u64, zxid: Zxid, tree: &Tree) -> Result<(), String> {
         match self.tree(zxid) {
             Some(expected) if expected.digest() != tree.digest() => Err(format!(
                 "the tree of server {sid} at {zxid} differs from the committed tree"
@@ -327,7 +423,7 @@ impl Oracle {
 
     /// Checks a reply against the committed history. `floor` is the latest zxid that any client had
     /// seen when the request was sent.
-    pub fn check_reply(
+    pub(crate) fn check_reply(
         &mut self,
         session: SessionId,
         request: &Request,
@@ -359,7 +455,7 @@ impl Oracle {
             return wrong(&format!("it was sent after a client had seen zxid {floor}"));
         }
         if self.leaders.get(&floor.epoch()) != self.leaders.get(&zxid.epoch()) {
-            run_log::append("a write completes on its connection after an election");
+            tracing::info!("a write completes on its connection after an election");
         }
         let failed = match &entry.txn.body {
             TxnBody::Error(error) => error.is_some(),
@@ -380,6 +476,14 @@ impl Oracle {
                 return wrong(&format!("the members are {list:?}"));
             }
         }
+        if let Some(specification) = &mut self.specification
+            && let Some(correct) = specification.results.remove(&zxid)
+            && correct != reply.result
+        {
+            return wrong(&format!("the specification gives {correct:?}"));
+        }
+        self.acknowledged += 1;
+        self.last_acknowledged = self.now;
         if failed != reported_failure {
             return wrong(&format!("the committed transaction is {entry:?}"));
         }
@@ -394,6 +498,8 @@ pub fn is_write(request: &Request) -> bool {
         Request::Create { .. }
             | Request::Delete { .. }
             | Request::SetData { .. }
+            | Request::SetAcl { .. }
+            | Request::KeeperWrite(_)
             | Request::Multi(_)
             | Request::CloseSession
             | Request::Reconfig(_)

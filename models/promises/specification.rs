@@ -1,0 +1,56 @@
+//! Executes the clients' writes on the sequential specification, in the order of their commits.
+//!
+//! The specification executes the request, and not the transaction that the leader made from it. A
+//! wrong decision of the leader therefore shows as a difference.
+
+use crate::reference::{Caller, Features, ReferenceTree};
+use jute::{Request, Response};
+use std::collections::BTreeMap;
+use types::Zxid;
+use znode::{ErrorCode, SessionId, Tree, Txn};
+
+#[derive(Default)]
+pub struct Specification {
+    tree: ReferenceTree,
+    /// The writes that are not committed, by session and xid.
+    requests: BTreeMap<(SessionId, i32), Request>,
+    /// The correct result of each committed write.
+    pub results: BTreeMap<Zxid, Result<Response, ErrorCode>>,
+}
+
+impl Specification {
+    /// Records a write that a client sends.
+    pub fn on_write(&mut self, session: SessionId, xid: i32, request: &Request) {
+        if !matches!(request, Request::Reconfig(_) | Request::MoveLeader { .. }) {
+            self.requests.insert((session, xid), request.clone());
+        }
+    }
+
+    /// Executes the cause of a transaction, and compares the result with the servers' `tree`.
+    pub fn on_commit(&mut self, zxid: Zxid, txn: &Txn, tree: &Tree) -> Result<(), String> {
+        self.tree.begin(zxid, txn.time);
+        match self.requests.remove(&(txn.session, txn.cxid)) {
+            // The write has no effect if its client has moved to another connection meanwhile.
+            Some(_) if txn.body == znode::TxnBody::Error(Some(ErrorCode::SessionMoved)) => {}
+            Some(request) => {
+                let caller = Caller {
+                    session: txn.session,
+                    is_privileged: false,
+                    is_superuser: false,
+                    features: Features {
+                        ephemerals: true,
+                        ttl: true,
+                        quotas: false,
+                    },
+                };
+                self.results.insert(zxid, self.tree.write(caller, &request));
+            }
+            None => self.tree.apply_internal(txn.session, &txn.body),
+        }
+        self.tree.difference(tree).map_or(Ok(()), |difference| {
+            Err(format!(
+                "the tree at {zxid} contradicts the specification: {difference}"
+            ))
+        })
+    }
+}

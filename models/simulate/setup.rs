@@ -1,0 +1,195 @@
+//! Draws the machines, the memberships and the settings of a run.
+//!
+//! Each server starts from the production configuration. A run then makes some limits small, so
+//! that a few transactions reach the code beyond them.
+
+use crate::Bug;
+use members::Members;
+use service::Replica;
+use service::sessions::secret::SECRET_BYTES;
+use std::time::Duration;
+use types::ServerId;
+use types::rng::Rng;
+
+/// The choices that stay the same during a run.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The id of each machine. Some machines may not be members at first.
+    pub ids: Vec<ServerId>,
+    pub initial: Members,
+    pub settings: zab::Settings,
+    /// The value of `reconfigEnabled`.
+    pub reconfigures: bool,
+    /// The value of `db.autocreate`.
+    pub autocreates: bool,
+    /// The value of `localSessionsEnabled` and of `localSessionsUpgradingEnabled`.
+    pub local_sessions: bool,
+    /// Whether servers can rewrite their configuration files after a reconfiguration.
+    pub rewrites_files: bool,
+    /// The one-way latency between servers.
+    pub latency: Duration,
+    /// The duration of a flush on a healthy disk.
+    pub flush: Duration,
+    /// The silence after which a server reports a link as down.
+    pub link_timeout: Duration,
+    /// Whether a short outage of a link delays its messages. Otherwise it loses them.
+    pub retransmits: bool,
+    /// The longest time between two actions of a client.
+    pub think_time_ms: u64,
+    max_counter: u32,
+}
+
+impl Setup {
+    pub fn draw(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let reconfigures = !rng.one_in(4);
+        // With the larger steps, the ids are equal modulo 255 or in their low bytes.
+        let step = rng.pick(&[1, 1, 1, 1, 1, 255, 1 << 32]);
+        let count = rng.pick(&[3, 3, 4, 4, 5, 5, 6]);
+        let ids: Vec<ServerId> = (0..count).map(|index| ServerId(1 + index * step)).collect();
+        let initial = if rng.one_in(2) {
+            parse(ids[..3].iter().map(|id| line(*id, false)))
+        } else {
+            draw_members(&mut rng, &ids)
+        };
+        let tick = Duration::from_millis(rng.pick(&[200, 500, 500, 2000]));
+        let autocreates = !rng.one_in(4);
+        let defaults = zab::Settings::default();
+        Self {
+            ids,
+            initial,
+            settings: zab::Settings {
+                tick,
+                bootstrap_wait: autocreates.then_some(tick * defaults.sync_limit),
+                ..defaults
+            },
+            reconfigures,
+            autocreates,
+            local_sessions: rng.one_in(4),
+            rewrites_files: rng.one_in(2),
+            latency: Duration::from_micros(rng.pick(&[200, 1000, 5000])),
+            flush: Duration::from_millis(rng.pick(&[1, 3, 10])),
+            link_timeout: Duration::from_millis(rng.pick(&[250, 500, 500, 1500])),
+            retransmits: rng.one_in(2),
+            think_time_ms: rng.pick(&[300, 1000, 4000]),
+            max_counter: rng.pick(&[20, 200, u32::MAX, u32::MAX]),
+        }
+    }
+
+    /// Returns `syncLimit` as a duration.
+    pub fn sync_limit(&self) -> Duration {
+        self.settings.tick * self.settings.sync_limit
+    }
+
+    /// Builds the actor of a process. `incarnation` identifies the process, and `boot_id` the last
+    /// boot of its machine.
+    pub fn replica(
+        &self,
+        id: ServerId,
+        file: &File,
+        incarnation: u64,
+        boot_id: u64,
+        bug: &Bug,
+    ) -> Replica {
+        let rng = &mut Rng::new(file.seed);
+        let mut zab = zab::Config::production(file.members.membership().clone(), self.settings);
+        zab.max_counter = self.max_counter;
+        vary(rng, &mut zab.retain, &[0, 2, 20]);
+        vary(rng, &mut zab.retain_bytes, &[500]);
+        vary(rng, &mut zab.remembered_epochs, &[1, 2]);
+        vary(rng, &mut zab.learner_log_bytes, &[1, 2000]);
+        vary(rng, &mut zab.repeat_window, &[1, 2]);
+        vary(rng, &mut zab.max_batch_bytes, &[1, 500]);
+        if let Some(flow) = &mut zab.flow_control {
+            vary(rng, &mut flow.max_window_bytes, &[1000, 5000]);
+            vary(rng, &mut flow.min_window_bytes, &[1, 500]);
+            flow.min_window_bytes = flow.min_window_bytes.min(flow.max_window_bytes);
+            vary(rng, &mut flow.early_bytes, &[1, 1000]);
+            vary(rng, &mut flow.unsaved_bytes, &[1000, 5000]);
+        }
+        let mut service = service::Config {
+            boot_id,
+            entropy: [incarnation as u8; SECRET_BYTES],
+            members: Some(file.members.clone()),
+            max_session_timeout_ms: i32::MAX,
+            reconfig: self.reconfigures,
+            standalone: false,
+            extended_types: true,
+            container_check_ms: 500,
+            enforce_quota: true,
+            keeper_operations: true,
+            local_sessions: self.local_sessions,
+            local_sessions_upgrading: true,
+            read_only_mode: rng.one_in(4),
+            reads_through_quorum: rng.one_in(4),
+            hold_connections: !rng.one_in(6),
+            hooks: bug.service,
+            ..service::Config::new(id, incarnation, self.settings.tick)
+        };
+        vary(rng, &mut service.snap_count, &[5, 30, 100]);
+        vary(rng, &mut service.share_interval, &[2]);
+        vary(rng, &mut service.max_queued_response_bytes, &[100]);
+        vary(rng, &mut service.forwarding.window_writes, &[1, 2]);
+        vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
+        Replica::new(bug.protocol.actor(zab), service)
+    }
+}
+
+/// The configuration file of one server.
+#[derive(Clone)]
+pub struct File {
+    pub members: Members,
+    /// Determines the settings in which the servers of an ensemble may differ.
+    pub seed: u64,
+}
+
+/// Replaces a production limit with a small one in half of the calls.
+fn vary<T: Copy>(rng: &mut Rng, limit: &mut T, small: &[T]) {
+    if rng.one_in(2) {
+        *limit = rng.pick(small);
+    }
+}
+
+/// Draws voters, observers, and sometimes groups and weights.
+pub fn draw_members(rng: &mut Rng, ids: &[ServerId]) -> Members {
+    let first = rng.pick(ids);
+    let mut groups = vec![Vec::new(); rng.pick(&[0, 0, 0, 0, 0, 1, 2, 3])];
+    let mut lines = Vec::new();
+    for &id in ids {
+        let votes = id == first || !rng.one_in(3);
+        if votes || rng.one_in(3) {
+            lines.push(line(id, !votes));
+        }
+        if votes && !groups.is_empty() {
+            let index = rng.below(groups.len() as u64) as usize;
+            groups[index].push(id.to_string());
+            lines.push(format!("weight.{id}={}", rng.pick(&[1, 1, 2])));
+        }
+    }
+    groups.retain(|group| !group.is_empty());
+    let groups = (1..).zip(groups);
+    lines.extend(groups.map(|(number, group)| format!("group.{number}={}", group.join(":"))));
+    parse(lines)
+}
+
+/// Returns the list for the file of a server, which must contain that server.
+pub fn with_server(members: &Members, id: ServerId, observes: bool) -> Members {
+    if members.servers().contains_key(&id) {
+        return members.clone();
+    }
+    let lines = members.lines();
+    // A participant would have to be in a group.
+    let own = line(id, observes || lines.contains("group."));
+    parse([lines.trim().to_owned(), own])
+}
+
+/// Returns the `server.N` line of a server.
+pub fn line(id: ServerId, observes: bool) -> String {
+    let role = if observes { "observer" } else { "participant" };
+    format!("server.{id}=host{id}:2888:3888:{role};2181")
+}
+
+fn parse(lines: impl IntoIterator<Item = String>) -> Members {
+    let text = Vec::from_iter(lines).join("\n");
+    Members::parse(&text).expect("the generated lines are valid")
+}
