@@ -399,7 +399,8 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn penalty(&self) -> Penalty {
         Penalty {
             slow_disk: self.state.disk_health != DiskHealth::Healthy
-                || self.zab.depends_on_stalled_disk(self.me, self.state),
+                || self.zab.depends_on_stalled_disk(self.me, self.state)
+                || self.lacks_membership_of_slow_peer(),
             yields: self.state.yields,
         }
     }

@@ -331,6 +331,8 @@ pub struct PeerSummary {
     pub history: StateSummary,
     /// The highest zxid that the server knows to be committed.
     pub committed: Zxid,
+    /// The zxid of the last membership change after the server's snapshot, or zero.
+    pub last_change: Zxid,
     /// The voters of the server's active membership and of any proposed one.
     pub voters: ServerSet,
     /// The peers for which the server does not vote, because it has found them to be outdated.

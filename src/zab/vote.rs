@@ -31,7 +31,7 @@ pub struct Vote {
 /// the fields are compared in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Penalty {
-    /// Whether the candidate's disk is slow or stalled, or its quorum needs a stalled disk.
+    /// Whether the candidate's disk is slow or stalled, or it depends on such a disk of a peer.
     pub slow_disk: bool,
     /// Whether the candidate yields to another server in a leadership transfer.
     pub yields: bool,

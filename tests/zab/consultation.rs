@@ -141,9 +141,25 @@ fn leader_counts_an_observer_that_the_adopted_history_promotes() {
     sim.run_ms(10);
     crash(&mut sim, &[1, 2, 3]);
     start(&mut sim, &[1, 2, 3]);
-    sim.input(s(2), Msg::Disk(DiskHealth::Slow));
+    sim.decline_leadership(s(2), true);
     run_with(&mut sim, TRIANGLE, 5000);
     assert!(sim.all_serve());
+}
+
+/// Only server 3 has a proposed membership, of which server 1 cannot reach a quorum.
+#[test]
+fn healthy_candidate_that_lacks_a_proposed_membership_does_not_block_a_quorum() {
+    let mut sim = serving(3);
+    sim.isolate(s(3));
+    assert!(sim.write(voters(&[2, 3])));
+    sim.run_ms(10);
+    crash(&mut sim, &[1, 2, 3]);
+    start(&mut sim, &[1, 2, 3]);
+    for id in [2, 3] {
+        sim.input(s(id), Msg::Disk(DiskHealth::Slow));
+    }
+    run_with(&mut sim, &[[1, 3], [2, 3]], 5000);
+    assert_eq!(sim.leader(), Some(s(3)));
 }
 
 /// Replaces server 3 by server 4. Then server 3 starts together with an earlier copy of server 2.

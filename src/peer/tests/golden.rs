@@ -356,6 +356,7 @@ fn envelopes() -> [String; 2] {
                 last_zxid: Zxid(9),
             },
             committed: Zxid(8),
+            last_change: Zxid(6),
             voters: [1, 2].map(ServerId).into_iter().collect(),
             disk_state: zab::DiskState::Wiped,
             outdated: [ServerId(3)].into_iter().collect(),

@@ -10,7 +10,7 @@
 //!    has a server with that transaction, so a better candidate exists.
 //! 2. A candidate does not count on a peer that would ignore its vote or has lost its disk. If the
 //!    remaining voters are not a quorum, it declines leadership. If it depends on a stalled disk,
-//!    it has the same penalty as if that disk were its own.
+//!    or lacks a membership that is on a slow disk, it has the penalty of that disk.
 //! 3. After a start, a server with data casts no vote until it has the summaries of all its voters,
 //!    or until [`Config::consultation_wait`](crate::Config::consultation_wait) has passed.
 //!
@@ -53,6 +53,7 @@ impl<P: Payload> Zab<P> {
             ensemble: storage.ensemble(),
             history: storage.summary(),
             committed: state.committed.max(state.evidently_committed()),
+            last_change: storage.history.last_change(),
             voters: self.voter_config(state).voters(),
             outdated: state.outdated_peers(),
             disk_state: storage.disk_state,
@@ -166,6 +167,18 @@ impl<P: Payload> State<P> {
 }
 
 impl<P: Payload> Step<'_, '_, P> {
+    /// Returns whether a peer with a slow disk has a membership change that this server lacks. This
+    /// server must not beat that peer, because it would adopt a quorum that it may not reach.
+    pub(crate) fn lacks_membership_of_slow_peer(&self) -> bool {
+        let last_zxid = self.state.storage.history.last_zxid();
+        let mut summaries = self.state.consultation.summaries.iter();
+        summaries.any(|(peer, summary)| {
+            summary.disk_health == DiskHealth::Slow
+                && summary.last_change > last_zxid
+                && self.may_cooperate_with(*peer)
+        })
+    }
+
     /// Starts the wait for summaries. An empty server [searches](super::bootstrap) instead.
     pub(crate) fn begin_consultation(&mut self) {
         if self.state.storage.has_joined() {
