@@ -60,6 +60,13 @@ impl Model {
             .running()
             .any(|(id, state)| !state.serving() && world.isolated != Some(id));
         all.retain(|action| match *action {
+            // The timers of Zab fire only between two rounds of ticks.
+            Action::At(it, _)
+                if matches!(it.event, Event::Input(Input::Timeout(Timer::Zab(_))))
+                    && !time.now.is_multiple_of(servers) =>
+            {
+                false
+            }
             Action::Isolate(_) | Action::At(_, Some(_)) => time.now < servers * LAST_FAULT_TICK,
             Action::At(it, None) if it == self.timeout(it.to, zab::Timer::Heartbeat) => {
                 needs_heartbeats && world.isolated != Some(it.to)
