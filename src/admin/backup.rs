@@ -1,8 +1,8 @@
 //! `GET /backup`: sends a backup of the data directory to a superuser.
 //!
 //! A blocking thread reads the files and passes the archive to the connection through a short
-//! queue. The server does not load the data to verify it, because that would double its memory.
-//! `keepright backup` verifies what it receives.
+//! queue. The server verifies the checksums and that no transaction is missing. It does not load
+//! the tree, because that would double its memory, so `keepright backup` verifies the digests.
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 

@@ -105,6 +105,13 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
         Some(url) => download(url, options, stream.as_mut())?,
         None => {
             let layout = Layout::existing(&options.source, options.log_dir.as_deref())?;
+            if options.log_dir.is_none() && backup::may_lack_logs(&layout)? {
+                bail!(
+                    "{} has no transaction log: specify the dataLogDir with --log-dir, even if it \
+                     is the same directory",
+                    options.source.display()
+                );
+            }
             match &mut stream {
                 Some(out) => backup::backup_to_stream(&layout, out)?,
                 None => backup::backup(&layout, file)?,

@@ -203,6 +203,56 @@ pub fn read_snapshot_by(
         &(dyn Fn(SnapshotChunk) -> ChunkResult + Sync),
     ) -> Vec<ChunkResult>,
 ) -> Result<Tree, SnapshotError> {
+    let Records {
+        tree,
+        appendix,
+        is_own,
+    } = read_records(input, zxid, distribute)?;
+    let mut tree = tree.finish()?;
+    if let Some((at, expected)) = digest_in(&appendix)
+        && at == zxid
+        && expected != tree.digest()
+    {
+        let found = tree.digest();
+        return Err(SnapshotError::Digest { expected, found });
+    }
+    tree.add_config();
+    // Each ZooKeeper server counts quota usage on its own, so the stored usage may be wrong.
+    if !is_own {
+        tree.recount_quotas();
+    }
+    Ok(tree)
+}
+
+/// Checks the structure and the checksums of a snapshot. It keeps no znodes in memory, so it does
+/// not check their digest, or that they form a tree.
+///
+/// # Errors
+/// Fails if the file cannot be read or is corrupt.
+pub fn verify_snapshot(input: impl Read, zxid: Zxid) -> Result<(), SnapshotError> {
+    let records = read_records(input, zxid, |chunks, _| {
+        chunks.for_each(drop);
+        Vec::new()
+    });
+    records.map(drop)
+}
+
+/// The content of a snapshot whose checksums match.
+struct Records {
+    tree: TreeBuilder,
+    appendix: Vec<u8>,
+    /// Whether keepright wrote the snapshot.
+    is_own: bool,
+}
+
+fn read_records(
+    input: impl Read,
+    zxid: Zxid,
+    distribute: impl FnOnce(
+        &mut dyn Iterator<Item = SnapshotChunk>,
+        &(dyn Fn(SnapshotChunk) -> ChunkResult + Sync),
+    ) -> Vec<ChunkResult>,
+) -> Result<Records, SnapshotError> {
     let mut input = Input::new(input);
     let (magic, version) = input.next(|record| Ok((record.i32()?, record.i32()?)))?;
     if (magic, version) != (MAGIC, VERSION) {
@@ -239,20 +289,11 @@ pub fn read_snapshot_by(
         return Err(SnapshotError::Older { name: zxid, last });
     }
     tree.add(read.into_iter().collect::<Result<_, _>>()?);
-    let mut tree = tree.finish()?;
-    if let Some((at, expected)) = digest_in(&appendix)
-        && at == zxid
-        && expected != tree.digest()
-    {
-        let found = tree.digest();
-        return Err(SnapshotError::Digest { expected, found });
-    }
-    tree.add_config();
-    // Each ZooKeeper server counts quota usage on its own, so the stored usage may be wrong.
-    if !is_own {
-        tree.recount_quotas();
-    }
-    Ok(tree)
+    Ok(Records {
+        tree,
+        appendix,
+        is_own,
+    })
 }
 
 /// Writes records and computes their checksum.

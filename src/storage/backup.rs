@@ -9,19 +9,24 @@
 //! no file is missing and the epoch and lineage files are unchanged. Otherwise the backup is
 //! retried.
 //!
+//! Every kind of backup first reads the [outline](crate::completeness) of the directory, and
+//! completes the archive only if it has copied the snapshot and all transactions of that outline.
+//!
 //! A restored directory belongs to a [new ensemble](crate::new_ensemble).
 //!
 //! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
 
 use crate::checksummed::read_if_exists;
+use crate::completeness::{Outline, oldest_state, outline};
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::examined_dir::ExaminedDir;
-use crate::format::scan;
+use crate::format::{Codec, scan};
 use crate::layout::Layout;
 use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
 use crate::purge_lock::PurgeLock;
 use crate::recovery::{examine, pending_replacement};
+use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -121,7 +126,7 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> BackupError {
 /// The range of zxids whose states a backup can restore.
 #[derive(Clone, Copy, Debug)]
 pub struct ZxidRange {
-    /// The zxid of the oldest snapshot.
+    /// The zxid of the oldest snapshot that is intact and is followed by a complete log.
     pub first: Zxid,
     /// The zxid of the last transaction.
     pub last: Zxid,
@@ -165,23 +170,18 @@ impl Files {
             && self.logs.iter().all(|own| later.logs.contains(own))
     }
 
-    /// Checks that a server could start on the files, and returns the zxids that they cover.
-    fn examine(&self, layout: &Layout) -> Result<ZxidRange, BackupError> {
-        let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
-        if new_ensemble::is_empty(&found.storage.history) {
-            return Err(BackupError::NoData(layout.data_dir.clone()));
-        }
-        let first = self.snapshots.first().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let last = found.storage.history.last_zxid();
-        Ok(ZxidRange { first, last })
-    }
-
     fn have_changed(&self, layout: &Layout) -> Result<bool, StorageError> {
         Ok(!self.are_still_in(&Self::of(layout)?))
     }
 
-    /// Writes the archive. Fails if the files have changed by the end.
-    fn write(&self, layout: &Layout, out: &mut dyn Write) -> io::Result<()> {
+    /// Writes the archive. Fails if it lacks a part of `outline`, or if the files have changed by the
+    /// end.
+    fn write(
+        &self,
+        layout: &Layout,
+        outline: &Storage<Outline>,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
         // Dropping the archive would complete it. After an error it must stay incomplete, so that
         // `restore` rejects it even if a script has ignored the exit code.
         let encoder = GzEncoder::new(out, flate2::Compression::fast());
@@ -196,17 +196,30 @@ impl Files {
         for (path, bytes) in &self.small {
             add(path, bytes.len() as u64, &mut &bytes[..])?;
         }
-        for (_, path) in &self.snapshots {
+        // The outline may include files that are newer than this listing.
+        let current = Self::of(layout).map_err(io::Error::other)?;
+        let base = outline.history.snapshot().zxid;
+        let mut has_base = base == Zxid::ZERO;
+        for (zxid, path) in &current.snapshots {
             let mut file = File::open(path)?;
             add(path, file.metadata()?.len(), &mut file)?;
+            has_base |= *zxid == base && snapshots::read(&Outline, base, path).is_ok();
         }
-        for (_, path) in &self.logs {
-            // The last log may end in an incomplete write.
+        let mut missing = outline.history.after(base).peekable();
+        for (_, path) in &current.logs {
+            // A log may end in an incomplete write.
             let bytes = fs::read(path)?;
-            add(path, scan(&bytes).end as u64, &mut &bytes[..])?;
+            let valid = scan(&bytes);
+            add(path, valid.end as u64, &mut &bytes[..])?;
+            for record in valid.records {
+                missing.next_if_eq(&&Outline.decode_entry(&bytes[record])?);
+            }
         }
         if self.have_changed(layout).map_err(io::Error::other)? {
             return Err(io::Error::other("the data directory has changed"));
+        }
+        if !has_base || missing.peek().is_some() {
+            return Err(io::Error::other("a file was corrupted during the backup"));
         }
         let archive = ManuallyDrop::into_inner(archive);
         archive.into_inner()?.finish()?.flush()
@@ -220,10 +233,32 @@ impl Files {
 /// be written.
 pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
     must_be_new(file)?;
-    with_retries(layout, |files| {
-        let range = files.examine(layout)?;
-        write_private(file, |out| files.write(layout, out)).map(|()| range)
+    with_retries(layout, |files, outline| {
+        let range = verify(layout, outline)?;
+        write_private(file, |out| files.write(layout, outline, out)).map(|()| range)
     })
+}
+
+/// Loads the data to check that a server could start from it, and returns the zxids that it covers.
+fn verify(layout: &Layout, outline: &Storage<Outline>) -> Result<ZxidRange, BackupError> {
+    let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
+    if new_ensemble::is_empty(&found.storage.history) {
+        return Err(BackupError::NoData(layout.data_dir.clone()));
+    }
+    Ok(ZxidRange {
+        first: oldest_state(layout, outline)?,
+        last: outline.history.last_zxid(),
+    })
+}
+
+/// Returns whether a directory has snapshots of ZooKeeper but no log. Its logs are then probably in
+/// a separate directory, which ZooKeeper's files do not record.
+///
+/// # Errors
+/// Fails if a directory cannot be listed.
+pub fn may_lack_logs(layout: &Layout) -> Result<bool, StorageError> {
+    let files = Files::of(layout)?;
+    Ok(files.logs.is_empty() && !files.snapshots.is_empty() && !layout.high_water_mark().exists())
 }
 
 fn must_be_new(file: &Path) -> Result<(), BackupError> {
@@ -248,20 +283,25 @@ fn write_private(
 /// # Errors
 /// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
 pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRange, BackupError> {
-    with_retries(layout, |files| {
-        let range = files.examine(layout)?;
-        files.write(layout, out).map_err(BackupError::Stream)?;
+    with_retries(layout, |files, outline| {
+        let range = verify(layout, outline)?;
+        files
+            .write(layout, outline, out)
+            .map_err(BackupError::Stream)?;
         Ok(range)
     })
 }
 
-/// Like [`backup_to_stream`], but does not load the data. The recipient checks it with [`receive`].
+/// Like [`backup_to_stream`], but does not load the tree. The recipient checks the digests with
+/// [`receive`].
 ///
 /// # Errors
-/// Fails if the directory is unreadable or keeps changing, or if `out` cannot be written.
+/// Fails if the directory is corrupt or keeps changing, or if `out` cannot be written.
 pub fn send(layout: &Layout, out: &mut dyn Write) -> Result<(), BackupError> {
-    with_retries(layout, |files| {
-        files.write(layout, out).map_err(BackupError::Stream)
+    with_retries(layout, |files, outline| {
+        files
+            .write(layout, outline, out)
+            .map_err(BackupError::Stream)
     })
 }
 
@@ -288,7 +328,7 @@ pub fn receive(
     io::copy(archive, &mut stored)
         .and_then(|_| unpack(&mut File::open(&path)?, &copy.snapshots()))
         .map_err(file_error(source))?;
-    match Files::of(&copy)?.examine(&copy) {
+    match verify(&copy, &outline(&copy)?) {
         Ok(range) => Ok(Received {
             archive: path,
             range,
@@ -322,11 +362,11 @@ impl Received {
     }
 }
 
-/// Lists the files, and passes them to `write`. Starts again after a failure that a
-/// change of the directory can explain.
+/// Lists the files, and passes them and their outline to `write`. Starts again after a failure that
+/// a change of the directory can explain.
 fn with_retries<T>(
     layout: &Layout,
-    mut write: impl FnMut(&Files) -> Result<T, BackupError>,
+    mut write: impl FnMut(&Files, &Storage<Outline>) -> Result<T, BackupError>,
 ) -> Result<T, BackupError> {
     let keeps_changing = || BackupError::KeepsChanging(layout.data_dir.clone());
     let mut attempt = || {
@@ -335,7 +375,8 @@ fn with_retries<T>(
         }
         let _lock = PurgeLock::for_reading(layout);
         let files = Files::of(layout)?;
-        match write(&files) {
+        let outline = outline(layout).map_err(BackupError::from);
+        match outline.and_then(|outline| write(&files, &outline)) {
             Err(error @ BackupError::Stream(_)) => Err(error),
             // An error about a file that has disappeared is not corruption.
             Err(_) if files.have_changed(layout)? => Err(keeps_changing()),

@@ -25,6 +25,7 @@
 
 pub mod backup;
 mod checksummed;
+mod completeness;
 mod compress;
 mod data_dir;
 mod diff;

@@ -429,7 +429,12 @@ fn push<T>(
 /// transactions are missing, even if it is unreadable. A name with counter 0 is not a transaction.
 ///
 /// Standalone ZooKeeper has no epochs: 0x100000000 follows 0xffffffff.
-fn follows(previous: Zxid, next: Zxid, lineage: &Lineage, snapshots: &[(Zxid, PathBuf)]) -> bool {
+pub(crate) fn follows(
+    previous: Zxid,
+    next: Zxid,
+    lineage: &Lineage,
+    snapshots: &[(Zxid, PathBuf)],
+) -> bool {
     let mut records = lineage.records().iter();
     let record = records.find(|record| record.epoch == next.epoch());
     let is_next = record.is_none_or(|record| record.after <= previous);

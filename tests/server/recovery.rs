@@ -125,3 +125,19 @@ fn a_survivor_continues_alone_and_with_empty_servers() {
     assert!(servers[0].client().ask(&lock()).result.is_ok());
     assert_eq!(shell(&servers[0], &["get", "/kept"]), "value");
 }
+
+#[test]
+fn a_backup_of_snapshots_without_logs_needs_the_log_directory() {
+    let logs = tempfile::tempdir().unwrap();
+    let logs = logs.path().to_str().unwrap();
+    let mut server = Server::start(&format!("dataLogDir={logs}\n"));
+    assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+    stop(&mut server);
+    // ZooKeeper's directories have no such file.
+    fs::remove_file(server.dir.path().join("version-2/keepright.highwater")).unwrap();
+    let dir = server.dir.path().to_str().unwrap();
+    let file = format!("{dir}/backup");
+    let (_, error, code) = run(&["backup", dir, &file], "");
+    assert!(code == 1 && error.contains("no transaction log"), "{error}");
+    assert_eq!(run(&["backup", dir, &file, "--log-dir", logs], "").2, 0);
+}

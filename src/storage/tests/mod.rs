@@ -1,6 +1,7 @@
 //! Shared test helpers, and tests of what a data directory retains after interruption or
 //! corruption.
 
+mod backups;
 mod concurrent_reads;
 mod digests;
 mod disk_faults;

@@ -15,15 +15,15 @@ const OWNER: i64 = 0x0100_0000_0000_0007;
 
 // A minimal encoder for ZooKeeper's formats.
 
-fn text(value: &str) -> Vec<u8> {
+pub(super) fn text(value: &str) -> Vec<u8> {
     buffer(value.as_bytes())
 }
 
-fn buffer(value: &[u8]) -> Vec<u8> {
+pub(super) fn buffer(value: &[u8]) -> Vec<u8> {
     [&(value.len() as i32).to_be_bytes()[..], value].concat()
 }
 
-fn acl_bytes(acl: &[Acl]) -> Vec<u8> {
+pub(super) fn acl_bytes(acl: &[Acl]) -> Vec<u8> {
     let mut bytes = (acl.len() as i32).to_be_bytes().to_vec();
     for entry in acl {
         bytes.extend(entry.perms.0.to_be_bytes());
@@ -45,7 +45,7 @@ fn node(path: &str, zxid: i64, acl: i64, owner: i64) -> Vec<u8> {
     bytes
 }
 
-fn seal(bytes: &mut Vec<u8>) {
+pub(super) fn seal(bytes: &mut Vec<u8>) {
     let sum = u64::from(simd_adler32::adler32(&bytes.as_slice()));
     bytes.extend(sum.to_be_bytes());
     bytes.extend(text("/"));
@@ -86,7 +86,7 @@ fn txn_of(session: i64, zxid: u64, kind: i32, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn create(zxid: u64, path: &str) -> Vec<u8> {
+pub(super) fn create(zxid: u64, path: &str) -> Vec<u8> {
     create_with(zxid, path, b"data", &acl::open_unsafe(), false)
 }
 
@@ -110,14 +110,14 @@ fn record(body: &[u8]) -> Vec<u8> {
     [&sum.to_be_bytes()[..], &buffer(body), b"B"].concat()
 }
 
-fn log(bodies: &[Vec<u8>]) -> Vec<u8> {
+pub(super) fn log(bodies: &[Vec<u8>]) -> Vec<u8> {
     let records: Vec<_> = bodies.iter().map(|body| record(body)).collect();
     [&b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0"[..], &records.concat()].concat()
 }
 
 // Directories.
 
-fn directory(files: &[(&str, Vec<u8>)]) -> (TempDir, Layout) {
+pub(super) fn directory(files: &[(&str, Vec<u8>)]) -> (TempDir, Layout) {
     let dir = scratch();
     let layout = Layout {
         log_dir: dir.path().join("data"),

@@ -1,0 +1,125 @@
+//! Checks that a backup has every durable transaction, and finds the oldest state that it has.
+//!
+//! The checks do not load the tree, so a running server can afford them. They run the recovery code
+//! on an *outline* of the data, in which transactions and snapshots have no content.
+//!
+//! Spec: `spec/6-server.md`.
+
+use crate::error::StorageError;
+use crate::format::{Codec, Tail};
+use crate::layout::Layout;
+use crate::recovery::{examine, follows, read_log, stored_epoch};
+use crate::zookeeper::ZooKeeperCodec;
+use crate::{flushed, pairing, snapshots};
+use std::io::{self, ErrorKind, Read, Write};
+use types::Zxid;
+use zab::{Entry, Payload, Snapshot, Storage};
+
+/// The payload of an outline, and the codec that reads it from ZooKeeper's formats.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Outline;
+
+/// The facts that recovery needs about a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct TxnOutline {
+    /// Distinguishes a repeated record from a different one with the same zxid.
+    checksum: u32,
+    changes_nothing: bool,
+}
+
+impl Payload for Outline {
+    type Txn = TxnOutline;
+    type Snapshot = ();
+}
+
+impl Codec<Self> for Outline {
+    fn decode_entry(&self, bytes: &[u8]) -> io::Result<Entry<TxnOutline>> {
+        let codec = ZooKeeperCodec::default();
+        let Entry { zxid, txn } = codec.decode_entry(bytes)?;
+        let txn = TxnOutline {
+            checksum: simd_adler32::adler32(&bytes),
+            changes_nothing: codec.changes_nothing(&txn),
+        };
+        Ok(Entry { zxid, txn })
+    }
+
+    fn changes_nothing(&self, txn: &TxnOutline) -> bool {
+        txn.changes_nothing
+    }
+
+    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<()> {
+        jute::snapshot::verify_snapshot(reader, zxid).map_err(io::Error::other)
+    }
+
+    fn encode_entry(&self, _: &Entry<TxnOutline>, _: &mut Vec<u8>) {
+        unreachable!("an outline is never saved");
+    }
+
+    fn write_snapshot(&self, _: &Snapshot<()>, _: &mut dyn Write) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+}
+
+/// Reads the outline of a directory. Fails unless it has every transaction that is known to have
+/// been durable before the call.
+pub(crate) fn outline(layout: &Layout) -> Result<Storage<Outline>, StorageError> {
+    pairing::examine(layout)?;
+    // The high-water mark of a busy server lags behind, but its flush marker is exact. The marker
+    // is invalid if ZooKeeper has since accepted an epoch, which it stores without a checksum.
+    let is_own = matches!(stored_epoch(&layout.accepted_epoch())?, Some((_, true)));
+    let flushed = flushed::read(layout).filter(|_| is_own);
+    let storage = examine(layout, &Outline)?.storage;
+    let end = storage.history.last_zxid();
+    match flushed {
+        Some(durable) if end < durable => Err(StorageError::MissingTail {
+            data_dir: layout.data_dir.clone(),
+            file: "the last log".to_owned(),
+            durable: durable.0,
+            end: end.0,
+            mark: layout.flushed(),
+        }),
+        Some(_) | None => Ok(storage),
+    }
+}
+
+/// Returns the oldest zxid from which every state can be restored.
+///
+/// Older files may be unusable without any fault. For example, ZooKeeper keeps them when it receives
+/// a snapshot, which leaves a gap in its log.
+pub(crate) fn oldest_state(
+    layout: &Layout,
+    outline: &Storage<Outline>,
+) -> Result<Zxid, StorageError> {
+    let newest = outline.history.snapshot().zxid;
+    let all = layout.list_snapshots()?;
+    let is_next = |previous, next| follows(previous, next, &outline.lineage, &all);
+    // These are the bounds of the last sequence of transactions that has no gap.
+    let mut start = None;
+    let mut end = Zxid::ZERO;
+    let logs = layout.list_logs()?;
+    for (_, path) in logs.iter().filter(|(first, _)| *first <= newest) {
+        let log = read_log(path, &Outline, None)?;
+        for zxid in log.entries.iter().map(|(_, entry)| entry.zxid) {
+            if end < zxid && zxid <= newest {
+                start = start.filter(|_| is_next(end, zxid)).or(Some(zxid));
+                end = zxid;
+            }
+        }
+        if matches!(log.scan.tail, Tail::Corrupt(_)) && end < newest {
+            start = None;
+        }
+    }
+    // ZooKeeper may name a snapshot after the start of an epoch, which is not a transaction.
+    let start = start.filter(|_| end == newest || newest.counter() == 0);
+    for (zxid, path) in all.iter().filter(|(zxid, _)| *zxid < newest) {
+        let is_continued = start.is_some_and(|start| start <= *zxid || is_next(*zxid, start));
+        if is_continued && snapshots::read(&Outline, *zxid, path).is_ok() {
+            return Ok(*zxid);
+        }
+        tracing::warn!(
+            snapshot = %path.display(),
+            "an old snapshot or the log after it is incomplete; the backup covers only later states"
+        );
+    }
+    Ok(newest)
+}
