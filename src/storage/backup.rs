@@ -113,8 +113,8 @@ pub enum BackupError {
     /// The requested zxid is above this last zxid of the backup.
     #[error("the backup ends at zxid {:#x}", .0.0)]
     AfterEnd(Zxid),
-    /// The state at this zxid does not match its digest, as happens shortly after a fuzzy snapshot.
-    #[error("the state at zxid {:#x} does not match its digest: choose a later zxid", .0.0)]
+    /// The state at this zxid is not exact, as happens shortly after a fuzzy snapshot.
+    #[error("the state at zxid {:#x} does not match its digest or includes later changes: choose a later zxid", .0.0)]
     Inconsistent(Zxid),
 }
 

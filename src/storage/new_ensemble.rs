@@ -83,7 +83,16 @@ pub(crate) fn derive(
     }
     let (Snapshot { zxid: last, state }, mismatch) = replay(&old.history, to);
     // ZooKeeper's snapshots are fuzzy, so the state is consistent only some transactions later.
-    if mismatch.is_some_and(|mismatch| mismatch.some_agree) {
+    let end = old.history.last_zxid();
+    let agrees_later = || replay(&old.history, end).1.is_none();
+    let has_later_change = || {
+        state
+            .walk()
+            .any(|(_, node)| node.mzxid.max(node.pzxid) > last)
+    };
+    if mismatch.is_some_and(|it| it.some_agree || agrees_later())
+        || last < end && has_later_change()
+    {
         return Err(BackupError::Inconsistent(last));
     }
     let (mut tree, zxid) = (state, Zxid::new(epoch, 1));

@@ -7,6 +7,11 @@
 //! snapshot contains some effects of later transactions. Recovery applies those transactions again,
 //! and the result must be the same as if they had been applied once.
 //!
+//! Most operations only assign values, so repeating them is harmless. However, a path can name
+//! several znodes over time, and the snapshot may have a later one than a transaction refers to.
+//! Such a znode is *premature*: its czxid is not below the zxid of the transaction. If it obstructs
+//! a create or a delete, it is discarded with its descendants. The log creates all of them again.
+//!
 //! Spec: `spec/5-service.md`.
 //!
 //! Departs from ZooKeeper: D39 in `spec/deviations.toml`.
@@ -14,7 +19,7 @@
 use super::node::{Metadata, Node};
 use super::quota::Growth;
 use super::tree::CONFIG;
-use super::{AclList, Data, ErrorCode, SessionId, Stat, Tree, Txn, TxnBody, acl, path};
+use super::{AclList, Data, ErrorCode, SessionId, Stat, Tree, Txn, TxnBody, path};
 use types::Zxid;
 
 /// The result of applying a transaction.
@@ -207,13 +212,12 @@ impl Tree {
         });
         let parent_acl = parent_acl.ok_or(ErrorCode::NoNode)??;
         if !self.insert(path, node) {
-            // A fuzzy snapshot may contain the child together with an older version of the parent,
-            // so the parent keeps its new cversion. The snapshot may also lack the child's ACL.
-            self.edit(above, |parent| parent.num_children -= 1);
-            if self.node(path).is_some_and(|it| *it.acl == acl::deny_all()) {
-                self.replace_acl(path, node.acl);
+            if !self.is_premature(path, node.czxid) {
+                self.edit(above, |parent| parent.num_children -= 1);
+                return Err(ErrorCode::NodeExists);
             }
-            return Err(ErrorCode::NodeExists);
+            self.discard(vec![path.to_owned()]);
+            self.insert(path, node);
         }
         events.push(TreeEventKind::Created, path, node.acl);
         events.push(TreeEventKind::ChildrenChanged, above, &parent_acl);
@@ -232,7 +236,12 @@ impl Tree {
             return Err(ErrorCode::NoNode);
         };
         if node.num_children > 0 {
-            return Err(ErrorCode::NotEmpty);
+            let children = self.child_paths(path);
+            if !children.iter().all(|child| self.is_premature(child, zxid)) {
+                return Err(ErrorCode::NotEmpty);
+            }
+            self.discard(children);
+            return self.delete(zxid, path, events);
         }
         events.push(TreeEventKind::Deleted, path, node.acl);
         let bytes = -(node.data.len() as i64);
@@ -245,6 +254,32 @@ impl Tree {
             events.push(TreeEventKind::ChildrenChanged, above, &acl);
         }
         Ok(())
+    }
+
+    /// Returns whether `path` names a znode that the transaction `zxid` or a later one creates.
+    fn is_premature(&self, path: &str, zxid: Zxid) -> bool {
+        self.node(path).is_some_and(|node| node.czxid >= zxid)
+    }
+
+    fn child_paths(&self, path: &str) -> Vec<String> {
+        let names = self.children(path).unwrap_or_default();
+        names.iter().map(|name| path::join(path, name)).collect()
+    }
+
+    /// Removes premature znodes with their descendants. No client has seen them, so there are no
+    /// events.
+    fn discard(&mut self, mut paths: Vec<String>) {
+        while let Some(path) = paths.pop() {
+            let children = self.child_paths(&path);
+            if children.is_empty() {
+                let bytes = self.node(&path).map_or(0, |node| -(node.data.len() as i64));
+                self.remove(&path, |_| ());
+                self.count_growth(&path, Growth { count: -1, bytes });
+            } else {
+                paths.push(path);
+                paths.extend(children);
+            }
+        }
     }
 
     fn set_data(
@@ -284,13 +319,12 @@ impl Tree {
         self.delete_ephemerals(header, &self.ephemerals(header.session), events);
     }
 
-    /// Deletes each znode in `paths` that belongs to the transaction's session.
+    /// Deletes each znode in `paths` that belongs to the transaction's session or is premature.
     fn delete_ephemerals(&mut self, header: Header, paths: &[String], events: &mut Events) {
         let is_own = |node: Node<'_>| node.is_ephemeral() && node.ephemeral_owner == header.session;
         for path in paths {
-            if self.node(path).is_some_and(is_own) {
-                // This cannot fail, because the znode exists and an ephemeral znode has no
-                // children.
+            // A fuzzy snapshot may already lack the znode. Its parent must still be updated.
+            if self.node(path).is_none_or(is_own) || self.is_premature(path, header.zxid) {
                 let _ = self.delete(header.zxid, path, events);
             }
         }

@@ -5,6 +5,7 @@ mod backups;
 mod concurrent_reads;
 mod digests;
 mod disk_faults;
+mod fuzzy_snapshots;
 mod handmade_directories;
 mod holes;
 mod lost_files;

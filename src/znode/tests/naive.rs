@@ -69,6 +69,16 @@ impl Naive {
         events.push((TreeEventKind::ChildrenChanged, above));
     }
 
+    /// Removes a premature znode and its descendants.
+    fn discard(&mut self, path: &str, above: &str) {
+        let prefix = format!("{path}/");
+        self.znodes
+            .retain(|it, _| it != path && !it.starts_with(&prefix));
+        let parent = &mut self.znodes.get_mut(above).unwrap().stat;
+        parent.cversion += 1;
+        parent.num_children -= 1;
+    }
+
     pub fn apply(
         &mut self,
         zxid: Zxid,
@@ -90,6 +100,13 @@ impl Naive {
                 let above = if above.is_empty() { "/" } else { above };
                 if !valid {
                     return Err(ErrorCode::BadArguments);
+                }
+                if self
+                    .znodes
+                    .get(path)
+                    .is_some_and(|it| it.stat.czxid >= zxid)
+                {
+                    self.discard(path, above);
                 }
                 if self.znodes.contains_key(path) {
                     let parent = self.znodes.get_mut(above).unwrap();
@@ -134,15 +151,18 @@ impl Naive {
                 }
                 let (above, _) = path.rsplit_once('/').unwrap();
                 let above = if above.is_empty() { "/" } else { above };
-                let Some(node) = self.znodes.get(path) else {
+                if !self.znodes.contains_key(path) {
                     if let Some(parent) = self.znodes.get_mut(above) {
                         parent.stat.pzxid = parent.stat.pzxid.max(zxid);
                     }
                     return Err(ErrorCode::NoNode);
-                };
-                if node.stat.num_children > 0 {
+                }
+                let children = self.children(path).into_iter();
+                let children = Vec::from_iter(children.map(|name| format!("{path}/{name}")));
+                if children.iter().any(|it| self.znodes[it].stat.czxid < zxid) {
                     return Err(ErrorCode::NotEmpty);
                 }
+                children.iter().for_each(|child| self.discard(child, path));
                 self.remove(path, zxid, events);
             }
             TxnBody::SetData {
