@@ -10,9 +10,8 @@
 //! The leader regularly stores its measurements in the tree, as a [`checkpoint`]. A server that
 //! restarts or installs a snapshot continues from there.
 //!
-//! A data directory from ZooKeeper has only timestamps. A server counts only the part of their
-//! difference that exceeds one day. This applies even if one leader wrote both timestamps, because
-//! its clock may have been corrected in between.
+//! A data directory from ZooKeeper has only timestamps, so its idle times start at zero. The
+//! difference of two timestamps proves nothing, because a clock may have jumped in between.
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
 
@@ -26,14 +25,10 @@ use types::Zxid;
 use types::persistent::OrdMap;
 use znode::{Lifetime, Node, Tree, TxnBody};
 
-/// Maximum wall-clock error that is tolerated when two timestamps are compared.
-const TOLERANCE_MS: i64 = 24 * 60 * 60 * 1000;
-
 /// A reading of the runtime's clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Time {
-    /// Wall-clock time in milliseconds since the Unix epoch. It never decreases while a server
-    /// runs.
+    /// Wall-clock time in milliseconds since the Unix epoch. It can jump in both directions.
     pub stamp_ms: i64,
     /// Monotonic time in milliseconds. Its origin is the boot of the machine if the configuration has
     /// a `boot_id`, and is otherwise arbitrary.
@@ -48,10 +43,6 @@ pub struct Clock {
     now_ms: i64,
     /// The most recent [`Time::elapsed_ms`].
     elapsed_ms: Option<i64>,
-    /// The last transaction that was on disk when the server started.
-    recovered: Zxid,
-    /// The last timestamp that was on disk when the server started.
-    last_stamp: Option<i64>,
     /// The last change of each container and TTL znode.
     unchanged: OrdMap<Arc<str>, Since>,
     /// The number of TTL znodes in `unchanged`.
@@ -82,23 +73,13 @@ impl Clock {
 
     /// Advances the clock to a new reading.
     pub fn on_time(&mut self, time: Time) {
-        self.stamp_ms = self.stamp_ms.max(time.stamp_ms);
+        self.stamp_ms = time.stamp_ms;
         let before = self.elapsed_ms.unwrap_or(time.elapsed_ms);
         self.now_ms += time.elapsed_ms.saturating_sub(before).max(0);
         self.elapsed_ms = Some(time.elapsed_ms.max(before));
     }
 
-    /// Initializes the idle times at startup. `recovered` is the last transaction on disk, and
-    /// `last_stamp` is the last timestamp on disk.
-    pub fn start(&mut self, tree: &Tree, recovered: Zxid, last_stamp: Option<i64>) {
-        (self.recovered, self.last_stamp) = (recovered, last_stamp);
-        for (path, node) in expiring_znodes(tree) {
-            self.record_change(path, &node, self.before_start(&node));
-        }
-        self.read_checkpoint(tree);
-    }
-
-    /// Updates the idle times after a snapshot has replaced the tree.
+    /// Updates the idle times for the tree of a snapshot, which was recovered or received.
     pub fn restore(&mut self, tree: &Tree) {
         let before = std::mem::take(&mut self.unchanged);
         self.ttl_znodes = 0;
@@ -131,7 +112,7 @@ impl Clock {
                 }
                 match tree.node(path) {
                     Some(node) if is_deleted_when_unused(node.lifetime()) => {
-                        self.record_change(path, &node, self.before_start(&node));
+                        self.record_change(path, &node, 0);
                     }
                     Some(_) | None => self.forget(path),
                 }
@@ -197,15 +178,6 @@ impl Clock {
         // therefore counts only if the wall clock agrees that it has passed.
         let by_wall_clock = self.stamp_ms.saturating_sub(written.time.stamp_ms);
         by_wall_clock.min(elapsed_ms.saturating_sub(written.time.elapsed_ms))
-    }
-
-    /// Returns a lower bound on how long a znode had been unchanged when the server started.
-    fn before_start(&self, node: &Node<'_>) -> i64 {
-        let Some(last) = self.last_stamp.filter(|_| node.mzxid <= self.recovered) else {
-            return 0;
-        };
-        let stamped = last.saturating_sub(node.mtime);
-        stamped.saturating_sub(TOLERANCE_MS).max(0)
     }
 
     fn record_change(&mut self, path: &str, node: &Node<'_>, before_ms: i64) {

@@ -84,10 +84,7 @@ impl Service {
     pub fn recover(history: &History<ZooKeeper>) -> Self {
         let Snapshot { zxid, state } = history.snapshot();
         let mut service = Self::new(state.clone(), *zxid);
-        // Transactions that no client requested can have the timestamp 0.
-        let mut times = history.entries().iter().rev().map(|entry| entry.txn.time);
-        let last_stamp = times.find(|time| *time > 0);
-        service.clock.start(state, history.last_zxid(), last_stamp);
+        service.clock.restore(state);
         service.digests.recovered = history.last_zxid();
         service
     }

@@ -302,8 +302,7 @@ impl World {
                 machine.disk_hangs_until = machine.disk_hangs_until.max(until);
             }
             FaultKind::Clock => {
-                const HOUR_MS: u64 = 3_600_000;
-                let skew = self.rng.below(4 * HOUR_MS) as i64 - 2 * HOUR_MS as i64;
+                let skew = super::clocks::random_skew_ms(&mut self.rng);
                 self.note(|| format!("the clock of server {sid} is off by {skew} ms"));
                 self.machine(sid).skew_ms = skew;
             }

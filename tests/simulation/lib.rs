@@ -9,6 +9,7 @@
 //!
 //! Spec: `spec/11-simulation.md`.
 
+mod clocks;
 mod disks;
 mod elections;
 mod experiments;
@@ -555,6 +556,8 @@ impl World {
         };
         let server = &mut process.event_loop;
         (server.io.now, server.io.wall, server.io.true_time) = (now, wall, BEGINNING + elapsed);
+        let logged = server.state().zab().storage().history.last_zxid();
+        let readings = [wall, server.io.last_reading];
         act(server);
         server.end_iteration();
         let encodings = server.link_layer.take_encodings();
@@ -601,6 +604,7 @@ impl World {
                 .map_err(String::from),
             Some(foreign) => foreign.check(sid, state),
         };
+        let checked = checked.and_then(|()| clocks::check_timestamps(state, logged, readings));
         if sent.iter().any(|sent| sent.bytes.len() > 1000) {
             let transport = process.event_loop.link_layer.transport();
             let peers = transport.links();

@@ -183,6 +183,8 @@ pub struct Around {
     pub wall: Duration,
     /// The wall-clock time without skew. It orders the journals of several servers.
     pub true_time: Duration,
+    /// The value of `wall` when the server last read its clocks.
+    pub last_reading: Duration,
     clock: Clock,
     pub sockets: Sockets,
     pub outputs: Vec<(ConnectionId, ClientOutput)>,
@@ -200,6 +202,7 @@ impl Io for Around {
     }
 
     fn read_clocks(&mut self) -> Time {
+        self.last_reading = self.wall;
         self.clock.read(self.now, self.wall)
     }
 
@@ -442,6 +445,7 @@ impl Machine {
             now,
             wall,
             true_time,
+            last_reading: Duration::ZERO,
             clock: Clock::start(now),
             sockets: Sockets::new(rng.next_u64() as u16),
             outputs: Vec::new(),

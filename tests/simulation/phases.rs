@@ -334,8 +334,7 @@ impl World {
     }
 
     /// Checks that transaction timestamps advance. The last transaction expired a session, so the
-    /// leader's time must have moved since the earlier transaction `then`. A skewed clock may
-    /// advance at half speed.
+    /// leader's time must have moved since the earlier transaction `then`.
     fn check_time(&self, sessions: &[SessionId], then: Option<(Epoch, i64)>) -> Result<(), String> {
         let (Some((epoch, before)), Some((same, after))) = (then, self.oracle.time()) else {
             return Ok(());

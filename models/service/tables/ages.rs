@@ -64,8 +64,6 @@ struct Ages {
     ages: [Age; 2],
     /// The time of the last checkpoint, if it has the current boot id.
     checkpoint_ms: Option<i64>,
-    /// The time of the last transaction in the log, or 0.
-    logged_ms: i64,
     /// Whether a clock is wrong. If both are wrong within one boot, no server can detect that.
     has_wrong_clock: bool,
 }
@@ -89,7 +87,6 @@ pub fn check(alone: Alone) -> Verdict {
             alone,
             ages,
             checkpoint_ms: None,
-            logged_ms: 0,
             has_wrong_clock: false,
         };
         run.explore(&[], length)
@@ -118,7 +115,7 @@ impl Run for Ages {
         Event::Change(1),
         Event::Snapshot,
         Event::Jump(PRECISION_MS / 2),
-        Event::Jump(HOUR_MS),
+        Event::Jump(30 * DAY_MS),
         Event::Restart(Reload::Log, Machine::Same),
         Event::Restart(Reload::Snapshot, Machine::Cloned),
         Event::Restart(Reload::Transfer, Machine::Other),
@@ -142,12 +139,12 @@ impl Run for Ages {
             Event::Pause => alone.wait(2 * DAY_MS),
             Event::Change(index) => {
                 alone.commit(&[Op::Set(PATHS[index], -1)])?;
-                (self.ages[index], self.logged_ms) = (Age::new(alone.now_ms), alone.now_ms);
+                self.ages[index] = Age::new(alone.now_ms);
             }
             Event::Snapshot => {
                 alone.skip(&[Op::Set(PATHS[0], -1)])?;
                 alone.lead();
-                (self.ages[0], self.logged_ms) = (Age::new(alone.now_ms), 0);
+                self.ages[0] = Age::new(alone.now_ms);
                 self.read_checkpoint();
             }
             Event::Jump(ms) => {
@@ -198,13 +195,10 @@ impl Ages {
             alone.config.boot_id *= 2; // An unknown id stays 0.
             self.checkpoint_ms = None;
         }
-        if how != Reload::Log {
-            self.logged_ms = 0;
-        }
         alone.now_ms += CHECK_MS;
         alone.reload(how);
         for age in &mut self.ages {
-            age.measured_ms = alone.now_ms - (self.logged_ms - age.changed_ms - DAY_MS).max(0);
+            age.measured_ms = alone.now_ms;
         }
         self.read_checkpoint();
     }

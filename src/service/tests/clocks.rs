@@ -44,6 +44,19 @@ fn timestamps_come_from_the_leader_not_the_origin() {
 }
 
 #[test]
+fn timestamps_follow_a_clock_that_is_corrected() {
+    let mut harness = extended(1);
+    let client = harness.connect(1, 1);
+    for (xid, skew_ms) in [(1, 720 * HOUR), (2, 0)] {
+        harness.skew_ms.insert(1, skew_ms);
+        harness.read_clocks();
+        assert!(harness.call(&client, xid, set("/", "", -1)).is_ok());
+        let stat = harness.service(1).tree().stat("/").unwrap();
+        assert_eq!(stat.mtime, harness.now_ms + skew_ms);
+    }
+}
+
+#[test]
 fn ttl_is_unaffected_by_a_new_leader_with_a_different_clock() {
     // The old leader's timestamps differ from the new leader's clock by an hour.
     for skew_ms in [-HOUR, HOUR] {
@@ -144,13 +157,13 @@ fn unchanged(history: &History<ZooKeeper>) -> i64 {
     service.clock.unchanged_ms(config.boot_id, "/t", &node)
 }
 
-/// Clocks may differ or be corrected, but by at most one day.
+/// A clock may have jumped between two timestamps, even within one epoch.
 #[test]
-fn idle_time_before_startup_counts_only_beyond_one_day() {
+fn timestamps_on_disk_do_not_age_a_znode() {
     for epochs in [[1, 1], [1, 2]] {
         for snapshot in 0..=4 {
             assert_eq!(unchanged(&history(5 * HOUR, snapshot, epochs)), 0);
-            assert_eq!(unchanged(&history(30 * HOUR, snapshot, epochs)), 6 * HOUR);
+            assert_eq!(unchanged(&history(720 * HOUR, snapshot, epochs)), 0);
         }
     }
 }
