@@ -27,6 +27,8 @@ mod ensemble;
 mod failover;
 #[path = "server/http.rs"]
 mod http;
+#[path = "server/identities.rs"]
+mod identities;
 #[path = "server/kerberos.rs"]
 mod kerberos;
 #[path = "server/migration.rs"]

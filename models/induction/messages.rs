@@ -80,6 +80,7 @@ fn of_leader(facts: &Facts, epoch: Epoch) -> Option<Vec<Message<Writes>>> {
                 epoch,
                 after,
                 batch: Entry { zxid, txn }.into(),
+                disks: None,
             }));
         }
     }
@@ -124,6 +125,7 @@ pub fn reports(
                 disk_state: DiskState::Intact,
                 incarnation: 0,
                 newer: newer.clone().map(Box::new),
+                disk_id: zab::DiskId::NONE,
             }));
         }
     }

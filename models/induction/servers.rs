@@ -125,6 +125,7 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Leader<Wr
                     incarnations: BTreeMap::new(),
                     unconfirmed: Default::default(),
                     established,
+                    disks_changed_after: None,
                 });
                 all.push(Leader {
                     serving: established,

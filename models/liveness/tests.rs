@@ -258,6 +258,7 @@ fn converges_after_power_loss(
         {
             member.timers = Timers::default();
             member.process = checked.model.intern_process(Process {
+                old_disk: None,
                 disk,
                 unsaved: Vec::new(),
                 state: None,

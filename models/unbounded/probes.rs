@@ -52,6 +52,7 @@ pub fn probes(state: &State<Writes>) -> Vec<Message<Writes>> {
             disk_state: DiskState::Intact,
             incarnation: 0,
             newer: None,
+            disk_id: zab::DiskId::NONE,
         }));
         all.push(Message::NewLeader(zab::NewLeader {
             epoch,
@@ -92,11 +93,13 @@ pub fn probes(state: &State<Writes>) -> Vec<Message<Writes>> {
                 epoch,
                 after,
                 batch: entry.clone().into(),
+                disks: None,
             }));
             all.push(Message::Propose(zab::Proposal {
                 epoch,
                 after,
                 batch: entry.into(),
+                disks: None,
             }));
         }
     }

@@ -142,6 +142,7 @@ impl Quotient<'_> {
             disk_state: DiskState::Intact,
             incarnation: 0,
             newer: None,
+            disk_id: zab::DiskId::NONE,
         });
         let action = Action::Deliver(self.envelope(to, id, report));
         let compacted = environment.intern_process(process.process.clone().compacted());

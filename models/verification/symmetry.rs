@@ -34,6 +34,7 @@ pub trait Rename: Clone {
 impl Rename for Process {
     fn rename(&mut self, names: Names<'_>) {
         self.saves_mut().for_each(|save| save.rename(names));
+        self.old_disk.iter_mut().for_each(|disk| disk.rename(names));
         self.state.iter_mut().for_each(|state| state.rename(names));
     }
 }
@@ -121,11 +122,12 @@ impl<P: Payload> Rename for Message<P> {
             Self::Reject(rejection) => rejection.divergence.rename(names),
             Self::FollowerInfo(_)
             | Self::Notice(_)
-            | Self::Propose(_)
             | Self::Ack(_)
             | Self::Fetch(_)
-            | Self::Commit(_)
-            | Self::Inform(_) => {}
+            | Self::Commit(_) => {}
+            Self::Propose(proposal) | Self::Inform(proposal) => {
+                proposal.disks.iter_mut().for_each(|it| it.rename(names));
+            }
         }
     }
 }
@@ -140,8 +142,18 @@ impl Rename for Lineage {
         });
         let ensemble = self.ensemble().renamed(names);
         if ensemble != self.ensemble() || !renamed.clone().eq(self.records().iter().cloned()) {
-            *self = Self::of(renamed.collect()).with_ensemble(ensemble);
+            *self = self.with_records(renamed.collect()).with_ensemble(ensemble);
         }
+        let disks = self.disks().renamed(names);
+        if disks != *self.disks() {
+            *self = self.with_disks(disks);
+        }
+    }
+}
+
+impl Rename for zab::DiskTable {
+    fn rename(&mut self, names: Names<'_>) {
+        *self = self.iter().map(|(id, disk)| (names(id), disk)).collect();
     }
 }
 

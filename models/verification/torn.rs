@@ -44,6 +44,7 @@ pub fn between<P: Payload>(
     }
     disk.lineage = after.lineage.clone();
     disk.disk_state = after.disk_state;
+    disk.disk_id = after.disk_id;
     add(&disk);
     for entry in after.history.after(disk.history.last_zxid()) {
         disk.history.append(entry.zxid, entry.txn.clone());

@@ -30,6 +30,7 @@ impl<P: Payload> WithHistory for Storage<P> {
             lineage: self.lineage.clone(),
             disk_state: self.disk_state,
             incarnation: self.incarnation,
+            disk_id: self.disk_id,
         }
     }
 }
@@ -93,5 +94,6 @@ fn convert_report<P: Payload, Q: Payload>(report: &Report<P>) -> Report<Q> {
         disk_state: report.disk_state,
         incarnation: report.incarnation,
         newer: None,
+        disk_id: report.disk_id,
     }
 }

@@ -77,6 +77,7 @@ impl Environment {
                 epoch: Epoch(1),
                 zxid: Zxid::new(Epoch(1), 1),
                 recovering: false,
+                disk_id: zab::DiskId::NONE,
             }),
         })
     }

@@ -59,7 +59,7 @@ impl Environment {
             }
         };
         if let Action::Wipe(server) = action
-            && self.setting.disks == Disks::Replaced
+            && matches!(self.setting.disks, Disks::Replaced | Disks::Returning)
         {
             self.drop_messages(&mut next, server);
         }

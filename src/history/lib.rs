@@ -18,6 +18,7 @@
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod batch;
+mod disks;
 pub mod display;
 mod entries;
 pub mod lineage;
@@ -26,6 +27,7 @@ mod membership;
 mod storage;
 
 pub use batch::Batch;
+pub use disks::{DiskId, DiskTable};
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
 pub use membership::{Change, VoterConfig};

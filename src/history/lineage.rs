@@ -13,6 +13,7 @@
 //!
 //! Spec: `spec/10-lineage.md`.
 
+use crate::disks::DiskTable;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::quorum::ServerSet;
@@ -77,8 +78,10 @@ impl EpochRecord {
 ///
 /// The records are always consecutive. The only gap is before the oldest record, whose
 /// [`after`](EpochRecord::after) states where that gap ends.
+///
+/// A lineage also contains the [`DiskTable`], which thus accompanies the history wherever it goes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Lineage(Arc<(EnsembleId, Vec<EpochRecord>)>);
+pub struct Lineage(Arc<(EnsembleId, Vec<EpochRecord>, DiskTable)>);
 
 /// Evidence that one history must not be truncated to match another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -150,7 +153,7 @@ impl std::fmt::Display for Divergence {
 impl Lineage {
     /// Creates a lineage without an ensemble id from its records, oldest first.
     pub fn of(records: Vec<EpochRecord>) -> Self {
-        Self(Arc::new((EnsembleId::NONE, records)))
+        Self(Arc::new((EnsembleId::NONE, records, DiskTable::default())))
     }
 
     /// Creates the lineage of a new ensemble whose first epoch is `record`. Servers that pass the
@@ -166,12 +169,26 @@ impl Lineage {
 
     /// Returns the same records with another ensemble id.
     pub fn with_ensemble(&self, ensemble: EnsembleId) -> Self {
-        Self(Arc::new((ensemble, self.records().to_vec())))
+        Self(Arc::new((
+            ensemble,
+            self.records().to_vec(),
+            self.disks().clone(),
+        )))
     }
 
     /// Returns a lineage of the same ensemble with other records.
     pub fn with_records(&self, records: Vec<EpochRecord>) -> Self {
-        Self(Arc::new((self.ensemble(), records)))
+        Self(Arc::new((self.ensemble(), records, self.disks().clone())))
+    }
+
+    /// Returns the same lineage with another disk table.
+    pub fn with_disks(&self, disks: DiskTable) -> Self {
+        Self(Arc::new((self.ensemble(), self.records().to_vec(), disks)))
+    }
+
+    /// Returns the disks of the servers.
+    pub fn disks(&self) -> &DiskTable {
+        &self.0.2
     }
 
     /// Returns the records, oldest first.
@@ -196,7 +213,7 @@ impl Lineage {
         if ensemble == EnsembleId::NONE && record.id != EpochId::NONE {
             (ensemble.epoch, ensemble.founder) = (record.epoch, record.id);
         }
-        Self(Arc::new((ensemble, records)))
+        Self(Arc::new((ensemble, records, self.disks().clone())))
     }
 
     /// Returns the newest record and at most `earlier` records before it.

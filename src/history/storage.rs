@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use crate::disks::DiskId;
 use crate::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
 use crate::log::{History, Payload};
 use serde::{Deserialize, Serialize};
@@ -25,12 +26,24 @@ pub struct Storage<P: Payload> {
     pub lineage: Lineage,
     /// Whether the disk holds everything that this server has ever promised.
     pub disk_state: DiskState,
+    /// The identity of this disk. Without one, its return after a replacement is not detected.
+    pub disk_id: DiskId,
     /// A random id that the runtime generates at startup and does not store. It identifies the
     /// epochs that this process starts. Zero disables epoch ids.
     pub incarnation: u64,
 }
 
 impl<P: Payload> Storage<P> {
+    /// Prepares a recovered storage for a new process, which has generated the number `random`.
+    /// That number becomes the incarnation id, and also the id of a disk that has none yet.
+    pub fn for_process(mut self, random: u64) -> Self {
+        self.incarnation = random.max(1);
+        if self.disk_id == DiskId::NONE {
+            self.disk_id = DiskId(self.incarnation);
+        }
+        self
+    }
+
     /// Returns the id of any epoch that this process starts as the server `me`.
     pub fn epoch_id(&self, me: ServerId) -> EpochId {
         match self.incarnation {
@@ -108,6 +121,7 @@ impl<P: Payload> Default for Storage<P> {
             history: History::default(),
             lineage: Lineage::default(),
             disk_state: DiskState::default(),
+            disk_id: DiskId::NONE,
             incarnation: 0,
         }
     }

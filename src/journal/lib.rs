@@ -26,7 +26,7 @@ use zab::{Difference, Message, Storage, Zab};
 /// The first bytes of every journal file.
 pub const MAGIC: [u8; 8] = *b"KRJOURNL";
 /// The format version, which follows [`MAGIC`].
-pub const VERSION: u32 = 16;
+pub const VERSION: u32 = 17;
 /// Size of the length, its complement and the checksum that precede a frame's content.
 pub const FRAME_HEADER_BYTES: usize = 20;
 /// Size of the time and digests that precede the input in a record.
@@ -451,7 +451,7 @@ mod tests {
     }
 
     /// If this changes, old journals are no longer readable. Increase [`VERSION`].
-    const PINNED: u64 = 10_737_514_722_785_920_798;
+    const PINNED: u64 = 7_117_325_996_941_762_383;
 
     #[test]
     fn truncated_frame_is_torn_not_corrupt() {

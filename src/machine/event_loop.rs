@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use storage::{ExaminedDir, Layout, LogEvent, LogWriter, Save, Saves};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{LocalSet, spawn_blocking};
-use zab::{Msg, Storage, Timer, Zab};
+use zab::{Msg, Timer, Zab};
 
 /// The maximum number of calls in one iteration.
 const MAX_CALLS: usize = 256;
@@ -121,10 +121,7 @@ impl EventLoop {
             tracing::warn!(%warning, "startup warning");
         }
         bootstrap::resolve_disk_state(config, &mut dir)?;
-        let storage = Storage {
-            incarnation,
-            ..dir.storage().clone()
-        };
+        let storage = dir.storage().clone().for_process(incarnation);
         let replica = Replica {
             me: config.my_id,
             zab: Zab::new(zab_config(config)),

@@ -316,6 +316,7 @@ impl Follower {
             },
             incarnation: 0,
             newer: None,
+            disk_id: zab::DiskId::NONE,
         };
         host.run(Input::Receive(id, Message::AckEpoch(report)));
         true

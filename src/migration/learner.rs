@@ -341,6 +341,7 @@ impl<P: Replay> Connection<P> {
             epoch,
             after,
             batch: entry.into(),
+            disks: None,
         };
         self.pass_on(host, Message::Propose(proposal));
         // Zab drops proposals while its disk is too far behind, and ZooKeeper never repeats one.

@@ -37,6 +37,7 @@ pub(crate) fn on_message<P: Payload>(
                     disk_state: storage.disk_state,
                     incarnation: storage.incarnation,
                     newer: None,
+                    disk_id: storage.disk_id,
                 };
                 return host.emit(Output::ToPeer(peer, Message::AckEpoch(report)));
             }

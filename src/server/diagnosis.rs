@@ -155,7 +155,8 @@ impl Obstacle {
         }
         if state.serving() {
             return Some(Self::new(
-                "the disk of this server was empty, and the others must first commit without it",
+                "the disk of this server was empty or outdated, and the others must first commit \
+                 without it",
                 "run `keepright status`, and check the disks of the other voters",
             ));
         }
@@ -265,6 +266,20 @@ impl Obstacle {
             return Some(Self::not_a_voter(
                 peer,
                 &state.consultation.summaries[&peer],
+            ));
+        }
+        let replaced = zab.replaced_voters(me, state);
+        if !replaced.is_empty() && !config.is_quorum(&zab.expected_promises(me, state)) {
+            return Some(Self::new(
+                format!(
+                    "servers {} run with other disks than the ensemble has recorded for them, and \
+                     the other reachable voters are not a quorum",
+                    list(&replaced)
+                ),
+                format!(
+                    "stop any machine that was replaced, and start its successor or the other \
+                     voters; if they are permanently lost, {FORCE_NEW_CLUSTER}"
+                ),
             ));
         }
         let own = zab.summarize(me, state);

@@ -231,11 +231,12 @@ pub(crate) async fn start(
         spawn_log,
     } = examined.recover(&config)?;
     // Zero disables epoch ids.
-    storage.incarnation = u64::from_ne_bytes(random()?).max(1);
     if zookeeper.is_some() {
         // ZooKeeper does not identify its epochs, and may have written to this directory since the
         // lineage was recorded.
         (storage.incarnation, storage.lineage) = Default::default();
+    } else {
+        storage = storage.for_process(u64::from_ne_bytes(random()?));
     }
     log_start(&config, &storage, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));

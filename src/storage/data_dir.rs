@@ -9,7 +9,7 @@ use crate::store::Store;
 use crate::{lineage, pairing};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use zab::{DiskState, Lineage, Payload, Snapshot, Storage};
+use zab::{DiskId, DiskState, Lineage, Payload, Snapshot, Storage};
 
 /// A data directory that this process has locked and recovered.
 pub struct DataDir<P: Payload, C> {
@@ -123,7 +123,13 @@ impl Layout {
             disk.create_dir(&dir)?;
             moved.push((dir, to));
         }
-        lineage::write(self, &disk, DiskState::Wiped, &Lineage::default())?;
+        lineage::write(
+            self,
+            &disk,
+            DiskState::Wiped,
+            DiskId::NONE,
+            &Lineage::default(),
+        )?;
         Ok(moved)
     }
 

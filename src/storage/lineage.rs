@@ -2,12 +2,12 @@
 //! was wiped.
 //!
 //! The file has one checksummed line, and ZooKeeper ignores it. The line starts with the disk
-//! state: `kept` (intact), `new` or `forgot` (wiped). The ensemble id follows, if there is one.
-//! Then there is one field per epoch, oldest first. It contains the epoch's number, its id, the
-//! last zxid before it (hexadecimal) and the ids of its voters:
+//! state: `kept` (intact), `new` or `forgot` (wiped). The ensemble id, the id of this disk and the
+//! disk table follow, if they exist. Then there is one field per epoch, oldest first. It contains
+//! the epoch's number, its id, the last zxid before it (hexadecimal) and the ids of its voters:
 //!
 //! ```text
-//! kept ensemble=1/3-9f0c 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
+//! kept ensemble=1/3-9f0c disk=5e disks=1/5e,2/c4,3/9f 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
 //! ```
 //!
 //! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
@@ -19,13 +19,17 @@ use crate::layout::Layout;
 use std::path::PathBuf;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskState, EnsembleId, EpochRecord, Lineage};
+use zab::{DiskId, DiskState, DiskTable, EnsembleId, EpochRecord, Lineage};
 
 /// The prefix of the field that contains the ensemble id.
 const ENSEMBLE: &str = "ensemble=";
+/// The prefix of the field that contains the id of this disk.
+const DISK: &str = "disk=";
+/// The prefix of the field that contains the disk table.
+const DISKS: &str = "disks=";
 
 /// Reads the lineage file, if it exists.
-pub(crate) fn read(layout: &Layout) -> Result<Option<(DiskState, Lineage)>, StorageError> {
+pub(crate) fn read(layout: &Layout) -> Result<Option<(DiskState, DiskId, Lineage)>, StorageError> {
     read_checksummed(&layout.lineage(), "a lineage", parse)
 }
 
@@ -33,18 +37,20 @@ pub(crate) fn write(
     layout: &Layout,
     disk: &Disk,
     disk_state: DiskState,
+    disk_id: DiskId,
     lineage: &Lineage,
 ) -> Result<(), StorageError> {
-    disk.write_files(&[file(layout, disk_state, lineage)])
+    disk.write_files(&[file(layout, disk_state, disk_id, lineage)])
 }
 
 /// Returns the path and the content of the lineage file.
 pub(crate) fn file(
     layout: &Layout,
     disk_state: DiskState,
+    disk_id: DiskId,
     lineage: &Lineage,
 ) -> (PathBuf, Vec<u8>) {
-    let line = with_checksum(&format(disk_state, lineage));
+    let line = with_checksum(&format(disk_state, disk_id, lineage));
     (layout.lineage(), line.into_bytes())
 }
 
@@ -62,7 +68,7 @@ pub(crate) fn parse_disk_state(word: &str) -> Option<DiskState> {
     all.find(|disk_state| format_disk_state(*disk_state) == word)
 }
 
-pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
+pub(crate) fn format(disk_state: DiskState, disk_id: DiskId, lineage: &Lineage) -> String {
     let state = format_disk_state(disk_state);
     let records = lineage.records().iter().map(|record| {
         let (epoch, id, after) = (record.epoch, record.id, record.after.0);
@@ -73,20 +79,56 @@ pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
         EnsembleId::NONE => String::new(),
         EnsembleId { epoch, founder } => format!(" {ENSEMBLE}{epoch}/{founder}"),
     };
-    format!("{state}{ensemble}{}", records.collect::<String>())
+    let disk = match disk_id {
+        DiskId::NONE => String::new(),
+        id => format!(" {DISK}{id}"),
+    };
+    let disks = lineage
+        .disks()
+        .iter()
+        .map(|(server, disk)| format!("{server}/{disk}"));
+    let mut disks = Vec::from_iter(disks).join(",");
+    if !disks.is_empty() {
+        disks = format!(" {DISKS}{disks}");
+    }
+    format!(
+        "{state}{ensemble}{disk}{disks}{}",
+        records.collect::<String>()
+    )
 }
 
-pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
+pub(crate) fn parse(line: &str) -> Option<(DiskState, DiskId, Lineage)> {
     let mut fields = line.split(' ').peekable();
     let disk_state = parse_disk_state(fields.next()?)?;
     let ensemble = match fields.next_if(|field| field.starts_with(ENSEMBLE)) {
         Some(field) => ensemble(&field[ENSEMBLE.len()..])?,
         None => EnsembleId::NONE,
     };
+    let disk_id = match fields.next_if(|field| field.starts_with(DISK)) {
+        Some(field) => disk_id(&field[DISK.len()..])?,
+        None => DiskId::NONE,
+    };
+    let disks = match fields.next_if(|field| field.starts_with(DISKS)) {
+        Some(field) => disk_table(&field[DISKS.len()..])?,
+        None => DiskTable::default(),
+    };
     let records: Vec<_> = fields.map(record).collect::<Option<_>>()?;
     let ordered =
         records.is_sorted_by(|one, next| one.epoch < next.epoch && one.after <= next.after);
-    ordered.then(|| (disk_state, Lineage::of(records).with_ensemble(ensemble)))
+    let lineage = Lineage::of(records).with_ensemble(ensemble);
+    ordered.then(|| (disk_state, disk_id, lineage.with_disks(disks)))
+}
+
+fn disk_id(word: &str) -> Option<DiskId> {
+    u64::from_str_radix(word, 16).ok().map(DiskId)
+}
+
+fn disk_table(word: &str) -> Option<DiskTable> {
+    let entry = |entry: &str| {
+        let (server, disk) = entry.split_once('/')?;
+        Some((ServerId(server.parse().ok()?), disk_id(disk)?))
+    };
+    word.split(',').map(entry).collect()
 }
 
 fn ensemble(word: &str) -> Option<EnsembleId> {
@@ -144,14 +186,20 @@ mod tests {
                         voters: voters.into_iter().map(ServerId).collect(),
                     }
                 });
-            records.fold(Lineage::default(), |lineage, record| lineage.begin(record))
+            records.fold(Lineage::default(), |lineage, record| {
+                let disks = record
+                    .voters
+                    .iter()
+                    .map(|id| (id, DiskId(record.id.incarnation)));
+                lineage.with_disks(disks.collect()).begin(record)
+            })
         })
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(lineage in lineages(), disk_state in prop_oneof![Just(DiskState::Intact), Just(DiskState::New), Just(DiskState::Wiped)]) {
-            prop_assert_eq!(parse(&format(disk_state, &lineage)), Some((disk_state, lineage)));
+        fn what_is_written_is_read(lineage in lineages(), disk in 0..20u64, disk_state in prop_oneof![Just(DiskState::Intact), Just(DiskState::New), Just(DiskState::Wiped)]) {
+            prop_assert_eq!(parse(&format(disk_state, DiskId(disk), &lineage)), Some((disk_state, DiskId(disk), lineage)));
         }
 
         #[test]

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use types::persistent::Vector;
 use types::{Epoch, Zxid};
-use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retained};
+use zab::{DiskId, DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retained};
 
 /// The number of transactions before the snapshot that stay in memory, so that a learner can catch
 /// up without a full snapshot (ZooKeeper's `commitLogCount`).
@@ -65,7 +65,12 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
             Repair::Rewrite(path, content) => disk.write_files(&[(path, content)])?,
             Repair::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
             Repair::WriteLineage(disk_state) => {
-                files.push(lineage::file(layout, disk_state, &Lineage::default()));
+                files.push(lineage::file(
+                    layout,
+                    disk_state,
+                    DiskId::NONE,
+                    &Lineage::default(),
+                ));
             }
             Repair::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
         }
@@ -132,8 +137,8 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     }
     let known = lineage::read(layout)?;
     // If the lineage file is lost, a new or wiped disk must not become an intact one.
-    let without_file = (mark.disk_state, Lineage::default());
-    let (mut disk_state, lineage) = known.clone().unwrap_or(without_file);
+    let without_file = (mark.disk_state, DiskId::NONE, Lineage::default());
+    let (mut disk_state, disk_id, lineage) = known.clone().unwrap_or(without_file);
     let history = read_logs(layout, codec, newest, &lineage, &mut repairs, &mut warnings)?;
     let loading = LoadStats {
         snapshot: with_snapshot - begin,
@@ -184,6 +189,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         history,
         lineage,
         disk_state,
+        disk_id,
         incarnation: 0,
     };
     if let Some(record) = storage.incomplete_epoch() {
@@ -209,7 +215,7 @@ pub(crate) struct Replacement {
     /// The snapshot file that replaces the history.
     pub(crate) snapshot: PathBuf,
     /// The lineage of the new history. Markers in an older format do not include it.
-    lineage: Option<(DiskState, Lineage)>,
+    lineage: Option<(DiskState, DiskId, Lineage)>,
 }
 
 /// Reads the replacement marker, if there is one.
@@ -251,11 +257,11 @@ pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
             disk.remove(&path)?;
         }
     }
-    if let Some((disk_state, lineage)) = marker.lineage {
+    if let Some((disk_state, disk_id, lineage)) = marker.lineage {
         // Do not reuse a leftover temporary file: if its flush failed, a second flush would not
         // help.
         disk.remove(&temporary(&layout.lineage()))?;
-        lineage::write(layout, disk, disk_state, &lineage)?;
+        lineage::write(layout, disk, disk_state, disk_id, &lineage)?;
     }
     disk.remove(&layout.replacement_marker())
 }

@@ -46,7 +46,7 @@ use crate::snapshots;
 use std::io::Write;
 use std::path::PathBuf;
 use types::{Epoch, Zxid};
-use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
+use zab::{DiskId, DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
 
 /// Writes saves to a recovered data directory.
 #[derive(Clone)]
@@ -161,15 +161,27 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Durably records whether the disk is intact, new or wiped.
     pub(crate) fn set_disk_state(&mut self, disk_state: DiskState) -> Result<(), StorageError> {
-        self.set_lineage(disk_state, self.saved.lineage.clone())
+        self.set_lineage(disk_state, self.saved.disk_id, self.saved.lineage.clone())
     }
 
-    fn set_lineage(&mut self, disk_state: DiskState, lineage: Lineage) -> Result<(), StorageError> {
-        if (disk_state, &lineage) == (self.saved.disk_state, &self.saved.lineage) {
+    fn set_lineage(
+        &mut self,
+        disk_state: DiskState,
+        disk_id: DiskId,
+        lineage: Lineage,
+    ) -> Result<(), StorageError> {
+        if (disk_state, disk_id, &lineage)
+            == (
+                self.saved.disk_state,
+                self.saved.disk_id,
+                &self.saved.lineage,
+            )
+        {
             return Ok(());
         }
         self.flush()?;
-        let file = lineage::file(&self.layout, disk_state, &lineage);
+        let file = lineage::file(&self.layout, disk_state, disk_id, &lineage);
+        self.saved.disk_id = disk_id;
         self.saved.lineage = lineage;
         if disk_state == self.saved.disk_state {
             return self.disk.write_files(&[file]);
@@ -215,7 +227,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             LogChange::Append(after) => after,
             LogChange::Truncate(to) => {
                 self.flush()?;
-                self.set_lineage(self.saved.disk_state, self.saved.lineage.begun_by(to))?;
+                self.set_lineage(
+                    self.saved.disk_state,
+                    self.saved.disk_id,
+                    self.saved.lineage.begun_by(to),
+                )?;
                 self.truncate(to)?;
                 to
             }
@@ -225,7 +241,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                 zxid
             }
         };
-        self.set_lineage(next.disk_state, next.lineage.clone())?;
+        self.set_lineage(next.disk_state, next.disk_id, next.lineage.clone())?;
         for entry in next.history.after(after) {
             self.log(entry)?;
         }
@@ -385,12 +401,16 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
         self.lower_marks(snapshot.zxid)?;
         let name = file_name(&self.layout.snapshot(snapshot.zxid));
-        let marker = format!("{name} {}", lineage::format(next.disk_state, &next.lineage));
+        let marker = format!(
+            "{name} {}",
+            lineage::format(next.disk_state, next.disk_id, &next.lineage)
+        );
         let content = |file: &mut dyn Write| file.write_all(with_checksum(&marker).as_bytes());
         self.disk
             .write_file(&self.layout.replacement_marker(), content)?;
         finish_replacement(&self.layout, &self.disk)?;
         self.saved.disk_state = next.disk_state;
+        self.saved.disk_id = next.disk_id;
         self.saved.lineage = next.lineage.clone();
         self.raise_mark()?;
         tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");

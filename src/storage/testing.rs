@@ -24,7 +24,7 @@ use std::hash::{Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 use types::Zxid;
-use zab::{DiskState, Entry, Lineage, Payload, Snapshot};
+use zab::{DiskId, DiskState, Entry, Lineage, Payload, Snapshot};
 
 /// Opens a data directory like [`DataDir::open`], on a disk with these faults.
 ///
@@ -65,7 +65,7 @@ pub fn open_with_limits<P: Payload, C: Codec<P>>(
 
 /// Returns the path and the content of the only file that `keepright reset-data` leaves.
 pub fn wiped_lineage(layout: &Layout) -> (PathBuf, Vec<u8>) {
-    crate::lineage::file(layout, DiskState::Wiped, &Lineage::default())
+    crate::lineage::file(layout, DiskState::Wiped, DiskId::NONE, &Lineage::default())
 }
 
 /// Returns the content of a log file with these transactions.

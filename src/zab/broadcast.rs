@@ -86,6 +86,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 epoch,
                 after,
                 batch,
+                disks: self.state.disks_to_send(after),
             };
             for peer in followers.iter() {
                 self.out
@@ -118,6 +119,9 @@ impl<P: Payload> Step<'_, '_, P> {
         mutant!(self.hooks, is_stale = ack_is_stale(epoch, broadcast.epoch));
         if is_stale {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        if self.is_replaced(peer, ack.disk_id) {
+            return self.reject_disk(peer, ack.disk_id);
         }
         let history = &self.state.storage.history;
         let is_in_history = history.covers(zxid);
@@ -279,6 +283,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if !is_next || self.is_disk_behind() {
             return self.postpone(Message::Propose(proposal));
         }
+        self.adopt_disks(proposal.disks.clone());
         let hooks = self.hooks;
         self.log(new.iter().cloned().map(|Entry { zxid, txn }| {
             mutant!(hooks, zxid = logged_zxid(last));
@@ -330,6 +335,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 epoch,
                 zxid,
                 recovering,
+                disk_id: self.state.storage.disk_id,
             };
             self.send(self.follower().leader, Message::Ack(ack));
         }
@@ -402,6 +408,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.state.to_mut().committed = inform.batch.last_zxid();
         self.begin_serving();
+        self.adopt_disks(inform.disks.clone());
         self.log(new.iter().cloned());
         StepOutcome::Handled
     }

@@ -139,6 +139,7 @@ impl<P: Payload> Step<'_, '_, P> {
             promise: follower.promised,
             lineage: storage.known_lineage(),
             disk_state: storage.disk_state,
+            disk_id: storage.disk_id,
             incarnation: storage.incarnation,
             newer: newer.map(Box::new),
         };
@@ -311,6 +312,11 @@ impl<P: Payload> Step<'_, '_, P> {
                 self.conclude_discovery();
                 StepOutcome::Handled
             }
+            Stage::Broadcast(_)
+                if report.has_all_promises() && self.is_replaced(peer, report.disk_id) =>
+            {
+                self.reject_disk(peer, report.disk_id)
+            }
             Stage::Broadcast(_) => {
                 self.check_for_lost_disk(peer, &report);
                 self.activate(peer);
@@ -455,7 +461,7 @@ impl<P: Payload> Step<'_, '_, P> {
             None => (&self.state.storage.history, &self.state.storage.lineage),
             Some((history, lineage)) => (history, lineage),
         };
-        let disks = self.group_by_disk_state(supporters.iter().copied());
+        let disks = self.group_by_disk_state(lineage, supporters.iter().copied());
         let counted = self.zab.counted_disks(history, lineage, disks.clone());
         // The selected history defines the membership, and therefore the quorum. The leader's own
         // history may lack a reconfiguration, whose voters may have committed more since.
@@ -465,8 +471,13 @@ impl<P: Payload> Step<'_, '_, P> {
             return None;
         }
         Some(EpochStart {
-            adopted,
             recovering: disks.empty().difference(&counted),
+            is_leader_replaced: !counted.contains(self.me)
+                && lineage
+                    .disks()
+                    .is_replaced(self.me, self.state.storage.disk_id),
+            counted,
+            adopted,
         })
     }
 
@@ -478,22 +489,43 @@ impl<P: Payload> Step<'_, '_, P> {
         start: EpochStart<P>,
         reports: &BTreeMap<ServerId, Report<P>>,
     ) {
+        if start.is_leader_replaced && !self.is_durably_wiped() {
+            return self.mark_disk_wiped(); // `on_leader_saved` concludes the discovery again.
+        }
         if let Some((history, lineage)) = start.adopted {
             self.storage_mut().lineage = lineage;
             self.replace_history(epoch, history);
+        }
+        self.record_disk(self.me, self.state.storage.disk_id);
+        let mut recovering = start.recovering;
+        for (&peer, report) in reports {
+            let is_replaced = self.is_replaced(peer, report.disk_id);
+            let is_counted = start.counted.contains(peer);
+            if is_counted || !is_replaced || !report.has_all_promises() {
+                self.record_disk(peer, report.disk_id);
+            }
+            // The plan covers only the servers that have promised the epoch.
+            let is_lost = is_replaced || !report.has_all_promises();
+            if is_lost && !is_counted && self.is_voter(peer) {
+                recovering.insert(peer);
+            }
         }
         let lost_disks = reports
             .iter()
             .filter(|(_, report)| !report.has_all_promises());
         let incarnations = lost_disks.map(|(peer, report)| (*peer, report.incarnation));
-        self.begin_synchronization(epoch, start.recovering, incarnations.collect());
+        self.begin_synchronization(epoch, recovering, incarnations.collect());
         for (&peer, report) in reports {
             if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
                 // A quorum supports the selected history, so a rejection should not end the role.
                 // Reports come from the network, so the other branch still checks that this server
                 // leads.
                 let _ = self.reject(peer, epoch, report.summary(), divergence);
-            } else if self.state.broadcast().is_some() {
+            } else if self.state.broadcast().is_none() {
+                continue;
+            } else if self.is_replaced(peer, report.disk_id) {
+                let _ = self.reject_disk(peer, report.disk_id);
+            } else {
                 self.synchronize(peer, report.last_zxid);
             }
         }
@@ -526,6 +558,10 @@ struct EpochStart<P: Payload> {
     adopted: Option<(History<P>, Lineage)>,
     /// The servers that do not count toward a quorum yet, because they have lost their disks.
     recovering: ServerSet,
+    /// The servers whose promises count.
+    counted: ServerSet,
+    /// Whether the leader does not count, and the initial history records another disk for it.
+    is_leader_replaced: bool,
 }
 
 #[cfg(test)]

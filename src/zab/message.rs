@@ -9,7 +9,8 @@
 
 use crate::vote::Notification;
 use history::{
-    Batch, Difference, DiskState, Divergence, EnsembleId, Lineage, Payload, Snapshot, StateSummary,
+    Batch, Difference, DiskId, DiskState, DiskTable, Divergence, EnsembleId, Lineage, Payload,
+    Snapshot, StateSummary,
 };
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
@@ -89,8 +90,8 @@ pub enum Message<P: Payload> {
     Notice(Notice),
 }
 
-/// A server's statement about its own role. At most, it makes a timer of the receiver fire early;
-/// see [`notices`](crate::extensions::notices).
+/// A server's statement about its own role. Except for [`Self::Replaced`], it at most makes a timer
+/// of the receiver fire early; see [`notices`](crate::extensions::notices).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Notice {
     /// The sender does not lead the receiver. The value is the epoch in which the receiver follows
@@ -105,6 +106,9 @@ pub enum Notice {
     },
     /// The sender has accepted a later epoch than this one, which the receiver leads.
     Superseded(Epoch),
+    /// The sender leads this epoch, and has recorded another disk than this one for the receiver.
+    /// See [`disk_identity`](crate::extensions::disk_identity).
+    Replaced(Epoch, DiskId),
 }
 
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
@@ -184,6 +188,8 @@ pub struct AckEpoch<P: Payload> {
     pub lineage: Lineage,
     /// Whether the learner's disk still holds everything that the learner has ever promised.
     pub disk_state: DiskState,
+    /// The identity of the learner's disk.
+    pub disk_id: DiskId,
     /// The learner's [incarnation id](crate::Storage::incarnation). A different id shows the leader
     /// that the learner has restarted, and that its disk may have been replaced again.
     pub incarnation: u64,
@@ -228,6 +234,8 @@ pub struct Proposal<P: Payload> {
     pub after: Zxid,
     /// The transactions.
     pub batch: Batch<P::Txn>,
+    /// The leader's disk table, if it has changed since the transaction `after` was proposed.
+    pub disks: Option<DiskTable>,
 }
 
 /// A cumulative acknowledgement. The first one in an epoch is the paper's ACK-LD, and later ones
@@ -241,15 +249,18 @@ pub struct Ack {
     /// Whether the learner would still be a recovering voter after a restart. It is reported only
     /// with [`Config::strict_reconfig`](crate::Config::strict_reconfig).
     pub recovering: bool,
+    /// The disk on which the transactions are durable.
+    pub disk_id: DiskId,
 }
 
 impl Ack {
-    /// Creates the acknowledgement of a learner that is not recovering.
+    /// Creates the acknowledgement of a learner that is not recovering and has no disk id.
     pub fn new(epoch: Epoch, zxid: Zxid) -> Self {
         Self {
             epoch,
             zxid,
             recovering: false,
+            disk_id: DiskId::NONE,
         }
     }
 }
@@ -297,7 +308,7 @@ impl<P: Payload> Message<P> {
             Self::Notification(_)
             | Self::FollowerInfo(_)
             | Self::Notice(Notice::Leading { .. }) => None,
-            Self::Notice(Notice::Superseded(epoch))
+            Self::Notice(Notice::Superseded(epoch) | Notice::Replaced(epoch, _))
             | Self::NewEpoch(NewEpoch { epoch, .. })
             | Self::AckEpoch(AckEpoch { epoch, .. })
             | Self::Reject(Rejection { epoch, .. })
@@ -339,6 +350,8 @@ pub struct PeerSummary {
     pub outdated: ServerSet,
     /// Whether the server's disk holds all its promises.
     pub disk_state: DiskState,
+    /// The identity of the server's disk.
+    pub disk_id: DiskId,
     /// How quickly the server's disk completes saves.
     pub disk_health: DiskHealth,
     /// The established leader under which the server serves. Only the operator's log uses this.

@@ -85,6 +85,9 @@ pub enum Ignored {
     /// Too few voters of the proposed membership are up to date.
     #[error("too few of the new voters are up to date")]
     VotersNotReady,
+    /// The message is from a disk that has been replaced by another one.
+    #[error("the sender's disk has been replaced")]
+    ReplacedDisk,
 }
 
 /// The reason why a server left its role and started an election.
@@ -95,7 +98,7 @@ pub enum ElectionReason {
     NotEstablished,
     /// Discovery did not finish within initLimit, because these servers have empty disks and the
     /// others are not a quorum.
-    #[error("the disks of servers {} were empty, and the others are not a quorum", list(.0))]
+    #[error("the disks of servers {} were empty or have been replaced, and the others are not a quorum", list(.0))]
     EmptyDisks(ServerSet),
     /// The server was helping to start an ensemble, and has found a server that has data.
     #[error("another server has data, so an ensemble exists")]

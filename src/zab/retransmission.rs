@@ -273,6 +273,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 epoch,
                 after,
                 batch,
+                disks: self.state.disks_to_send(after),
             };
             self.out.send(peer.into(), Msg::Peer(kind(proposal)));
             after = zxid;

@@ -11,7 +11,7 @@ use crate::message::{AckEpoch, DiskHealth, PeerSummary};
 use crate::vote::Election;
 use history::lineage::HistoryId;
 use history::{
-    Difference, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
+    Difference, DiskId, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -147,6 +147,8 @@ pub struct Broadcast {
     /// The incarnation id of each learner that joined with an empty disk. The leader uses it to
     /// recognize a duplicate AckEpoch.
     pub incarnations: BTreeMap<ServerId, u64>,
+    /// The last zxid that was proposed before the latest change of the disk table in this epoch.
+    pub disks_changed_after: Option<Zxid>,
     /// The learners whose latest Ack reports that they are recovering. The leader may already count
     /// them, but a later leader would not.
     pub unconfirmed: ServerSet,
@@ -186,6 +188,8 @@ pub struct Report<P: Payload> {
     pub lineage: Lineage,
     /// The state of the learner's disk.
     pub disk_state: DiskState,
+    /// The identity of the learner's disk.
+    pub disk_id: DiskId,
     /// The learner's incarnation id.
     pub incarnation: u64,
     /// The part of the learner's history that the leader lacks, if that history is more recent.
@@ -444,6 +448,7 @@ impl<P: Payload> From<AckEpoch<P>> for Report<P> {
             last_zxid: ack.last_zxid,
             lineage: ack.lineage,
             disk_state: ack.disk_state,
+            disk_id: ack.disk_id,
             incarnation: ack.incarnation,
             newer: ack.newer,
         }

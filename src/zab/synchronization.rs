@@ -57,6 +57,7 @@ impl<P: Payload> Step<'_, '_, P> {
             progress: BTreeMap::new(),
             recovering: recovering.iter().map(|id| (id, NOT_CAUGHT_UP)).collect(),
             incarnations,
+            disks_changed_after: None,
             unconfirmed: ServerSet::EMPTY,
             established: false,
         });

@@ -16,7 +16,7 @@ fn member(id: u8, config: &str) -> Server {
 }
 
 /// Waits for a warning about a missing leader that contains all `parts`.
-fn await_reason(server: &mut Server, parts: &[&str]) {
+pub(super) fn await_reason(server: &mut Server, parts: &[&str]) {
     let matches = |line: &str| {
         line.contains("not serving clients") && parts.iter().all(|part| line.contains(part))
     };

@@ -37,7 +37,7 @@ use types::rng::Rng;
 use types::{Epoch, ServerId, Zxid};
 use verification::Mutant;
 use verification::refinement::{Monitor, Unrefined};
-use zab::{Difference, Message, StepOutcome, Storage};
+use zab::{Difference, Message, StepOutcome};
 
 /// The interval at which the fsync of a hung disk or a paused server checks whether the fault has
 /// ended.
@@ -423,10 +423,7 @@ impl Machine {
             (zab.learner_log_bytes, flow.unsaved_bytes) = (limit, limit);
         }
         let replica = Replica::new(self.settings.variant.actor(zab), service);
-        let storage = Storage {
-            incarnation: rng.next_u64().max(1),
-            ..dir.storage().clone()
-        };
+        let storage = dir.storage().clone().for_process(rng.next_u64());
         let journal = self
             .journals
             .as_ref()

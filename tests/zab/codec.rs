@@ -177,6 +177,7 @@ impl Forger<'_> {
                 last_zxid: self.zxid(),
                 promise: self.random.chance(80),
                 newer: self.random.chance(50).then(|| Box::new(self.difference())),
+                disk_id: zab::DiskId::NONE,
             }),
             4 => Message::Sync(zab::SyncStep {
                 epoch: self.epoch(),
@@ -193,11 +194,13 @@ impl Forger<'_> {
                 epoch: self.epoch(),
                 after: self.zxid(),
                 batch: self.entry().into(),
+                disks: None,
             }),
             7 => Message::Ack(zab::Ack {
                 epoch: self.epoch(),
                 zxid: self.zxid(),
                 recovering: false,
+                disk_id: zab::DiskId::NONE,
             }),
             9 => Message::Reject(zab::Rejection {
                 epoch: self.epoch(),
@@ -214,6 +217,7 @@ impl Forger<'_> {
                 epoch: self.epoch(),
                 after: self.zxid(),
                 batch: self.entry().into(),
+                disks: None,
             }),
         }
     }

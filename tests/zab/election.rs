@@ -248,7 +248,7 @@ fn messages_from_an_invalid_server_id_are_ignored() {
     let sim = Sim::established(config(3, 0), 1);
     let zab: &Zab<Numbers> = &sim.cluster.zab;
     for (_, envelope) in &sim.sent {
-        for outsider in [256, 259] {
+        for outsider in [1 << 63, (1 << 63) + 3] {
             let mut state = Cow::Borrowed(sim.cluster.state(envelope.dst));
             let mut out = Out::new();
             let msg = Msg::Peer(envelope.message.clone());

@@ -329,6 +329,7 @@ fn promise(begun_by: u64, voters: &[u64], number: u32) -> Message<Numbers> {
             after: Zxid::ZERO,
             entries: [entry].into_iter().collect(),
         })),
+        disk_id: zab::DiskId::NONE,
     })
 }
 
@@ -343,6 +344,7 @@ fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Messa
         disk_state,
         incarnation,
         newer: None,
+        disk_id: zab::DiskId::NONE,
     })
 }
 

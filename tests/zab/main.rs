@@ -13,6 +13,7 @@ mod broadcast;
 mod cluster;
 mod codec;
 mod consultation;
+mod disk_identity;
 mod election;
 mod health;
 mod history;

@@ -366,6 +366,7 @@ fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
             epoch: Epoch(1),
             zxid: acknowledged,
             recovering: false,
+            disk_id: zab::DiskId::NONE,
         });
         let zab = &sim.cluster.zab;
         let found = zab.is_obsolete(learner, &peer(leader), &ack, FaultModel::default());

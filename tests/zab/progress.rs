@@ -80,6 +80,7 @@ fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
         epoch: Epoch(1),
         after: z(1, 2),
         batch: zab::Entry { zxid, txn }.into(),
+        disks: None,
     });
     let (src, dst) = (LEADER, s(1));
     sim.cluster.deliver(&Envelope { src, dst, message });
@@ -105,6 +106,7 @@ fn batch(dst: ServerId, after: u32, last: u32) -> Envelope {
         epoch: Epoch(1),
         after: z(1, after),
         batch: zab::Batch::new(entries.collect()).expect("the zxids ascend"),
+        disks: None,
     });
     Envelope {
         src: LEADER,

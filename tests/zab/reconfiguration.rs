@@ -310,6 +310,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
             last_zxid: z(1, 1),
             promise,
             newer: Some(Box::new(newer)),
+            disk_id: zab::DiskId::NONE,
         });
         deliver_from(&mut cluster, 3, non_member_report);
         let of_voter = Message::AckEpoch(zab::AckEpoch {
@@ -321,6 +322,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
             last_zxid: Zxid::ZERO,
             promise: true,
             newer: None,
+            disk_id: zab::DiskId::NONE,
         });
         deliver_from(&mut cluster, 1, of_voter);
         let leads = cluster.state(s(2)).summary();

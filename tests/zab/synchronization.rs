@@ -397,6 +397,7 @@ fn history_then_current_epoch_are_durable_before_ack() {
         epoch: Epoch(2),
         zxid: z(1, 1),
         recovering: false,
+        disk_id: zab::DiskId::NONE,
     });
     assert_eq!(effects.sent.len(), 1);
     assert_eq!(effects.sent[0].message, ack);
@@ -503,6 +504,7 @@ fn ack_epoch(epoch: u32, promise: bool) -> Message<Numbers> {
         last_zxid: Zxid::ZERO,
         promise,
         newer: None,
+        disk_id: zab::DiskId::NONE,
     })
 }
 
@@ -673,6 +675,7 @@ fn delayed_snapshot_removes_nothing() {
         epoch: Epoch(2),
         after: z(1, 1),
         batch: entry(z(2, 1)).into(),
+        disks: None,
     });
     assert!(from_leader(&mut cluster, proposal).changed);
     assert!(

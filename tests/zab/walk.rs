@@ -392,6 +392,7 @@ const UNDETECTABLE: &[Mutant] = &[
     Mutant::LineageAfterHistory,
     Mutant::SpoofedSenderTrusted,
     Mutant::VoterDiskWiped,
+    Mutant::DiskIdReused,
     Mutant::EmptyDisksVote,
     Mutant::StaleCommitReadmits,
     Mutant::BootstrapWithoutSearch,

@@ -60,6 +60,7 @@ impl Directory {
             lineage,
             disk_state,
             incarnation: 0,
+            disk_id: zab::DiskId::NONE,
         })
     }
 

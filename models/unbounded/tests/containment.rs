@@ -69,6 +69,7 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
             ..*disk
         };
         let process = environment.intern_process(Process {
+            old_disk: None,
             disk,
             unsaved: Vec::new(),
             state: None,

@@ -553,7 +553,7 @@ fn standalone_server_accepts_any_id_and_needs_no_myid_file() {
     let alone = "dataDir=DIR\nclientPort=1\n";
     let id = |text: &str, my_id| load(text, my_id).map(|config| config.my_id);
     assert_eq!(id(alone, Some("0\n")), Ok(ServerId(0)));
-    assert_eq!(id(alone, Some("70000\n")), Ok(ServerId(130)));
+    assert_eq!(id(alone, Some("70000\n")), Ok(ServerId(70_000)));
     assert_eq!(id(alone, Some("-5\n")), Ok(ServerId(1)));
     assert_eq!(id(alone, Some("2\nrack-a\n")), Ok(ServerId(2)));
     assert!(id(alone, Some("zk-1\n")).is_err());

@@ -178,6 +178,24 @@ fn unlisted_servers_are_admitted_unless_they_are_a_majority_of_their_list() {
 }
 
 #[test]
+fn link_works_if_heartbeats_list_many_large_ids() {
+    for count in [30, 200] {
+        let mut net = Net::empty();
+        for id in [1, 2] {
+            net.start(id, id, keys(&[1]));
+            net.transport(id).own.summary = Some(zab::PeerSummary {
+                voters: (0..count)
+                    .map(|it| ServerId(ServerId::MAX.0 - it))
+                    .collect(),
+                ..Default::default()
+            });
+        }
+        net.run(100);
+        assert_eq!(net.links(1), ids([2]));
+    }
+}
+
+#[test]
 fn wrong_server_at_an_address_is_reported() {
     let mut net = Net::empty();
     net.start(1, 1, keys(&[1]));

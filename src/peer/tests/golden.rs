@@ -206,6 +206,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             epoch: EPOCH,
             after: AFTER,
             batch: entry(body).into(),
+            disks: Some([(ServerId(258), zab::DiskId(9))].into_iter().collect()),
         })
     });
     let pair = [8, 9].map(|counter| zab::Entry {
@@ -217,9 +218,11 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             epoch: EPOCH,
             after: AFTER,
             batch: zab::Batch::new(pair.into()).expect("the zxids ascend"),
+            disks: Some([(ServerId(258), zab::DiskId(9))].into_iter().collect()),
         }),
         Message::Notice(zab::Notice::NotLeading(Some(EPOCH))),
         Message::Notice(zab::Notice::Superseded(EPOCH)),
+        Message::Notice(zab::Notice::Replaced(EPOCH, zab::DiskId(9))),
         Message::Notice(zab::Notice::Leading {
             round,
             established: true,
@@ -244,6 +247,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
                 from: ZXID,
                 to: AFTER,
             })),
+            disk_id: zab::DiskId(9),
         }),
         Message::NewLeader(zab::NewLeader {
             epoch: EPOCH,
@@ -255,6 +259,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             epoch: EPOCH,
             zxid: ZXID,
             recovering: false,
+            disk_id: zab::DiskId(9),
         }),
         Message::Commit(zab::Commit {
             epoch: EPOCH,
@@ -265,6 +270,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             epoch: EPOCH,
             after: AFTER,
             batch: entry(TxnBody::Activate).into(),
+            disks: Some([(ServerId(258), zab::DiskId(9))].into_iter().collect()),
         }),
         Message::Fetch(zab::Fetch {
             epoch: EPOCH,
@@ -359,6 +365,7 @@ fn envelopes() -> [String; 2] {
             last_change: Zxid(6),
             voters: [1, 2].map(ServerId).into_iter().collect(),
             disk_state: zab::DiskState::Wiped,
+            disk_id: zab::DiskId(9),
             outdated: [ServerId(3)].into_iter().collect(),
             disk_health: zab::DiskHealth::Slow,
             leader: Some(ServerId(1)),

@@ -37,6 +37,7 @@ fn proposal(counter: u32, bytes: usize) -> PeerMsg {
         epoch: Epoch(1),
         after: Zxid::ZERO,
         batch: entry(counter, bytes).into(),
+        disks: None,
     }))
 }
 
@@ -185,6 +186,7 @@ fn batch_is_omitted_only_if_all_of_its_transactions_are_in_transit() {
             epoch: Epoch(1),
             after: entry(first - 1, 0).zxid,
             batch: zab::Batch::new(entries).unwrap(),
+            disks: None,
         }))
     };
     let mut net = Net::empty().connect();

@@ -17,6 +17,9 @@ use types::ServerId;
 /// most of the cost per byte. Two of them fit in one system call.
 pub(super) const MAX_LOOPBACK_PAYLOAD_BYTES: u16 = 32_000;
 
+/// The maximum size of a link heartbeat, which must fit in one packet on every path.
+const MAX_HEARTBEAT_BYTES: usize = 1100;
+
 /// The UDP payload that every path must carry (RFC 9000, section 14).
 const MIN_PAYLOAD_BYTES: u16 = 1200;
 
@@ -58,8 +61,8 @@ pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<Transpo
         .max_concurrent_uni_streams(8u8.into())
         .stream_receive_window(WINDOW_BYTES.into())
         .send_window(u64::MAX) // A shared limit would let a transfer block the other streams.
-        // Keep only the latest heartbeat. An old one would look like a pause of this server.
-        .datagram_send_buffer_size(112);
+        // The buffer holds one datagram of the maximum size, with an overhead of 32 bytes.
+        .datagram_send_buffer_size(MAX_HEARTBEAT_BYTES + 48);
     Arc::new(config)
 }
 
@@ -183,7 +186,18 @@ impl Connection {
     pub(super) fn send_heartbeat(&mut self, mut own: Heartbeat) {
         (own.to, own.is_admitted) = (self.peer, self.is_admitted);
         if !self.quic.is_handshaking() && !self.quic.is_closed() {
-            let bytes = postcard::to_stdvec(&own).unwrap_or_default();
+            let mut bytes = postcard::to_stdvec(&own).unwrap_or_default();
+            if bytes.len() > MAX_HEARTBEAT_BYTES {
+                own.summary = None; // A link also works without it.
+                bytes = postcard::to_stdvec(&own).unwrap_or_default();
+            }
+            if bytes.len() > MAX_HEARTBEAT_BYTES {
+                return;
+            }
+            // An old heartbeat that is still queued would look like a pause of this server. A
+            // datagram that fills the buffer evicts it, and is evicted by the new heartbeat.
+            let filler: &[u8] = &[u8::MAX; MAX_HEARTBEAT_BYTES];
+            let _ = self.quic.datagrams().send(filler.into(), true);
             self.is_dirty |= self.quic.datagrams().send(bytes.into(), true).is_ok();
         }
     }

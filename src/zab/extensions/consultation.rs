@@ -20,15 +20,16 @@
 //! Spec: `spec/1-election.md`. Departs from ZooKeeper: D195 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::extensions::disk_identity::{Disk, replaced_disks};
 use crate::extensions::recovering::DiskGroups;
 use crate::message::{DiskHealth, PeerSummary};
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Consultation, State};
 use crate::step::Step;
-use history::{Change, DiskState, Payload};
+use history::{Change, DiskId, Payload};
 use std::time::Duration;
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId, Zxid};
+use types::{ServerId, Zxid};
 
 impl PeerSummary {
     /// Returns false if the two servers have data of different ensembles, whose zxids are unrelated.
@@ -57,6 +58,7 @@ impl<P: Payload> Zab<P> {
             voters: self.voter_config(state).voters(),
             outdated: state.outdated_peers(),
             disk_state: storage.disk_state,
+            disk_id: storage.disk_id,
             disk_health: state.disk_health,
             leader: state.leader(me).filter(|_| state.serving()),
         }
@@ -81,15 +83,24 @@ impl<P: Payload> Zab<P> {
         if summaries.is_empty() || !storage.has_data() {
             return servers;
         }
-        let mut disks = DiskGroups::default();
-        for id in servers.iter() {
-            match summaries.get(&id) {
-                Some(it) => disks.insert(id, it.disk_state, it.history.current_epoch),
-                None if id == me => disks.insert(id, storage.disk_state, storage.current_epoch),
-                None => disks.insert(id, DiskState::Intact, Epoch(0)),
-            }
-        }
+        let voters = self.voter_config(state).voters();
+        let disks = DiskGroups::of(
+            &state.known_disks(me, &servers),
+            storage.lineage.disks(),
+            &voters,
+        );
         self.counted_disks(&storage.history, &storage.lineage, disks)
+    }
+
+    /// Returns the reachable voters that the server `me` knows to run with a replaced disk.
+    pub fn replaced_voters(&self, me: ServerId, state: &State<P>) -> ServerSet {
+        let servers = self.available_voters(state).union(&ServerSet::of(me));
+        let voters = self.voter_config(state).voters();
+        replaced_disks(
+            &state.known_disks(me, &servers),
+            state.storage.lineage.disks(),
+            &voters,
+        )
     }
 
     /// Returns whether the server `me` cannot get a quorum without a peer whose disk is stalled.
@@ -135,6 +146,34 @@ impl<P: Payload> State<P> {
     /// Returns whether the summaries forbid this server to vote for the peer `candidate`.
     pub(crate) fn withholds_vote_from(&self, candidate: ServerId) -> bool {
         self.is_consulting() || self.outdated_peers().contains(candidate)
+    }
+
+    /// Describes the disks of `servers` according to their summaries.
+    fn known_disks(&self, me: ServerId, servers: &ServerSet) -> Vec<Disk> {
+        let disk = |server| {
+            if server == me {
+                return self.own_disk(me);
+            }
+            let summary = self
+                .consultation
+                .summaries
+                .get(&server)
+                .cloned()
+                .unwrap_or_default();
+            // A peer with a more recent history may also have a more recent disk table.
+            let is_newer = summary.history > self.summary();
+            Disk {
+                server,
+                id: if is_newer {
+                    DiskId::NONE
+                } else {
+                    summary.disk_id
+                },
+                state: summary.disk_state,
+                history: summary.history,
+            }
+        };
+        servers.iter().map(disk).collect()
     }
 
     fn outdated_peers(&self) -> ServerSet {

@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | Two servers have different transactions with the same zxid. | [`divergence`] |
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
+//! | A replaced server returns with its old disk. | [`disk_identity`] |
 //! | Empty servers could start a second ensemble. | [`bootstrap`] |
 //! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
 //! | A server has missed a change of the membership. | [`consultation`] |
@@ -23,6 +24,7 @@
 pub mod bootstrap;
 pub mod consultation;
 pub mod disk_health;
+pub mod disk_identity;
 pub mod divergence;
 pub mod early_repair;
 pub mod leadership_transfer;

@@ -100,6 +100,13 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Handles a peer's notice about its role.
     pub(crate) fn on_notice(&mut self, peer: ServerId, notice: Notice) -> StepOutcome {
         match (&self.state.role, notice) {
+            (Role::Following(follower), Notice::Replaced(epoch, disk))
+                if follower.leader == peer
+                    && follower.epoch == Some(epoch)
+                    && disk == self.state.storage.disk_id =>
+            {
+                self.on_disk_replaced(epoch);
+            }
             (Role::Following(follower), Notice::NotLeading(epoch))
                 if follower.leader == peer && follower.epoch == epoch =>
             {

@@ -15,11 +15,12 @@
 //! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52, D122 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::extensions::disk_identity::{Disk, replaced_disks};
 use crate::message::{AckEpoch, Message};
 use crate::mutant;
 use crate::state::{Report, Stage, State};
 use crate::step::Step;
-use history::{DiskState, History, Lineage, Payload};
+use history::{DiskState, DiskTable, History, Lineage, Payload};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 
@@ -43,8 +44,22 @@ pub(crate) struct DiskGroups {
 }
 
 impl DiskGroups {
+    /// Groups `disks`. A disk that `table` shows as replaced is treated as wiped.
+    pub(crate) fn of(disks: &[Disk], table: &DiskTable, voters: &ServerSet) -> Self {
+        let replaced = replaced_disks(disks, table, voters);
+        let mut groups = Self::default();
+        for disk in disks {
+            if replaced.contains(disk.server) {
+                groups.wiped.insert(disk.server);
+            } else {
+                groups.insert(disk.server, disk.state, disk.history.current_epoch);
+            }
+        }
+        groups
+    }
+
     /// Adds a server to the group to which its disk belongs.
-    pub(crate) fn insert(&mut self, server: ServerId, disk_state: DiskState, current_epoch: Epoch) {
+    fn insert(&mut self, server: ServerId, disk_state: DiskState, current_epoch: Epoch) {
         let group = match disk_state {
             DiskState::Intact => &mut self.intact,
             DiskState::New if disk_state.has_all_promises(current_epoch) => &mut self.bootstrapping,
@@ -146,20 +161,21 @@ impl<P: Payload> State<P> {
 
 /// The leader's side of recovery.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Groups this leader and the senders of `reports` by the state of their disks.
+    /// Groups this leader and the senders of `reports` by the state of their disks. A disk that
+    /// `lineage` shows as replaced is treated as wiped.
     pub(crate) fn group_by_disk_state<'r>(
         &self,
+        lineage: &Lineage,
         reports: impl Iterator<Item = (&'r ServerId, &'r Report<P>)>,
     ) -> DiskGroups {
-        let storage = &self.state.storage;
-        let leader = (self.me, storage.disk_state, storage.current_epoch);
-        let learners =
-            reports.map(|(peer, report)| (*peer, report.disk_state, report.current_epoch));
-        let mut disks = DiskGroups::default();
-        for (server, disk_state, current_epoch) in learners.chain([leader]) {
-            disks.insert(server, disk_state, current_epoch);
-        }
-        disks
+        let learners = reports.map(|(peer, report)| Disk {
+            server: *peer,
+            id: report.disk_id,
+            state: report.disk_state,
+            history: report.summary(),
+        });
+        let disks = Vec::from_iter(learners.chain([self.state.own_disk(self.me)]));
+        DiskGroups::of(&disks, lineage.disks(), &self.voter_config().voters())
     }
 
     /// Returns the servers with empty disks if discovery lacks a quorum only because they do not
@@ -168,19 +184,30 @@ impl<P: Payload> Step<'_, '_, P> {
         let Stage::NewEpoch { reports, .. } = &self.state.leading()?.stage else {
             return None;
         };
-        let disks = self.group_by_disk_state(reports.iter());
+        let storage = &self.state.storage;
+        let newer = reports
+            .values()
+            .filter(|it| it.summary() > storage.summary());
+        let newest = newer.max_by_key(|it| it.summary());
+        let lineage = newest.map_or(&storage.lineage, |it| &it.lineage);
+        let disks = self.group_by_disk_state(lineage, reports.iter());
         let trusted = disks.intact.union(&disks.bootstrapping);
         let empty = disks.empty();
         (!self.is_quorum(&trusted) && self.is_quorum(&trusted.union(&empty))).then_some(empty)
     }
 
-    /// Starts the recovery of a learner that joins a running epoch with an empty disk.
+    /// Records the disk of a learner that joins a running epoch, and starts the recovery if that
+    /// disk was empty.
     pub(crate) fn check_for_lost_disk(&mut self, peer: ServerId, report: &Report<P>) {
         let has_all_promises = report.has_all_promises();
         mutant!(self.hooks, has_all_promises = disk_has_all_promises());
         // A duplicate report must not restart the recovery. It has the same incarnation id.
         let is_known = self.broadcast().incarnations.get(&peer) == Some(&report.incarnation);
-        if !has_all_promises && !is_known {
+        let is_other_disk = self.record_disk(peer, report.disk_id);
+        if is_other_disk {
+            self.save();
+        }
+        if !has_all_promises && (is_other_disk || !is_known) {
             let broadcast = self.broadcast_mut();
             broadcast.incarnations.insert(peer, report.incarnation);
             broadcast.recovering.insert(peer, NOT_CAUGHT_UP);
@@ -239,18 +266,21 @@ impl<P: Payload> Step<'_, '_, P> {
     /// the previous disk, before it learned of the loss. The learner therefore reports again, and
     /// trusts only the NewLeader that it receives in response.
     pub(crate) fn on_commit_while_recovering(&mut self, epoch: Epoch) {
-        let (storage, durable) = (&self.state.storage, self.state.durable);
-        let disk_state = storage.disk_state;
+        let disk_state = self.state.storage.disk_state;
         mutant!(self.hooks, disk_state = disk_state_at_commit());
         match disk_state {
             DiskState::Intact => {}
             DiskState::New => self.mark_disk_intact(),
-            DiskState::Wiped if durable.current_epoch == epoch => {
-                let report = self.report_without_promise(epoch);
-                self.send(self.follower().leader, Message::AckEpoch(report));
-            }
-            // The epoch is not durable yet. The next heartbeat repeats the Commit.
-            DiskState::Wiped => {}
+            DiskState::Wiped => self.report_wiped_disk(epoch),
+        }
+    }
+
+    /// Reports a wiped disk to the leader, unless that state or the adoption of `epoch` is not
+    /// durable yet. The leader repeats the message that has led here.
+    pub(crate) fn report_wiped_disk(&mut self, epoch: Epoch) {
+        if self.state.durable.current_epoch == epoch && self.is_durably_wiped() {
+            let report = self.report_without_promise(epoch);
+            self.send(self.follower().leader, Message::AckEpoch(report));
         }
     }
 
@@ -264,6 +294,7 @@ impl<P: Payload> Step<'_, '_, P> {
             promise: false,
             lineage: storage.lineage.up_to(last_zxid),
             disk_state: storage.disk_state,
+            disk_id: storage.disk_id,
             incarnation: storage.incarnation,
             newer: None,
         }

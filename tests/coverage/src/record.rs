@@ -45,6 +45,7 @@ const RUNS: [&[&str]; 18] = [
     &["run", "election"],
     &["run", "replaced"],
     &["run", "joining"],
+    &["run", "returning"],
     &["run", "alone"],
     &["run", "bootstrap"],
     &["run", "strict"],

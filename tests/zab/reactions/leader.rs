@@ -84,6 +84,7 @@ fn ack(epoch: u32, zxid: Zxid) -> Message<Numbers> {
         epoch: Epoch(epoch),
         zxid,
         recovering: false,
+        disk_id: zab::DiskId::NONE,
     })
 }
 
@@ -103,6 +104,7 @@ fn ack_epoch(
         disk_state: DiskState::Intact,
         incarnation: 0,
         newer: newer.map(Box::new),
+        disk_id: zab::DiskId::NONE,
     })
 }
 
@@ -136,6 +138,7 @@ fn wiped_report(incarnation: u64) -> Message<Numbers> {
         disk_state: DiskState::Wiped,
         incarnation,
         newer: None,
+        disk_id: zab::DiskId::NONE,
     })
 }
 

@@ -114,6 +114,7 @@ fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
         epoch: Epoch(epoch),
         after,
         batch: entry(of, counter).into(),
+        disks: None,
     })
 }
 
@@ -122,6 +123,7 @@ fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
         epoch: Epoch(epoch),
         after,
         batch: entry(of, counter).into(),
+        disks: None,
     })
 }
 

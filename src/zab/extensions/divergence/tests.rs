@@ -229,6 +229,7 @@ fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
             incarnations: BTreeMap::new(),
             unconfirmed: Default::default(),
             established,
+            disks_changed_after: None,
         });
         exclude(&mut server, peer)
     };

@@ -45,6 +45,7 @@ fn report(disk_state: DiskState, epoch: u32) -> Report<Numbers> {
         disk_state,
         incarnation: 1,
         newer: None,
+        disk_id: history::DiskId::NONE,
     }
 }
 
@@ -73,6 +74,7 @@ fn established(voter: u64, caught_up_at: Zxid) -> TestServer {
         incarnations: BTreeMap::new(),
         unconfirmed: Default::default(),
         established: true,
+        disks_changed_after: None,
     }));
     let storage = &mut server.state.to_mut().storage;
     storage.accepted_epoch = Epoch(1);
@@ -93,7 +95,9 @@ fn servers_are_grouped_by_disk_state() {
         (ServerId(3), report(DiskState::New, 0)),
         (ServerId(4), report(DiskState::Wiped, 1)),
     ]);
-    let found = TestServer::new().step().group_by_disk_state(reports.iter());
+    let found = TestServer::new()
+        .step()
+        .group_by_disk_state(&Lineage::default(), reports.iter());
     let groups = (found.intact, found.bootstrapping, found.new, found.wiped);
     assert_eq!(groups, (set(&[1]), set(&[2]), set(&[3]), set(&[4])));
 }
