@@ -269,7 +269,8 @@ impl Generator<'_> {
         }
     }
 
-    fn draw_one(&self, rng: &mut Rng, at_ms: u64) -> Fault {
+    /// Draws a fault that begins at `at_ms`.
+    pub fn draw_one(&self, rng: &mut Rng, at_ms: u64) -> Fault {
         let kind = rng.pick(self.kinds);
         let repeats = kind.may_repeat() && rng.one_in(4);
         let mut duration = |scales: &[u64]| {

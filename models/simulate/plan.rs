@@ -32,6 +32,17 @@ pub(crate) const KINDS: [FaultKind; 22] = [
     FaultKind::KillAll,
 ];
 
+/// The kinds of faults that make some servers unavailable.
+const OUTAGES: [FaultKind; 6] = [
+    FaultKind::Kill,
+    FaultKind::Power,
+    FaultKind::Pause,
+    FaultKind::HungDisk,
+    FaultKind::Isolation,
+    FaultKind::Links,
+];
+/// The duration of the outages at the end of a run. It exceeds the limits on a stall.
+const LAST_OUTAGE_MS: u64 = 18_000;
 /// The time within which faults begin.
 pub(crate) const DURATION_MS: u64 = 30_000;
 /// The largest number of ordinary clients.
@@ -55,19 +66,37 @@ impl Plan {
         let mut kinds: Vec<FaultKind> = (0..count).map(|_| rng.pick(&KINDS)).collect();
         if Setup::draw(seed).reconfigures && rng.one_in(2) {
             kinds.extend(vec![FaultKind::Reconfiguration; 1 + count / 4]);
+            // Some servers must miss the changes.
+            kinds.push(rng.pick(&OUTAGES));
         }
         if kinds.contains(&FaultKind::OldDisk) {
             kinds.push(FaultKind::EmptyDisk); // Only a disk that was replaced can return.
         }
         let generator = Generator {
             kinds: &kinds,
-            duration_ms: DURATION_MS,
+            duration_ms: DURATION_MS / rng.pick(&[1, 2, 3]),
             interval_ms: rng.pick(&[400, 1000, 2000, 4000]),
         };
+        let mut faults = generator.draw(&mut rng);
+        // A return of all servers would hide a quorum that is stuck, so many runs end with a long
+        // outage of some servers.
+        let last_ms = faults.last().map_or(0, |fault| fault.at_ms);
+        let outages = Generator {
+            kinds: &OUTAGES,
+            ..generator
+        };
+        for _ in 0..rng.pick(&[0, 1, 1, 2]) {
+            let at_ms = last_ms + rng.below(1500);
+            faults.push(Fault {
+                lasts_ms: LAST_OUTAGE_MS,
+                times: 1,
+                ..outages.draw_one(&mut rng, at_ms)
+            });
+        }
         Self {
             seed,
             clients: 1 + rng.below(MAX_CLIENTS),
-            faults: generator.draw(&mut rng),
+            faults,
         }
     }
 

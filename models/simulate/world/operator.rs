@@ -238,7 +238,7 @@ impl World<'_> {
             members,
             ..self.machines[index].file
         };
-        let disk = empty_disk(&self.setup);
+        let disk = empty_disk(&self.setup, self.machines[index].rng.next_u64());
         let old = self.swap_data(
             OldData {
                 machine: index,
