@@ -79,7 +79,7 @@ impl Model {
 
     /// Returns the actor of the server `id` after it has started `starts` times.
     pub(crate) fn actor(&self, id: ServerId, starts: u8) -> &'static Actor {
-        self.steps.actors.get((id.0.into(), starts.into()), || {
+        self.steps.actors.get((id.0, starts.into()), || {
             let (config, mut zab) = self.scenario().config(id, incarnation(starts));
             let mut running = config.clone();
             if let Some(mutant) = self.mutant {

@@ -273,7 +273,7 @@ impl Model {
         let key = match action {
             LogAction::Propose(entry) => key(0, entry.number()),
             LogAction::Commit => key(1, 0_u8),
-            LogAction::Elect(server, kept) => key(2, (kept as u64) << 8 | u64::from(server.0)),
+            LogAction::Elect(server, kept) => key(2, (kept as u64) << 8 | server.0),
             LogAction::LoseLeader => key(3, 0_u8),
         };
         let before = world.log.get();

@@ -237,7 +237,7 @@ impl Assumptions {
         process: Interned<CachedProcess>,
     ) -> Option<&'static Broken> {
         let state = process.state.as_ref().filter(|_| self.checks_obsolete)?;
-        let image = |index| environment.renamings.name(index, id).0.into();
+        let image = |index| environment.renamings.name(index, id).0;
         self.once(OBSOLETE_IGNORED, process, &image, &|| {
             // Without faults the most messages are obsolete, and a new sender makes none obsolete.
             let (to, faults) = (peer(id, &process), RemainingFaults::of(Budget::default()));

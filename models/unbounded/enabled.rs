@@ -112,7 +112,7 @@ impl Quotient<'_> {
     }
 
     fn own_actions(&self, id: ServerId, process: Interned<CachedProcess>) -> &'static OwnActions {
-        self.cache.own_actions.get(key(process, id.0.into()), || {
+        self.cache.own_actions.get(key(process, id.0), || {
             let (environment, mut all) = (self.environment, Vec::new());
             environment.local_actions(id, &process, &Budget::of(&environment.bounds), &mut all);
             if self.bounds.election {

@@ -151,7 +151,7 @@ impl Quotient<'_> {
     }
 
     fn plain(&self, id: ServerId, old: Interned<CachedProcess>) -> &'static Plain {
-        self.cache.plain.get(key(old, id.0.into()), || {
+        self.cache.plain.get(key(old, id.0), || {
             let mut process = old.process.clone().without_dead_fields();
             // A leader responds to every server, whether or not that server is in its active set.
             if let Some(Role::Leading(leader)) = process.role_mut() {

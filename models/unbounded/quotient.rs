@@ -293,7 +293,7 @@ impl Quotient<'_> {
         process: Interned<CachedProcess>,
         learner: Option<ServerId>,
     ) -> Interned<CachedProcess> {
-        let by = Change::ActiveLearner.with(learner.map_or(0, |id| id.0.into()));
+        let by = Change::ActiveLearner.with(learner.map_or(0, |id| id.0));
         self.changed_process(process, by, &|process| {
             let mut process = process.clone();
             if let Some(Role::Leading(leader)) = process.role_mut() {

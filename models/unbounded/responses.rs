@@ -164,7 +164,7 @@ impl Quotient<'_> {
         dst: ServerId,
         accepted_epoch: Epoch,
     ) -> Interned<Envelope> {
-        let key = u64::from(accepted_epoch.0) << 16 | u64::from(src.0) << 8 | u64::from(dst.0);
+        let key = u64::from(accepted_epoch.0) << 16 | src.0 << 8 | dst.0;
         let message = || Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch));
         let find = || self.envelope(src, dst, message());
         self.cache.follower_info.get(key, find)

@@ -52,7 +52,7 @@ impl Plan {
             Self::Propose(accepted) => (4, accepted.0.into()),
             Self::FailProposal(accepted) => (5, accepted.0.into()),
         };
-        mix(argument, kind << 8 | u64::from(server.0))
+        mix(argument, kind << 8 | server.0)
     }
 }
 

@@ -122,8 +122,7 @@ impl Action {
     pub(crate) fn key(self, server: ServerId, budget: &Budget) -> u64 {
         // The key includes the server id, because the state of a server that is down does not
         // identify it.
-        let key =
-            |kind: u64, detail: u16| kind << 32 | u64::from(server.0) << 16 | u64::from(detail);
+        let key = |kind: u64, detail: u16| kind << 32 | server.0 << 16 | u64::from(detail);
         match self {
             Self::Deliver(envelope) => envelope.number().into(),
             Self::Contact { contact, .. } => key(

@@ -128,7 +128,7 @@ impl Environment {
         };
         self.nodes.intern(node, |node| {
             let image = |(index, image): (usize, &u64)| {
-                let slot = u64::from(self.renamings.name(index, id).0);
+                let slot = self.renamings.name(index, id).0;
                 let messages = node.inbox.iter().map(|envelope| envelope.images()[index]);
                 messages.fold(mix(*image, slot), u64::wrapping_add)
             };
@@ -154,7 +154,7 @@ impl Environment {
         budget: Budget,
     ) -> &'static OwnSteps {
         let Node { id, process, .. } = *node.get();
-        let slot = u64::from(process.number()) << 8 | u64::from(id.0);
+        let slot = u64::from(process.number()) << 8 | id.0;
         let key = mix(budget.code(), slot);
         let find = || &*Box::leak(Box::new(self.own_steps(id, process, &budget)));
         let of_process = || process.own_steps.get(key, find);

@@ -175,7 +175,7 @@ pub fn initial_snapshot_progress(config: &Config) -> u64 {
     /// 2^64 divided by the golden ratio. Its multiples are spread evenly, for any number of
     /// servers.
     const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
-    let share = u128::from(GOLDEN.wrapping_mul(config.sid.0.into()));
+    let share = u128::from(GOLDEN.wrapping_mul(config.sid.0));
     ((u128::from(config.snap_count) * share) >> 64) as u64
 }
 

@@ -40,7 +40,7 @@ impl World {
 
     /// Returns whether a server's configuration file lists the current voters.
     pub(super) fn knows_voters(&self, sid: u8) -> bool {
-        listed(&self.machines[&(sid as u8)].members).voters == self.members().membership().voters
+        listed(&self.machines[&sid].members).voters == self.members().membership().voters
     }
 
     /// Returns whether the servers with data are a quorum of every membership that is or may become
@@ -116,7 +116,7 @@ impl World {
             return false;
         }
         let file = if is_stale {
-            self.machines[&(sid as u8)].members.clone()
+            self.machines[&sid].members.clone()
         } else {
             self.current_file(sid)
         };

@@ -198,7 +198,7 @@ fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
             };
             // The content is derived from the zxid, so equal zxids have equal transactions.
             let txn = match zxid.0 % 5 {
-                2 => voters(&[1 + (zxid.0 % 29) as u64]),
+                2 => voters(&[1 + zxid.0 % 29]),
                 4 => ACTIVATE,
                 _ => (zxid.0 % 1009) as u32,
             };

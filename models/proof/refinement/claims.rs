@@ -22,7 +22,7 @@ pub fn epoch(epoch: Epoch) -> Value {
 
 /// Returns the abstract value of a server.
 pub fn server(id: ServerId) -> Value {
-    id.0.into()
+    id.0
 }
 
 /// Decides which acknowledgements claim something.

@@ -91,7 +91,7 @@ impl<'a, P: Payload> Execution<'a, P> {
             (Fact::Log, disk.history.last_zxid().0),
             (Fact::Delivered, delivered.0),
         ] {
-            interpreter.assign(names.facts[function as usize], tuple(&[id.0.into()]), value);
+            interpreter.assign(names.facts[function as usize], tuple(&[id.0]), value);
         }
         Self {
             id,

@@ -166,7 +166,7 @@ impl<'a, P: Payload> Step<'a, P> {
         let acks = run
             .tuples(Fact::Acked)
             .filter(|it| it[1] == e && it[2] >= z);
-        run.tree.quorum = acks.map(|it| ServerId(it[0] as u64)).collect();
+        run.tree.quorum = acks.map(|it| ServerId(it[0])).collect();
         run.attempt(Action::Commit, &[e, z, self.old().history.last_zxid().0, 0]);
     }
 
@@ -235,7 +235,7 @@ impl<'a, P: Payload> Step<'a, P> {
             .max()
             .unwrap_or(0);
         let covered = reports().filter(|it| (it[3], it[4]) <= (c, h));
-        run.tree.quorum = covered.map(|it| ServerId(it[0] as u64)).collect();
+        run.tree.quorum = covered.map(|it| ServerId(it[0])).collect();
         run.execute(Action::Begin, &[me, e, 0, c, h])
     }
 

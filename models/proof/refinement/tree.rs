@@ -92,7 +92,7 @@ impl<P: Payload> Structure for Tree<'_, P> {
             Fixed::Forks => self.forks(a, b, c).into(),
             Fixed::Contains => (b <= a).into(),
             Fixed::Active => self.active(a),
-            Fixed::Member => self.quorum.contains(ServerId(first as u64)).into(),
+            Fixed::Member => self.quorum.contains(ServerId(first)).into(),
             Fixed::Quorum => self.is_quorum(second).into(),
         }
     }
@@ -101,7 +101,7 @@ impl<P: Payload> Structure for Tree<'_, P> {
         let changes = self.histories[0].changes().iter();
         let proposals = changes.filter(|(_, change)| *change != Change::Activate);
         match sort {
-            "Server" => self.quorum.iter().map(|id| id.0.into()).collect(),
+            "Server" => self.quorum.iter().map(|id| id.0).collect(),
             "Membership" => proposals.map(|(zxid, _)| zxid.0).collect(),
             _ => Vec::new(),
         }

@@ -99,7 +99,7 @@ impl Transport {
         if !self.connection(handle).is_admitted {
             let checked = self.identify(handle, &heartbeat);
             if let Err(problem) = checked.and_then(|()| self.check(&heartbeat)) {
-                let reason = Close::Rejected(self.own.clone(), problem.clone());
+                let reason = Close::Rejected(Box::new(self.own.clone()), problem.clone());
                 self.connection(handle).close(now, &reason);
                 return self.report(Some(id), Some(handle), problem);
             }

@@ -31,7 +31,7 @@ pub(super) enum Close {
     /// The server is shutting down.
     Shutdown,
     /// The sender of this heartbeat does not admit the other end.
-    Rejected(Heartbeat, Problem),
+    Rejected(Box<Heartbeat>, Problem),
 }
 
 /// Returns the QUIC parameters for a connection with `remote`. See

@@ -27,7 +27,7 @@ impl Server {
     fn new(sid: ServerId) -> Self {
         let members = [1, 2, 3].map(ServerId).into_iter().collect();
         let zab = Zab::new(zab::Config::new(Membership::majority(members)));
-        let config = Config::new(sid, u64::from(sid.0), Duration::from_secs(2));
+        let config = Config::new(sid, sid.0, Duration::from_secs(2));
         Self {
             replica: Replica::new(zab, config),
             state: None,

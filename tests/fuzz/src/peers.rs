@@ -71,7 +71,7 @@ fn transport(id: ServerId) -> Transport {
         id,
         admits_non_members: false,
         failure_timeout: None,
-        incarnation: id.0.into(),
+        incarnation: id.0,
         seed: [id.0 as u8; 32],
     };
     let mut transport = Transport::new(settings, IDENTITY.clone());
