@@ -33,6 +33,9 @@ pub struct User {
 pub struct Connection {
     pub user: usize,
     pub machine: usize,
+    /// Whether the server has received a snapshot since the connection began. It must close the
+    /// connection if that snapshot hides a response or an event (`spec/19-elections-and-clients.md`).
+    pub spans_snapshot: bool,
 }
 
 impl User {
@@ -105,6 +108,7 @@ impl World<'_> {
                     Connection {
                         user: number,
                         machine,
+                        spans_snapshot: false,
                     },
                 );
                 let input = ClientInput::Connect {
@@ -141,7 +145,7 @@ impl World<'_> {
     }
 
     pub(super) fn on_response(&mut self, id: u64, message: Option<Vec<u8>>) {
-        let Some(&Connection { user, machine }) = self.connections.get(&id) else {
+        let Some(&Connection { user, machine, .. }) = self.connections.get(&id) else {
             return;
         };
         let Some(message) = message else {
@@ -166,7 +170,9 @@ impl World<'_> {
         if let Some(id) = client.stream.filter(|_| client.is_open()) {
             let machine = self.connections[&id].machine;
             self.note_client(number, machine, how);
-            self.check_lost_connection(number, machine);
+            if !self.connections[&id].spans_snapshot {
+                self.check_lost_connection(number, machine);
+            }
         }
         self.disconnect(number);
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use types::ServerId;
 use types::quorum::ServerSet;
 use types::rng::Rng;
-use zab::Contact;
+use zab::{Contact, Difference, Message};
 
 /// The time for which a process that has started waits for all voters before its first report.
 const FIRST_REPORT: Duration = Duration::from_millis(500);
@@ -112,6 +112,13 @@ impl World<'_> {
             message,
         } = envelope;
         if self.link(to, from) == Some(link) {
+            if let PeerMsg::Zab(Message::Sync(sync)) = &message
+                && let Difference::Snap { .. } = sync.step
+            {
+                for connection in self.connections.values_mut() {
+                    connection.spans_snapshot |= connection.machine == to;
+                }
+            }
             self.step(to, Input::Peer(self.setup.ids[from], message));
         }
     }
