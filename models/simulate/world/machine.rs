@@ -109,7 +109,7 @@ impl Process {
 impl Machine {
     pub fn new(id: ServerId, setup: &Setup, file_seed: u64, seed: u64) -> Self {
         let is_installed = setup.initial.servers().contains_key(&id);
-        let mut disk = empty_disk(setup, seed);
+        let mut disk = empty_disk(setup);
         if is_installed && !setup.autocreates {
             disk.disk_state = DiskState::Intact; // The operator has created the file `initialize`.
         }
@@ -183,8 +183,8 @@ impl Machine {
     }
 }
 
-/// Returns what a server recovers from an empty directory. `id` must be random.
-pub fn empty_disk(setup: &Setup, id: u64) -> Disk {
+/// Returns what a server recovers from an empty directory.
+pub fn empty_disk(setup: &Setup) -> Disk {
     let disk_state = if setup.autocreates {
         DiskState::New
     } else {
@@ -192,7 +192,7 @@ pub fn empty_disk(setup: &Setup, id: u64) -> Disk {
     };
     Disk {
         disk_state,
-        disk_id: zab::DiskId(id.max(1)),
+
         ..Disk::default()
     }
 }
@@ -215,7 +215,7 @@ impl World<'_> {
         let history =
             History::from_parts(old.start(), old.entries().clone(), old.snapshot().clone());
         machine.disk.history = history.expect("the saved history is valid");
-        machine.disk.incarnation = incarnation;
+        machine.disk = machine.disk.clone().for_process(incarnation);
         let disk = machine.disk.clone();
         let checks_refinement = self.subject.checks(refinement::ID);
         machine.process = Some(Process {

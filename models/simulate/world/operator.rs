@@ -122,7 +122,7 @@ impl World<'_> {
     }
 
     /// Requests a random membership, and starts the servers that it adds. Removed servers keep
-    /// running.
+    /// running. The operator makes sure to have a copy of the directories first.
     pub(super) fn reconfigure(&mut self, patience: Duration, rng: &mut Rng) -> Option<String> {
         let tree = self
             .oracle
@@ -155,6 +155,9 @@ impl World<'_> {
                 self.machines[index].is_installed = true;
                 self.schedule(millis(rng.pick(&[0, 0, 1000])), Event::Start(index));
             }
+        }
+        if self.operator.copies.is_empty() {
+            self.copy_directories();
         }
         self.operator.requested.push(membership.clone());
         self.operator.change = Some(Change {
@@ -238,7 +241,7 @@ impl World<'_> {
             members,
             ..self.machines[index].file
         };
-        let disk = empty_disk(&self.setup, self.machines[index].rng.next_u64());
+        let disk = empty_disk(&self.setup);
         let old = self.swap_data(
             OldData {
                 machine: index,
@@ -280,17 +283,7 @@ impl World<'_> {
             .iter()
             .position(|it| it.machine == index)
         else {
-            let machines = self
-                .machines
-                .iter()
-                .enumerate()
-                .filter(|(_, it)| it.has_data);
-            let copies = machines.map(|(machine, it)| OldData {
-                machine,
-                disk: it.disk.clone(),
-                file: it.file.clone(),
-            });
-            self.operator.copies = copies.collect();
+            self.copy_directories();
             return Some("the operator copies the directories".to_owned());
         };
         let members = self.members().servers();
@@ -337,6 +330,20 @@ impl World<'_> {
         Some(format!(
             "server {id} gets an old copy of its directory, and all servers start"
         ))
+    }
+
+    fn copy_directories(&mut self) {
+        let machines = self
+            .machines
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.has_data);
+        let copies = machines.map(|(machine, it)| OldData {
+            machine,
+            disk: it.disk.clone(),
+            file: it.file.clone(),
+        });
+        self.operator.copies = copies.collect();
     }
 
     /// Restarts a server with other data, and returns the data that it had.

@@ -1,5 +1,4 @@
-//! The messages with which a server renews sessions, and thus extends their
-//! [leases](super::lease).
+//! The messages with which a server renews sessions, and thus extends their leases.
 //!
 //! ```text
 //! origin                    leader                 other followers
