@@ -60,6 +60,16 @@ fn failure_is_shrunk_and_can_be_repeated_and_replayed() {
     assert_eq!(code, Some(1));
 }
 
+/// The explorer has found this plan. A disk hangs during a counter rollover.
+#[test]
+fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {
+    let plan = "20338/4/StaleFile,968,0,4175,1,62,59781/StaleFile,1008,0,3,1,256,3809/\
+                StaleFile,1865,1,2228,1,213,25265/StaleFile,6476,0,1604,1,40,56735/\
+                HungDisk,15941,0,18000,1,525,25484";
+    let (text, code) = check(&format!("simulate --plan {plan}"));
+    assert_eq!(code, Some(0), "{text}");
+}
+
 #[test]
 fn simulation_that_reaches_its_time_limit_is_incomplete() {
     let (text, code) = check("simulate --runs 1000000000 --max-time 1 --threads 1");

@@ -9,7 +9,7 @@
 //! no file is missing and the epoch and lineage files are unchanged. Otherwise the backup is
 //! retried.
 //!
-//! Every kind of backup first reads the [outline](crate::completeness) of the directory, and
+//! Every kind of backup first reads the outline of the directory, and
 //! completes the archive only if it has copied the snapshot and all transactions of that outline.
 //!
 //! A restored directory belongs to a [new ensemble](crate::new_ensemble).

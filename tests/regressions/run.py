@@ -26,6 +26,7 @@ SEEDS = 3000
 # Every crate that contains a fix depends on this crate.
 SWITCH_FILE = "src/types/lib.rs"
 SWITCH = """
+extern crate self as types;
 /// Returns whether one of these bugs is enabled.
 pub fn has_fault(names: &[&str]) -> bool {
     static FAULT: std::sync::OnceLock<String> = std::sync::OnceLock::new();

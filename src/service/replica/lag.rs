@@ -8,7 +8,21 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D90 in `spec/deviations.toml`.
 
+use crate::ZooKeeper;
 use types::Zxid;
+
+/// Returns the position that a learner has reached.
+///
+/// After a counter rollover, a learner receives no commit position until it has saved the new epoch.
+/// It reaches no target in that time, because a hung disk would otherwise hide its lag.
+pub fn position(state: &zab::State<ZooKeeper>) -> Zxid {
+    let is_changing_epoch = state.epoch() > Some(state.durable().current_epoch);
+    if is_changing_epoch {
+        Zxid::ZERO
+    } else {
+        state.committed()
+    }
+}
 
 /// A learner's lag behind its current leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

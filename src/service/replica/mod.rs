@@ -296,8 +296,8 @@ impl Replica {
             Timer::Session => {
                 let tick = self.config.session_tick;
                 step.replication.out.set_timer(Timer::Session, tick..tick);
-                let committed = step.replication.state.committed();
-                step.replication.lag.on_tick(committed, self.lag_limit());
+                let position = lag::position(step.replication.state);
+                step.replication.lag.on_tick(position, self.lag_limit());
                 step.renew_on_tick();
                 step.service.on_session_timeout(&mut step.env);
                 // The clients of a lagging learner have waited long enough, and others can serve.
@@ -519,7 +519,9 @@ impl<'a> ActorStep<'a> {
         let stream = self.service.stream();
         let replication = &mut self.replication;
         match replication.state.following() {
-            Some(_) => replication.lag.on_progress(replication.state.committed()),
+            Some(_) => replication
+                .lag
+                .on_progress(lag::position(replication.state)),
             None => *replication.lag = Lag::default(),
         }
         let (service, env) = (&mut *self.service, &mut self.env);
