@@ -70,6 +70,14 @@ fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {
     assert_eq!(code, Some(0), "{text}");
 }
 
+/// The explorer has found this plan. A server gets a copy from its time as the sole voter.
+#[test]
+fn server_that_knows_none_of_the_other_voters_finds_the_leader() {
+    let plan = "186/1/Reconfiguration,9695,0,2541,1,467,59076/OldCopy,14980,0,13367,1,43,24411";
+    let (text, code) = check(&format!("simulate --plan {plan}"));
+    assert_eq!(code, Some(0), "{text}");
+}
+
 #[test]
 fn simulation_that_reaches_its_time_limit_is_incomplete() {
     let (text, code) = check("simulate --runs 1000000000 --max-time 1 --threads 1");

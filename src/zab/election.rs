@@ -347,9 +347,10 @@ impl<P: Payload> Step<'_, '_, P> {
             return;
         }
         let message = self.notification();
-        // A stale configuration may not list the servers that have the data.
+        // A stale configuration may not list the servers that have the data, or the leader.
         let with_data = self.state.servers_with_data();
-        let mut recipients = self.voter_config().voters().union(&with_data);
+        let unlisted = with_data.union(&self.state.reported_leaders());
+        let mut recipients = self.voter_config().voters().union(&unlisted);
         recipients.insert(self.election().vote.leader);
         recipients.remove(self.me);
         for recipient in recipients.iter() {

@@ -143,6 +143,12 @@ impl<P: Payload> State<P> {
         stalled.map(|(peer, _)| *peer).collect()
     }
 
+    /// Returns the leaders that the peers report in their summaries.
+    pub(crate) fn reported_leaders(&self) -> ServerSet {
+        let summaries = self.consultation.summaries.values();
+        summaries.filter_map(|summary| summary.leader).collect()
+    }
+
     /// Returns whether the summaries forbid this server to vote for the peer `candidate`.
     pub(crate) fn withholds_vote_from(&self, candidate: ServerId) -> bool {
         self.is_consulting() || self.outdated_peers().contains(candidate)
