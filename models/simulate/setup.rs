@@ -102,10 +102,13 @@ impl Setup {
         vary(rng, &mut zab.max_batch_bytes, &[1, 500]);
         if let Some(flow) = &mut zab.flow_control {
             vary(rng, &mut flow.max_window_bytes, &[1000, 5000]);
-            vary(rng, &mut flow.min_window_bytes, &[1, 500]);
-            flow.min_window_bytes = flow.min_window_bytes.min(flow.max_window_bytes);
+            vary(rng, &mut flow.min_window_bytes, &[200, 500]);
+
             vary(rng, &mut flow.early_bytes, &[1, 1000]);
-            vary(rng, &mut flow.unsaved_bytes, &[1000, 5000]);
+            vary(rng, &mut flow.unsaved_bytes, &[2000, 5000]);
+            // As in production, a window must fit. Otherwise each request would end in a timeout.
+            flow.max_window_bytes = flow.max_window_bytes.min(flow.unsaved_bytes / 2);
+            flow.min_window_bytes = flow.min_window_bytes.min(flow.max_window_bytes);
         }
         let mut service = service::Config {
             boot_id,
