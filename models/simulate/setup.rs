@@ -106,6 +106,12 @@ impl Setup {
 
             vary(rng, &mut flow.early_bytes, &[1, 1000]);
             vary(rng, &mut flow.unsaved_bytes, &[2000, 5000]);
+            // On a slow path, such small limits would make catching up look like a stall.
+            if self.latency + self.flush > Duration::from_millis(4) {
+                flow.min_window_bytes = flow.min_window_bytes.max(5000);
+                flow.max_window_bytes = flow.max_window_bytes.max(10_000);
+                flow.unsaved_bytes = flow.unsaved_bytes.max(20_000);
+            }
             // As in production, a window must fit. Otherwise each request would end in a timeout.
             flow.max_window_bytes = flow.max_window_bytes.min(flow.unsaved_bytes / 2);
             flow.min_window_bytes = flow.min_window_bytes.min(flow.max_window_bytes);
