@@ -258,7 +258,6 @@ fn converges_after_power_loss(
         {
             member.timers = Timers::default();
             member.process = checked.model.intern_process(Process {
-                old_disk: None,
                 disk,
                 unsaved: Vec::new(),
                 state: None,

@@ -265,9 +265,6 @@ pub const ALL: &[Case] = &[
     case("stale_commit_readmits", Mutant::StaleCommitReadmits)
         .within("replaced", Bounds::new(3, 1, 1, 1).with(WIPE))
         .violates("leader_completeness"),
-    case("disk_id_reused", Mutant::DiskIdReused)
-        .within("returning", Bounds::new(3, 1, 1, 0).with(WIPE).with(WIPE))
-        .violates("leader_completeness"),
     case("bootstrap_without_search", Mutant::BootstrapWithoutSearch)
         .within("bootstrap", Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG))
         .violates("one_ensemble_serves"),

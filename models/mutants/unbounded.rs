@@ -172,7 +172,6 @@ mod tests {
                 "batch_overlap_logged",
                 "empty_disks_vote",
                 "stale_commit_readmits",
-                "disk_id_reused",
                 "bootstrap_without_search",
                 "bootstrap_without_search",
                 "lineage_gap_ignored",

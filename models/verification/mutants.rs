@@ -143,8 +143,6 @@ mutants! {
         SpoofedSenderTrusted,
         /// A voter's disk is replaced by an empty one that is treated as intact.
         VoterDiskWiped,
-        /// A new disk gets the id of the disk that it replaces.
-        DiskIdReused,
         /// Of two votes with equal zxids, the higher server id wins even if its epoch is lower
         /// (ZOOKEEPER-1419).
         VotesCycle,

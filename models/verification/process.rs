@@ -20,8 +20,6 @@ pub struct Process {
     pub unsaved: Vec<Storage<Writes>>,
     /// The state of the actor, or `None` while the server is down.
     pub state: Option<State<Writes>>,
-    /// The disk that `disk` has replaced, in a model in which it can return.
-    pub old_disk: Option<Box<Storage<Writes>>>,
 }
 
 /// A message in flight.
@@ -59,7 +57,6 @@ impl Process {
             disk,
             unsaved: Vec::new(),
             state: None,
-            old_disk: None,
         }
     }
 

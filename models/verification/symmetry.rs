@@ -34,7 +34,6 @@ pub trait Rename: Clone {
 impl Rename for Process {
     fn rename(&mut self, names: Names<'_>) {
         self.saves_mut().for_each(|save| save.rename(names));
-        self.old_disk.iter_mut().for_each(|disk| disk.rename(names));
         self.state.iter_mut().for_each(|state| state.rename(names));
     }
 }

@@ -72,12 +72,6 @@ const JOINING: Setting = Setting {
     ..REPLACED
 };
 
-const RETURNING: Setting = Setting {
-    name: "returning",
-    disks: Disks::Returning,
-    ..REPLACED
-};
-
 const ALONE: Setting = Setting {
     name: "alone",
     disks: Disks::UsedAlone,
@@ -455,12 +449,6 @@ pub const ALL: &[Spec] = &[
         invariants: &[BOOTSTRAP_INVARIANTS],
     },
     Spec {
-        setting: RETURNING,
-        about: "the model replaced, in which the old disk returns",
-        bounds: &[Bounds::new(3, 1, 1, 0).with(WIPE).with(WIPE)],
-        invariants: &[DISK_FAULT_INVARIANTS],
-    },
-    Spec {
         setting: ALONE,
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
@@ -551,7 +539,7 @@ impl Spec {
             // A second fault could defeat the guarantee that this model checks.
             _ if self.setting.strict_reconfig => bounds.wipes,
             // These models wipe voters, so they need no observer.
-            Disks::Replaced | Disks::Returning | Disks::UsedAlone => 0,
+            Disks::Replaced | Disks::UsedAlone => 0,
         };
         if bounds.por && ![ZAB.name, PRODUCTION.name, FRESH.name].contains(&self.setting.name) {
             return Err(BoundsError::PorModel);

@@ -46,7 +46,7 @@ impl Environment {
                 setting.disks == Disks::Intact,
                 "New disks count as intact, and epochs have no ids.",
             ),
-            (setting.disks != Disks::Returning, "Disks have no ids."),
+            (true, "Disks have no ids."),
             (
                 true,
                 "Saves are durable at once, unless the bounds include \"pending\".",

@@ -62,7 +62,7 @@ pub fn describe_action(action: &Action) -> String {
             format!("a pending save of server {server} fails on its disk{left}")
         }
         Action::Wipe(server) => {
-            format!("server {server} crashes, and its disk is replaced")
+            format!("server {server} crashes, and its disk is replaced by an empty one")
         }
         Action::Alone(server) => format!(
             "server {server} stops, runs standalone, acknowledges a write to a client, and stops again"

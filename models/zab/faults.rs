@@ -13,7 +13,7 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use verification::Mutant;
 use verification::prelude::*;
-use zab::{DiskId, DiskState, EpochRecord, Storage};
+use zab::{DiskState, EpochRecord, Storage};
 
 /// Appends the faults that can affect one running server. Outages and replacements of a voter's
 /// disk depend on all servers, so they have their own functions.
@@ -59,13 +59,8 @@ pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action
     if model.setting.bootstrap.is_some() {
         return bootstrap::actions(model, world, actions);
     }
-    if world.budget.wipes == 0 || !matches!(model.setting.disks, Disks::Replaced | Disks::Returning)
-    {
+    if world.budget.wipes == 0 || model.setting.disks != Disks::Replaced {
         return;
-    }
-    // An old disk may return at any time.
-    if let Some(server) = world.ids().find(|id| world.server(*id).old_disk.is_some()) {
-        return actions.push(Action::Wipe(server));
     }
     let is_intact = |id: &ServerId| {
         let disk = &world.server(*id).get().process.disk;
@@ -104,23 +99,11 @@ pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
     disk
 }
 
-/// Returns the disk that replaces that of `process`.
-pub fn replaced(model: &Environment, process: &Process) -> Storage<Writes> {
-    let disk = &process.disk;
+/// Returns the empty disk that replaces `disk`.
+pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> {
     let new = model.setting.disks.new_disk();
     match model.setting.disks {
         Disks::Intact => new,
-        Disks::Returning => {
-            let is_reused = model.zab.mutant() == Mutant::DiskIdReused;
-            let empty = Storage {
-                disk_id: if is_reused { disk.disk_id } else { DiskId(2) },
-                ..new
-            };
-            Storage {
-                incarnation: disk.incarnation + 1,
-                ..process.old_disk.as_deref().cloned().unwrap_or(empty)
-            }
-        }
         Disks::Replaced | Disks::UsedAlone => Storage {
             incarnation: disk.incarnation + 1,
             ..new
@@ -157,7 +140,6 @@ mod tests {
             disk: storage(&[1]),
             unsaved: vec![storage(&[1, 2]), storage(&[1, 2, 3, 4])],
             state: None,
-            old_disk: None,
         };
         let mutant = Mutant::Unmodified;
         let all: Vec<_> = process

@@ -89,8 +89,6 @@ pub enum Disks {
     Intact,
     /// One disk is replaced by an empty one while the other disks are intact.
     Replaced,
-    /// Like `Replaced`, but disks have ids, and each later wipe exchanges the two disks again.
-    Returning,
     /// One server runs standalone, as it does when it starts without `server.N` lines in its
     /// configuration.
     UsedAlone,
@@ -101,10 +99,6 @@ impl Disks {
     pub fn new_disk(self) -> Storage<Writes> {
         match self {
             Self::Intact => Storage::default(),
-            Self::Returning => Storage {
-                disk_id: zab::DiskId(1),
-                ..Self::Replaced.new_disk()
-            },
             // These models use epoch ids, and they mark an empty disk as new.
             Self::Replaced | Self::UsedAlone => Storage {
                 disk_state: zab::DiskState::New,

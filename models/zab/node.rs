@@ -292,11 +292,8 @@ impl Environment {
         envelope: &Envelope,
     ) -> bool {
         // The rule assumes that durable data survives, and a wipe breaks that assumption. The
-        // models of the bootstrap rule and of returning disks can still use it, because a wipe
-        // drops the message.
-        let wipes = rules.wipes
-            && self.setting.bootstrap.is_none()
-            && self.setting.disks != Disks::Returning;
+        // models of the bootstrap rule can still use it, because a wipe drops the message.
+        let wipes = rules.wipes && self.setting.bootstrap.is_none();
         let may_lose_disk = |id| wipes && faults::may_lose_disk(self, id);
         if self.setting.keeps_obsolete || may_lose_disk(from.id) || may_lose_disk(to.id) {
             return false;

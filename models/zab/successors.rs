@@ -59,7 +59,7 @@ impl Environment {
             }
         };
         if let Action::Wipe(server) = action
-            && matches!(self.setting.disks, Disks::Replaced | Disks::Returning)
+            && self.setting.disks == Disks::Replaced
         {
             self.drop_messages(&mut next, server);
         }

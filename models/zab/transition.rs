@@ -108,13 +108,7 @@ impl Environment {
     /// Computes the effect of an action on its server. `budget` is the remaining budget before the
     /// step.
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
-        let mut step = self.run_action(process, budget, action)?;
-        step.process.old_disk = match (action, self.setting.disks) {
-            (Action::Wipe(_), super::model::Disks::Returning) => {
-                Some(Box::new(process.disk.clone()))
-            }
-            _ => process.old_disk.clone(),
-        };
+        let step = self.run_action(process, budget, action)?;
         if !self.checks_refinement {
             return Some(step);
         }
@@ -143,9 +137,7 @@ impl Environment {
             Action::DiskError { torn, .. } => {
                 process.check_crash(id, CrashOutcome { kept: 0, torn }, disk)
             }
-            Action::Wipe(_) if process.old_disk.is_none() => {
-                refinement::check_replacement(self.actor(id), id, disk).into()
-            }
+            Action::Wipe(_) => refinement::check_replacement(self.actor(id), id, disk).into(),
             _ => Unrefined::default(),
         }
     }
@@ -189,7 +181,7 @@ impl Environment {
                 let disk = process.disk_after(mutant, CrashOutcome { kept: 0, torn });
                 fails(coverage::Input::DiskError, disk)
             }
-            Action::Wipe(_) => fails(coverage::Input::Wipe, faults::replaced(self, process)),
+            Action::Wipe(_) => fails(coverage::Input::Wipe, faults::replaced(self, &process.disk)),
             Action::Alone(_) => {
                 let disk = faults::used_alone(&process.disk, id);
                 let alone = disk.history.entries().last().cloned();

@@ -250,7 +250,10 @@ impl Cluster {
         let mut stream = dial(url.strip_prefix("http://").unwrap().parse().unwrap());
         let length = body.to_string().len();
         let head = format!("POST /{command} HTTP/1.0\r\n{headers}Content-Length: {length}");
-        write!(stream, "{head}\r\n\r\n{body}").unwrap();
+        // The server may reject the request and close the connection before a second write.
+        stream
+            .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
+            .unwrap();
         let response = io::read_to_string(stream).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         let code = head.split(' ').nth(1).unwrap().parse().unwrap();

@@ -392,7 +392,6 @@ const UNDETECTABLE: &[Mutant] = &[
     Mutant::LineageAfterHistory,
     Mutant::SpoofedSenderTrusted,
     Mutant::VoterDiskWiped,
-    Mutant::DiskIdReused,
     Mutant::EmptyDisksVote,
     Mutant::StaleCommitReadmits,
     Mutant::BootstrapWithoutSearch,

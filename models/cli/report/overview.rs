@@ -23,7 +23,6 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("joining", "new servers that become voters"),
     ("bootstrap", "first starts and stale configurations"),
     ("strict", "first starts that wait for every voter"),
-    ("returning", "a replaced disk that returns"),
     ("alone", "a server that was run standalone"),
     ("links", "partial network partitions"),
     ("health", "hung disks and leadership transfer"),

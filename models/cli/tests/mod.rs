@@ -198,7 +198,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check live paxos --crashes 1", "use check run paxos"),
         ("check live service --worst", "the bounded Zab models"),
         ("check live zab --por", "from every state"),
-        ("check run ensemble --por", "for the model zab"),
+        ("check run ensemble --por", "for the models zab"),
         ("check run zab --por --link-failures 1", "--por goes with"),
         ("check live zab --scenario locks", "the service model"),
         ("check run ensembel", "did you mean ensemble?"),

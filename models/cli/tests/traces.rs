@@ -506,7 +506,6 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "joining",
         "bootstrap",
         "strict",
-        "returning",
         "alone",
         "links",
         "health",

@@ -69,7 +69,6 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
             ..*disk
         };
         let process = environment.intern_process(Process {
-            old_disk: None,
             disk,
             unsaved: Vec::new(),
             state: None,

@@ -45,7 +45,6 @@ const RUNS: [&[&str]; 18] = [
     &["run", "election"],
     &["run", "replaced"],
     &["run", "joining"],
-    &["run", "returning"],
     &["run", "alone"],
     &["run", "bootstrap"],
     &["run", "strict"],
