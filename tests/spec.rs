@@ -552,7 +552,12 @@ fn every_relative_link_has_a_target() {
 #[test]
 fn every_coverage_mark_of_the_simulation_is_part_of_a_message() {
     const LIST: &str = "tests/simulation/run_log.rs";
-    let mut paths = [files("src", "rs"), files("tests/simulation", "rs")].concat();
+    let mut paths = [
+        files("src", "rs"),
+        files("tests/simulation", "rs"),
+        files("models/promises", "rs"),
+    ]
+    .concat();
     paths.retain(|path| path != LIST);
     let code: String = paths.iter().map(read).collect();
     let code = code.lines().filter(|line| !line.trim().starts_with("//"));
