@@ -9,14 +9,19 @@
 //! Spec: `spec/promises.md`.
 
 mod campaign;
+mod machine;
+mod network;
 mod plan;
 mod report;
 mod setup;
+mod subject;
 mod trace;
+mod user;
 mod world;
 
 pub use plan::{ParsePlanError, Plan};
 pub use report::merge;
+pub use subject::Bug;
 pub use trace::Recording;
 
 use campaign::Campaign;
@@ -31,8 +36,9 @@ use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
+use subject::Subject;
 use types::shard::Shard;
-use verification::{Mutant, refinement};
+use verification::refinement;
 
 /// The name of a recorded run in trace files and for `check explore`.
 pub const NAME: &str = "simulation";
@@ -80,25 +86,6 @@ pub struct RunOptions {
     /// Show every step of the run, and not only faults and changes of status
     #[arg(long, requires = "plan")]
     all_steps: bool,
-}
-
-/// A deliberate bug in the protocol or in the service. The default is the unmodified code.
-#[derive(Clone, Copy, Default)]
-pub struct Bug {
-    /// The name on the command line.
-    pub name: Option<&'static str>,
-    /// The bug in the protocol.
-    pub protocol: Mutant,
-    /// The bug in the service.
-    pub service: Option<&'static dyn service::hooks::Hooks>,
-}
-
-/// The code that runs, and what is checked and recorded.
-#[derive(Default)]
-struct Subject {
-    bug: Bug,
-    only: Option<&'static str>,
-    records_all_steps: bool,
 }
 
 /// The reason why a simulation cannot run or be reported.
@@ -205,11 +192,5 @@ impl RunOptions {
             subject.only = Some(found.ok_or_else(|| Error::Usage(unknown("check", name, ids)))?);
         }
         Ok(subject)
-    }
-}
-
-impl Subject {
-    fn checks(&self, id: &str) -> bool {
-        self.only.is_none_or(|only| only == id)
     }
 }

@@ -202,3 +202,26 @@ fn parse(lines: impl IntoIterator<Item = String>) -> Members {
     let text = Vec::from_iter(lines).join("\n");
     Members::parse(&text).expect("the generated lines are valid")
 }
+
+pub fn describe_setup(setup: &Setup) -> String {
+    format!(
+        "the ensemble starts with {}; tickTime {:?}, link timeout {:?}",
+        describe_members(&setup.initial),
+        setup.settings.tick,
+        setup.link_timeout
+    )
+}
+
+pub fn describe_members(members: &Members) -> String {
+    let membership = members.membership();
+    let mut text = format!("the voters {:?}", membership.voters);
+    if !membership.observers.is_empty() {
+        text += &format!(" and the observers {:?}", membership.observers);
+    }
+    for line in members.lines().lines() {
+        if line.starts_with("group.") || line.starts_with("weight.") && !line.ends_with("=1") {
+            text += &format!(", {line}");
+        }
+    }
+    text
+}

@@ -3,30 +3,16 @@
 //! The trace files, the diagrams and the web page of the searches therefore work for a run too.
 
 use crate::setup::Setup;
-use crate::{NAME, Plan, Subject, world};
+use crate::world::{self, Step};
+use crate::{NAME, Plan, Subject};
 use display::messages::short;
-use display::svg::{Arrow, Diagram, LaneState, Mark};
+use display::svg::{Arrow, Diagram, Mark};
 use explore::checked::{Checked, ModelInfo, StateLine};
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
-use members::Members;
 use promises::Violation;
 use search::engine::Expand;
 use stateright::{Model, Property};
-use std::time::Duration;
-
-/// A fault, or a step that changes the status of a server or of a client.
-pub struct Step {
-    pub at: Duration,
-    pub text: String,
-    /// The index of the machine that the step concerns.
-    pub lane: Option<usize>,
-    pub mark: Mark,
-    /// The index of the sender and the message, if the step receives one.
-    pub received: Option<(usize, String)>,
-    /// The state of each server after the step, as a label and as a line.
-    pub servers: Vec<(LaneState, String)>,
-}
 
 /// A recorded run. Its states and actions are the indices of its steps.
 pub struct Recording {
@@ -165,27 +151,4 @@ impl Checked for Recording {
             }
         })
     }
-}
-
-pub fn describe_setup(setup: &Setup) -> String {
-    format!(
-        "the ensemble starts with {}; tickTime {:?}, link timeout {:?}",
-        describe_members(&setup.initial),
-        setup.settings.tick,
-        setup.link_timeout
-    )
-}
-
-pub fn describe_members(members: &Members) -> String {
-    let membership = members.membership();
-    let mut text = format!("the voters {:?}", membership.voters);
-    if !membership.observers.is_empty() {
-        text += &format!(" and the observers {:?}", membership.observers);
-    }
-    for line in members.lines().lines() {
-        if line.starts_with("group.") || line.starts_with("weight.") && !line.ends_with("=1") {
-            text += &format!(", {line}");
-        }
-    }
-    text
 }

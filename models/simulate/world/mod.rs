@@ -7,25 +7,22 @@ mod checks;
 mod clients;
 mod faults;
 mod links;
-mod machine;
 mod operator;
+mod processes;
 
 use crate::Subject;
+use crate::machine::{Machine, ProcessEvent};
+use crate::network::Network;
 use crate::plan::{DURATION_MS, Plan};
-use crate::setup::Setup;
-use crate::trace::{self, Step};
+use crate::setup::{Setup, describe_setup};
+use crate::user::{Connection, User};
 use checks::Checks;
-use clients::{Connection, User};
-use display::svg::Mark;
-use links::{Envelope, Network};
-use machine::Machine;
+use display::svg::{LaneState, Mark};
 use operator::Operator;
 use promises::Violation;
 use promises::event_queue::EventQueue;
 use promises::faults::{Fault, MAX_WAIT_MS};
 use promises::oracle::Oracle;
-use service::ClientInput;
-use service::replica::Timer;
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, Hash};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -51,6 +48,19 @@ pub struct Outcome {
     pub events: BTreeMap<String, u64>,
     /// The notable steps, if the run was recorded.
     pub trace: Option<Vec<Step>>,
+}
+
+/// A fault, or a step that changes the status of a server or of a client.
+pub struct Step {
+    pub at: Duration,
+    pub text: String,
+    /// The index of the machine that the step concerns.
+    pub lane: Option<usize>,
+    pub mark: Mark,
+    /// The index of the sender and the message, if the step receives one.
+    pub received: Option<(usize, String)>,
+    /// The state of each server after the step, as a label and as a line.
+    pub servers: Vec<(LaneState, String)>,
 }
 
 /// Makes the run of `plan`. It ends at the first violation.
@@ -81,14 +91,6 @@ enum Event {
     Client(usize),
     /// A message, or the end of the connection, reaches a client.
     ToClient(u64, Option<Vec<u8>>),
-}
-
-/// An event that waits while its process is paused.
-enum ProcessEvent {
-    Message(Box<Envelope>),
-    Requests(u64, Vec<ClientInput>),
-    Timer(Timer),
-    Flushed,
 }
 
 /// Machines are identified by their index, and times are measured from the start of the run.
@@ -144,9 +146,7 @@ impl<'a> World<'a> {
     }
 
     fn run(&mut self, plan: &Plan) {
-        self.note(None, Mark::Step, |world| {
-            trace::describe_setup(&world.setup)
-        });
+        self.note(None, Mark::Step, |world| describe_setup(&world.setup));
         for index in self.indices() {
             if self.machines[index].is_installed {
                 let rng = &mut self.machines[index].rng;

@@ -3,10 +3,10 @@
 //! The operator acts during any other fault. The conditions in this file are the assumptions of
 //! `spec/promises.md`. They exclude only actions for which no promise is made.
 
-use super::clients::ADMINISTRATOR;
-use super::machine::{Disk, empty_disk};
 use super::{Event, ProcessEvent, World, millis};
-use crate::setup::{File, draw_members, line, with_server};
+use crate::machine::{Disk, empty_disk};
+use crate::setup::{File, describe_members, draw_members, line, with_server};
+use crate::user::ADMINISTRATOR;
 use jute::{Reconfiguration, Request};
 use members::Members;
 use std::time::Duration;
@@ -170,10 +170,7 @@ impl World<'_> {
             next_attempt: self.now,
             until: self.now + patience,
         });
-        Some(format!(
-            "the operator requests {}",
-            crate::trace::describe_members(&next)
-        ))
+        Some(format!("the operator requests {}", describe_members(&next)))
     }
 
     pub(super) fn move_leader(&mut self, index: usize, rng: &mut Rng) -> Option<String> {
