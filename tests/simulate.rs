@@ -78,6 +78,17 @@ fn server_that_knows_none_of_the_other_voters_finds_the_leader() {
     assert_eq!(code, Some(0), "{text}");
 }
 
+/// The explorer has found this plan. The leader also has no link to one of its two followers.
+#[test]
+fn leader_whose_disk_hangs_during_synchronization_steps_down() {
+    let plan = "3102390/0/SlowDisk,17875,0,15093,1,1158,1581/\
+                SlowDisk,26841,0,3863,1,296,23134/SlowDisk,27212,0,51,1,349,22279/\
+                EditedFile,28395,0,1692,1,425,20622/EditedFile,28759,0,96,1,4,35947/\
+                HungDisk,30028,0,18000,1,636,20521/Links,30050,0,18000,1,54,53072";
+    let (text, code) = check(&format!("simulate --plan {plan}"));
+    assert_eq!(code, Some(0), "{text}");
+}
+
 #[test]
 fn simulation_that_reaches_its_time_limit_is_incomplete() {
     let (text, code) = check("simulate --runs 1000000000 --max-time 1 --threads 1");

@@ -154,9 +154,13 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
         mutant!(self.hooks, mark = durable_mark(self.state));
+        let declined = self.zab.declines_for_disk(self.me, self.state);
         self.state.to_mut().durable = mark;
         self.release_unsaved();
         match self.state.role {
+            Role::Looking(_) if declined => {
+                self.reconsider_candidacy(None, ElectionReason::DiskStalled)
+            }
             Role::Looking(_) => StepOutcome::Handled,
             Role::Following(_) => {
                 self.send_status();

@@ -94,6 +94,18 @@ fn prospective_leader_with_a_stalled_disk_steps_down_unless_it_is_needed() {
 }
 
 #[test]
+fn slow_server_is_no_candidate_until_it_has_saved_the_epoch_of_its_failed_attempt() {
+    let mut cluster = elected();
+    cluster.input(s(3), Msg::Disk(DiskHealth::Slow));
+    assert!(cluster.state(s(3)).is_leading());
+    cluster.fire(s(3), Timer::Establish);
+    assert!(!cluster.zab.may_lead(s(3), cluster.state(s(3))));
+    let pending = cluster.state(s(3)).pending_saves();
+    assert_eq!(cluster.flush(s(3), pending).sent.len(), 2, "it votes");
+    assert!(cluster.zab.may_lead(s(3), cluster.state(s(3))));
+}
+
+#[test]
 fn established_leader_with_a_stalled_disk_steps_down_once_the_others_commit_without_it() {
     let mut cluster = established();
     let proposals = cluster.input(s(3), Msg::Propose(vec![1])).sent;

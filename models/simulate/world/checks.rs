@@ -105,6 +105,9 @@ impl World<'_> {
 
     pub(super) fn check_progress(&mut self) {
         self.update_quorums();
+        if let Some(faulty) = self.disk_behind_partition() {
+            self.checks.progress.on_failure(faulty, self.now, false);
+        }
         let limits = self.limits();
         let progress = &mut self.checks.progress;
         progress.update(self.now, &self.checks.quorums);
@@ -130,6 +133,30 @@ impl World<'_> {
         if is_ending {
             self.check_recovery();
         }
+    }
+
+    /// Returns a server with a faulty disk that a serving leader needs, because that leader is cut
+    /// off from a part of every healthy quorum. The leader cannot distinguish this from an ensemble
+    /// that has no better quorum, so it waits for that disk, and the longer limit applies.
+    fn disk_behind_partition(&self) -> Option<ServerId> {
+        self.indices().find_map(|index| {
+            let leader = &self.machines[index];
+            let status = leader.awake(self.now)?.status;
+            if !status.serves || status.leader != Some(leader.id) || self.now < leader.hung_until {
+                return None;
+            }
+            let mut reached = self
+                .indices()
+                .filter(|other| !self.network.is_cut(self.now, index, *other))
+                .map(|other| &self.machines[other])
+                .filter(|it| it.awake(self.now).is_some());
+            let ids: ServerSet = reached.clone().map(|it| it.id).collect();
+            let faulty = reached.find(|it| self.now < it.hung_until.max(it.slow_until))?;
+            let mut quorums = self.checks.quorums.iter();
+            quorums
+                .all(|it| !it.difference(&ids).is_empty())
+                .then_some(faulty.id)
+        })
     }
 
     fn update_quorums(&mut self) {

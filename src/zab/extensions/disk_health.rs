@@ -5,8 +5,10 @@
 //!
 //! 1. A candidate with a healthy disk beats any candidate with a slow disk.
 //! 2. A server with a stalled disk is not a candidate, and it steps down if it is a prospective
-//!    leader that still has to save its epoch.
-//! 3. An established leader with a stalled disk steps down if the others could commit without it.
+//!    leader that still has to save its epoch. A server with a slow disk is not a candidate until it
+//!    has saved the epoch of the previous attempt.
+//! 3. After discovery, a leader with a stalled disk steps down if the others could commit without
+//!    it.
 //! 4. An established leader steps down if it commits nothing for
 //!    [`Config::commit_timeout`](crate::Config::commit_timeout).
 //!
@@ -31,13 +33,21 @@ use types::ServerId;
 use types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
-    /// Returns whether a server should leave leadership to others because its disk is stalled. That
+    /// Returns whether a server should leave leadership to others because of its disk. That
     /// is pointless if the other voters are not a quorum: any leader would have to wait for the same
     /// disk. Voters without a link to this server count, because they may reach each other.
     pub(crate) fn declines_for_disk(&self, me: ServerId, state: &State<P>) -> bool {
-        let members = self.voter_config(state);
-        let declines = state.disk_health == DiskHealth::Stalled
-            && self.is_quorum(members, &members.voters().difference(&ServerSet::of(me)));
+        let is_blocked = match state.disk_health {
+            DiskHealth::Healthy => false,
+            // If an attempt has ended before this save, the next one would too. The other disks are
+            // idle meanwhile, so their servers would not notice that they have become faster.
+            DiskHealth::Slow => state.durable.accepted_epoch < state.storage.accepted_epoch,
+            DiskHealth::Stalled => true,
+        };
+        let declines = is_blocked && {
+            let members = self.voter_config(state);
+            self.is_quorum(members, &members.voters().difference(&ServerSet::of(me)))
+        };
         mutant!(self.hooks, declines = declines_for_disk());
         declines
     }
@@ -76,8 +86,10 @@ impl<P: Payload> Step<'_, '_, P> {
         if !self.state.is_leading() {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
-        if self.state.disk_health == DiskHealth::Stalled && self.leader().established() {
-            let (durable, broadcast) = (self.state.durable, self.broadcast());
+        if self.state.disk_health == DiskHealth::Stalled
+            && let Some(broadcast) = self.state.broadcast()
+        {
+            let durable = self.state.durable;
             let saved = (durable.current_epoch == broadcast.epoch).then_some(durable.last_zxid);
             let may_be_faster = |peer: &ServerId| {
                 self.is_unreachable(*peer) || broadcast.acked.get(peer).copied() > saved
