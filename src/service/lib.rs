@@ -66,7 +66,7 @@ use watches::Watches;
 use zab::{History, Snapshot, mutant};
 use znode::{SessionId, Tree, Txn};
 
-/// Maximum number of sessions in one Touch message, chosen to fit in a datagram.
+/// Maximum number of sessions in one Touch message. A longer list is split into several messages.
 const MAX_TOUCHED_SESSIONS: usize = 128;
 
 impl Service {

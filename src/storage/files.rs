@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Returns the result of the closure from the enclosing function, if this thread uses a file system
-/// in memory. A server is built without this branch.
+/// in memory. This branch exists only in tests and with the feature `simulation`. Cargo also
+/// enables that feature for a server that is built together with the checker or the simulator.
 macro_rules! in_memory {
     ($run:expr) => {
         #[cfg(any(test, feature = "simulation"))]

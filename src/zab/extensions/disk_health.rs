@@ -81,7 +81,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// voter without a link counts too, because it may be able to continue with the followers.
     ///
     /// Disks that share a device stall and recover at almost the same time. A new leader would not
-    /// help in that case, and the election would disconnect all clients.
+    /// help in that case, and the election would delay all writes.
     pub(crate) fn on_disk_timeout(&mut self) -> StepOutcome {
         if !self.state.is_leading() {
             return StepOutcome::Ignored(Ignored::Obsolete);

@@ -1,9 +1,8 @@
 //! Additions to the paper's protocol.
 //!
 //! The paper assumes a fixed membership and disks that never lose data. The extensions remove these
-//! assumptions. The four phases call into them at a few places. Once an ensemble has started,
-//! these calls do not change what the phases decide as long as those assumptions hold and all disks
-//! and links work.
+//! assumptions. All four phases call into them. Once an ensemble has started, these calls do not
+//! change what the phases decide as long as those assumptions hold and all disks and links work.
 //!
 //! | problem | modules |
 //! | --- | --- |
