@@ -1,6 +1,6 @@
 //! Tests of the output and the exit codes of `keepright fsck` and `keepright dump`.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use service::ZooKeeper;
 use std::fs;

@@ -4,7 +4,7 @@
 //! includes its length, the hashed bytes of one value are never a prefix of another's. The same
 //! then holds for every type that is composed of them.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use jute::SetWatches;
 use proptest::collection::vec;

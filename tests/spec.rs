@@ -381,12 +381,12 @@ fn consensus_chapter_names_every_model_invariant_and_claim() {
         .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next())
         .collect();
     assert!(in_code.len() > 30, "too few names were found: {in_code:?}");
-    let chapter = read("spec/consensus.md");
+    let chapter = read("spec/introduction/consensus.md");
     let in_spec = quoted(&chapter, '`').into_iter().collect();
     let missing: Vec<_> = in_code.difference(&in_spec).collect();
     assert!(
         missing.is_empty(),
-        "spec/consensus.md does not mention {missing:?}"
+        "spec/introduction/consensus.md does not mention {missing:?}"
     );
 }
 

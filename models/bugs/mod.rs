@@ -2,7 +2,7 @@
 //!
 //! `spec/bugs.toml` and `spec/elsewhere.toml` describe the bugs. Each belongs to one [`Category`].
 //!
-//! Spec: `spec/bugs.md`.
+//! Spec: `spec/verification/bugs.md`.
 
 pub mod case;
 mod cases;
@@ -178,7 +178,10 @@ mod tests {
 
     #[test]
     fn spec_states_the_number_of_bugs_in_each_category() {
-        let spec = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../spec/bugs.md"));
+        let spec = std::fs::read_to_string(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../spec/verification/bugs.md"
+        ));
         let spec = spec.unwrap();
         for (category, label) in [
             (Category::Reproduced, "reproduced in production code"),

@@ -122,7 +122,8 @@ Examples:
   check live --mutant no_new_epoch --svg it.svg
   check live --election --mutant zk1419    an election that never ends
 
-The properties and assumptions are in spec/7-convergence.md and spec/13-liveness.md.";
+The properties and assumptions are in spec/verification/convergence.md and
+spec/verification/liveness.md.";
 
 pub const INDUCT: &str = "\
 Examples:
@@ -133,7 +134,7 @@ Examples:
   check induct --snapshots                 snapshots and log compaction
   check induct --mutant keep_own_history   find a step that violates a lemma
 
-The lemmas and their limits are described in spec/14-induction.md.";
+The lemmas and their limits are described in spec/verification/induction.md.";
 
 pub const PROVE: &str = "\
 Examples:
@@ -141,7 +142,7 @@ Examples:
   check prove --solver z3 --no-vacuity        only discharge the obligations with Z3
   check prove --without commit.acknowledged   show why the proof needs a guard
 
-The specification, the theorems and their limits are described in spec/16-proof.md.";
+The specification, the theorems and their limits are described in spec/verification/proof.md.";
 
 pub const EXPLORE: &str = "\
 Examples:

@@ -1,6 +1,6 @@
 //! `check induct`: checks that the lemmas hold after one step from every state that satisfies them.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::error::Result;
 use crate::select::zab_mutant;

@@ -125,7 +125,7 @@ enum Command {
     List {
         /// Show only the entries that contain this text, or one section such as invariants
         filter: Option<String>,
-        /// Print the list as JSON (described in spec/8-reports.md)
+        /// Print the list as JSON (described in spec/verification/reports.md)
         #[arg(long)]
         json: bool,
     },
@@ -209,7 +209,7 @@ enum Command {
     /// Compare the guarantees, weaknesses and costs of Zab and the other protocols
     #[command(after_help = help::COMPARE)]
     Compare {
-        /// Print the report as JSON (described in spec/8-reports.md)
+        /// Print the report as JSON (described in spec/verification/reports.md)
         #[arg(long)]
         json: bool,
         #[command(flatten, next_help_heading = "Limits")]

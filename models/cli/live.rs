@@ -4,7 +4,7 @@
 //! fair schedules from every state. The unbounded model covers every fair run. The other
 //! protocols check that a fault-free path to completion exists, and show their known livelocks.
 //!
-//! Spec: `spec/7-convergence.md`, `spec/13-liveness.md`.
+//! Spec: `spec/verification/convergence.md`, `spec/verification/liveness.md`.
 
 use super::bounds::{AllBounds, DEFAULT, Target};
 use super::run::{self, Engine, Format};

@@ -1,6 +1,6 @@
 //! `check prove`: discharges the proof obligations of the abstract specification with SMT solvers.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::error::{Error, Result};
 use clap::Args;

@@ -1,6 +1,6 @@
 //! The invariants of the disk model. They are evaluated at the end of each task.
 //!
-//! Spec: `spec/18-disk-model.md`, `spec/invariants.toml`.
+//! Spec: `spec/verification/disk-model.md`, `spec/invariants.toml`.
 
 use crate::bounds::Bounds;
 use explore::checked::{InvariantIds, ids};

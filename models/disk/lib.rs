@@ -5,7 +5,7 @@
 //! can be killed, or the operation can fail. While the server is down, one file can be corrupted.
 //! After each restart, the invariants compare the recovered state with the reported saves.
 //!
-//! Spec: `spec/18-disk-model.md`.
+//! Spec: `spec/verification/disk-model.md`.
 
 mod actions;
 pub mod bounds;

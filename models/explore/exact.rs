@@ -3,7 +3,7 @@
 //! Hashes only narrow down where to look for an equal state. Equality is decided by comparing the
 //! states, and the model's hash-keyed caches are not trusted.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use super::checked::Checked;
 use super::run;

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// The report format and the files to write.
 #[derive(Args, Clone, Debug, Default)]
 pub struct OutputOptions {
-    /// Print the report as JSON (described in spec/8-reports.md)
+    /// Print the report as JSON (described in spec/verification/reports.md)
     #[arg(long)]
     pub json: bool,
     /// The files to write.

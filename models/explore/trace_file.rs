@@ -3,7 +3,7 @@
 //! A trace file is a JSON object with a format name, a format version and the fields of a
 //! [`Trace`]. Corrupt files and files of other versions are rejected.
 //!
-//! Spec: `spec/8-reports.md`.
+//! Spec: `spec/verification/reports.md`.
 
 use super::error::{Error, FormatError};
 use super::trace::Trace;

@@ -4,7 +4,7 @@
 //! and its messages. If the ghost state changed, they are also evaluated for all other servers and
 //! messages.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::cache::{Step, StepCache};
 use crate::facts::Facts;

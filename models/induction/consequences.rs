@@ -2,7 +2,7 @@
 //!
 //! The same predicates are evaluated on every combination of servers that satisfies the lemmas.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::cache::StepCache;
 use crate::explain;

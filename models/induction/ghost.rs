@@ -3,7 +3,7 @@
 //! Each lemma relates the ghost state to at most one server or one message. The induction therefore
 //! never has to enumerate combinations of servers.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::state::{SERVERS, Server, is_quorum};
 use types::quorum::ServerSet;

@@ -1,6 +1,6 @@
 //! Runs the base case, and distributes the inductive step over threads.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::cache::StepCache;
 use crate::candidates::Candidates;

@@ -3,7 +3,7 @@
 //! Each lemma refers to the ghost state and to at most one server or one message. Every reachable
 //! state must satisfy all lemmas.
 //!
-//! Spec: `spec/14-induction.md` states each lemma.
+//! Spec: `spec/verification/induction.md` states each lemma.
 
 use crate::facts::Facts;
 use crate::ghost::{EpochProposal, EpochStart, Ghost};

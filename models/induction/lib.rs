@@ -5,7 +5,7 @@
 //! handlers for one step from each state and verifies that the lemmas still hold. This covers runs
 //! of any length within the universe.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 mod cache;
 mod candidates;

@@ -3,7 +3,7 @@
 //! Tests use this to check that the induction enumerates every state that the other model reaches.
 //! The observer updates the ghost state exactly as the induction does.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::cache::StepCache;
 use crate::candidates::Candidates;

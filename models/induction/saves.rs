@@ -1,6 +1,6 @@
 //! Defines the valid sequences of pending saves.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use crate::facts::{Facts, KnownHistory};
 use crate::lemmas::{self, is_sync_target};

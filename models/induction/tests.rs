@@ -136,7 +136,7 @@ fn mutant_named(name: &str) -> Mutant {
 
 #[test]
 fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
-    let chapter = include_str!("../../spec/14-induction.md");
+    let chapter = include_str!("../../spec/verification/induction.md");
     let rows = chapter.lines().filter_map(|line| {
         let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
         let (_, mutant) = rest.strip_suffix("` |")?.rsplit_once(" | `")?;

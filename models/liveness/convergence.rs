@@ -4,7 +4,7 @@
 //! check follows that run until it repeats or joins a run whose result is cached. A run converges
 //! only if every state of its final cycle has converged, so a deadlock does not count as success.
 //!
-//! Spec: `spec/7-convergence.md`.
+//! Spec: `spec/verification/convergence.md`.
 
 use super::outcome::{Measurement, Outcome, Recovery, Runs};
 use super::scheduler::{

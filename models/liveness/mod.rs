@@ -4,9 +4,9 @@
 //!
 //! * `convergence` follows a few deterministic schedules of the `scheduler` in a bounded model, and
 //!   measures the rounds until recovery. It covers all features of those models. Spec:
-//!   `spec/7-convergence.md`.
+//!   `spec/verification/convergence.md`.
 //! * `fair_runs` covers every fair run of the unbounded model, with fewer features. Spec:
-//!   `spec/13-liveness.md`.
+//!   `spec/verification/liveness.md`.
 //!
 //! Both produce an `outcome`, and `report` runs them and prints the outcomes. The searches
 //! themselves are [`search::schedule`] and [`search::fair`], which the service model and the other

@@ -1,6 +1,6 @@
 //! Runs the liveness checks of the Zab models, and prints their outcomes as one report.
 //!
-//! Spec: `spec/7-convergence.md`.
+//! Spec: `spec/verification/convergence.md`.
 
 use super::convergence::{self, ConvergenceModel};
 use super::fair_runs;

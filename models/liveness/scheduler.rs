@@ -4,7 +4,7 @@
 //! durable, and timers fire when they are due. It takes only steps that a real fault-free
 //! deployment would take.
 //!
-//! Spec: `spec/7-convergence.md`.
+//! Spec: `spec/verification/convergence.md`.
 
 use crate::zab::action::Report;
 use crate::zab::graph::{LinkGraph, Links};
@@ -444,8 +444,8 @@ impl Scheduler<'_> {
     ///
     /// The server has missed its removal, and has promised a later epoch that never started. It
     /// keeps that promise because it considers itself a voter, and the leader does not step down
-    /// for a non-voter. This is a known limit (`spec/9-reconfiguration.md`), so the scheduler stops
-    /// such a server, as an operator would.
+    /// for a non-voter. This is a known limit (`spec/extensions/reconfiguration.md`), so the
+    /// scheduler stops such a server, as an operator would.
     fn is_stranded(&self, id: ServerId, process: &Process, leader: &State<Writes>) -> bool {
         let (zab, disk) = (&self.model.zab, &process.disk);
         Some(disk.accepted_epoch) > leader.epoch()

@@ -6,7 +6,7 @@
 //! An oracle chooses the leaders, so the search covers every result that an election could have.
 //! The tests also run both real elections in a simulation, and check that they converge.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 pub mod bounds;
 mod bug;

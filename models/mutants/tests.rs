@@ -1,6 +1,6 @@
 //! Tests that the refinement check, without any other invariant, rejects every safety mutant.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use super::cases;
 use crate::bugs::case::Case;

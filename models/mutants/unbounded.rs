@@ -2,7 +2,7 @@
 //!
 //! Most cases have the same ensemble and the same invariant as their bounded counterparts.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::cases;
 use crate::liveness::convergence;

@@ -4,7 +4,7 @@
 //! connection. It uses the oracle only to check responses and watch events, never to choose its
 //! requests.
 //!
-//! Spec: `spec/promises.md` and `spec/5-service.md`.
+//! Spec: `spec/promises.md` and `spec/service/service.md`.
 
 use super::oracle::Oracle;
 use crate::{Promise, Violation};

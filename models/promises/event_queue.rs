@@ -3,7 +3,7 @@
 //! Events at the same instant occur in the order in which they were scheduled, which keeps runs
 //! deterministic.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;

@@ -3,7 +3,7 @@
 //! Solvers print models in different formats. This module therefore names the elements itself, and
 //! asks only for truth values.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::obligations::{Query, application, join};
 use crate::solver::Solver;

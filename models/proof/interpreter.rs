@@ -3,7 +3,7 @@
 //! The interpreter treats every fact that it was not given as false. A guard that holds here also
 //! holds in the whole state, because no guard negates a state relation. A test checks that.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::syntax::{Change, Expr, Kind, Spec, SymbolId, VariableId};
 

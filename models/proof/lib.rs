@@ -5,7 +5,7 @@
 //! * [`refinement`] interprets the same specification, and checks that a step of the production
 //!   code is a sequence of its actions.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 mod counterexample;
 mod interpreter;

@@ -4,7 +4,7 @@
 //! value for which an invariant fails after that step. In a run, the number of the step follows
 //! the `~`.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::syntax::{
     Action, Change, Expr, Kind, Proof, Role, Spec, Statement, SymbolId, VariableId,

@@ -1,6 +1,6 @@
 //! Parses a specification, and checks its sorts, its scopes and the order of its proofs.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::syntax::{Action, Change, Effect, Expr, Guard, Kind, Proof, Role, Sort, SortId, Spec};
 use crate::syntax::{Statement, Symbol, SymbolId, VariableId};

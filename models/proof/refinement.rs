@@ -5,7 +5,7 @@
 //! executes actions (`step.rs`), and requires the claims of the new state and of the outputs. By
 //! induction, all claims of a run are true. The check reads only one server and no ghost state.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 mod claims;
 mod disks;

@@ -1,6 +1,6 @@
 //! Runs an SMT solver as a child process.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::obligations::Query;
 use crate::syntax::Spec;

@@ -1,6 +1,6 @@
 //! The abstract syntax of a specification and its proof.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 /// An index into [`Spec::sorts`].
 pub type SortId = usize;

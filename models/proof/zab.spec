@@ -1,7 +1,7 @@
 # Zab with reconfiguration, for any number of servers, epochs and transactions.
 #
 # `check prove` proves the theorems at the end. The refinement check executes the same actions for
-# every step of the production code. spec/16-proof.md explains both, and the notation.
+# every step of the production code. spec/verification/proof.md explains both, and the notation.
 
 # The first letter of a variable gives its sort. A sort with `from` is totally ordered.
 sort Server n l

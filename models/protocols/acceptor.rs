@@ -1,7 +1,7 @@
 //! The Paxos acceptor, which scheme two, Paxos and Multi-Paxos share. After it has promised a
 //! ballot, it rejects all older ballots.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use display::svg::LaneRole;
 use serde::{Deserialize, Serialize};

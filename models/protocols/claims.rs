@@ -1,7 +1,7 @@
 //! Searches for the known weaknesses of the protocols. A *claim* states that a weakness exists, so
 //! the check fails if the search finds no counterexample or is incomplete.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::protocol::PropertyKind;
 use display::conclusion::{Conclusion, Verdict};

@@ -1,7 +1,7 @@
 //! Measures the cost of one command in a fault-free run, in which every message arrives in the next
 //! round.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::environment::{Action, Ensemble, World, client};
 use super::protocol::Protocol;

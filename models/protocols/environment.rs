@@ -4,7 +4,7 @@
 //! loss, duplication, delay and reordering need no separate actions. The environment is at least as
 //! hostile as a real network, unless the bounds are `timely`.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::bounds::Bounds;
 use super::protocol::Protocol;

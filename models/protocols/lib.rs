@@ -11,7 +11,7 @@
 //! implement [`Protocol`](protocol::Protocol) for it. `Kind::of::<YourProtocol>().main()` is then a
 //! program with the search, the traces and the explorer. `examples/own_protocol` is an example.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod acceptor;
 pub mod bounds;

@@ -4,7 +4,7 @@
 //! Each server is both a proposer and an acceptor. At most one value is chosen for a slot, and a
 //! client receives its response only after all earlier slots are chosen.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod explain;
 mod properties;

@@ -1,7 +1,7 @@
 //! Single-decree Paxos (Lamport, "Paxos Made Simple"). A value is chosen when a majority of the
 //! acceptors has accepted it in one ballot, and at most one value is ever chosen.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod duel;
 mod properties;

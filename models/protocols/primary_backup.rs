@@ -1,7 +1,7 @@
 //! Primary-backup replication. The primary responds to a write only after every server has stored
 //! it.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod properties;
 

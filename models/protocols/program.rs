@@ -1,6 +1,6 @@
 //! The command line of a program that checks one protocol from another crate.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::bounds::{Bounds, Options};
 use super::claims;

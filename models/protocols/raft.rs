@@ -5,7 +5,7 @@
 //! commit index. Each states a fact that stays true. The leader sends every entry that a follower
 //! has not acknowledged, so followers never send rejections.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod explain;
 mod properties;

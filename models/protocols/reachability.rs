@@ -3,7 +3,7 @@
 //! Both checks consider a fault-free suffix. No server crashes or restarts, partitions remain, and
 //! timers may fire a few more times than the bounds allow.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::environment::{Action, Budget, Ensemble, World};
 use super::explain::describe_action;

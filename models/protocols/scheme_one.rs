@@ -1,7 +1,7 @@
 //! Scheme one, a first step toward Paxos: a single acceptor grants a lock to one proposer at a
 //! time. An accepted value never changes.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod properties;
 

@@ -1,7 +1,7 @@
 //! Scheme two, a second step toward Paxos: a single acceptor whose lock a newer ballot can preempt.
 //! An accepted value never changes.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod properties;
 

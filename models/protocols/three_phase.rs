@@ -4,7 +4,7 @@
 //! The protocol does not block, but a late message, a partition or a crash of the coordinator can
 //! make one participant commit while another aborts.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod properties;
 

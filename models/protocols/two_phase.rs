@@ -1,6 +1,6 @@
 //! Two-phase commit: either all participants commit, or none does.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod properties;
 

@@ -3,7 +3,7 @@
 //! A corrupt record is an error and is never skipped. Only the last record of a file may be torn.
 //! It is then dropped with a note.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::error::Error;
 use journal::{ChainDigests, Frame, Header, MAGIC, VERSION, read_frame, read_header, read_record};

@@ -4,7 +4,7 @@
 //! Individual steps are kept only while there is no leader, because nearly all steps occur in
 //! normal operation.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::timeline::{StepInfo, Timeline};
 use super::trace::Trace;

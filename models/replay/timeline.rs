@@ -3,7 +3,7 @@
 //!
 //! The timeline never includes data that clients have written.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::trace::clock;
 use display::table::counted;

@@ -3,7 +3,7 @@
 //! The trace contains only the steps that can affect an invariant. They keep their numbers from the
 //! full run.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::observer::Observer;
 use super::read::JournalRecord;

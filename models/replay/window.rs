@@ -15,7 +15,7 @@
 //! An omitted transaction was checked while it was recent. When another server delivers it later,
 //! it is compared once with the first delivery.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use journal::digest;
 use service::ZooKeeper;

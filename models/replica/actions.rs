@@ -1,6 +1,6 @@
 //! The actions of the replica model, and the network between its servers.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use crate::Model;
 use crate::observer::Request;

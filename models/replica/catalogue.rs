@@ -4,7 +4,7 @@
 //! unreliable that matter to its subject, which keeps it small. Every invariant is checked in every
 //! scenario. Unless a scenario starts empty, the server with the highest id leads at first.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 mod digests;
 mod elections;

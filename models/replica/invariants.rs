@@ -3,7 +3,7 @@
 //! The monitor and the observer check most of them on every step. Zab's invariants and the
 //! fault-free suffix are evaluated on states.
 //!
-//! Spec: `spec/17-replica-model.md`, `spec/invariants.toml`.
+//! Spec: `spec/verification/replica-model.md`, `spec/invariants.toml`.
 
 use crate::state::World;
 use crate::violation::{

@@ -17,7 +17,7 @@
 //! | `suffix` | the fault-free run that must lead to a working ensemble |
 //! | [`invariants`], [`mutants`] | the list of invariants, and the bugs that they must detect |
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 mod actions;
 mod actor;

@@ -3,7 +3,7 @@
 //! The observer sees every step of every server. It checks the server's tree and each response
 //! against the committed history.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use crate::Model;
 use crate::actor::{Transaction, superuser};

@@ -3,7 +3,7 @@
 //! Those invariants need snapshots that list their transactions. Each server is therefore converted
 //! to a server of the protocol models, whose transactions are single bytes.
 //!
-//! Spec: `spec/17-replica-model.md`, `spec/invariants.toml`.
+//! Spec: `spec/verification/replica-model.md`, `spec/invariants.toml`.
 
 use crate::Model;
 use crate::actor::Transaction;

@@ -1,6 +1,6 @@
 //! The bounds of the replica model: a scenario, and a budget for each kind of fault.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use crate::actor::{Actor, SYNC_LIMIT_TICKS};
 use crate::state::World;

@@ -4,7 +4,7 @@
 //! servers and clients in a fixed order. The ensemble must serve again and respond to every
 //! request.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use crate::Model;
 use crate::actions::{Action, Network, timeouts};

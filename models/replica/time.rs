@@ -5,7 +5,7 @@
 //! request, and disconnects after two thirds without a response. Partitions can end at any time,
 //! and need not be detected. Elections can take any time.
 //!
-//! Spec: `spec/22-leases.md`.
+//! Spec: `spec/service/leases.md`.
 
 use crate::Model;
 use crate::actions::{Action, Network};

@@ -3,7 +3,7 @@
 //! The first action selects a seed. After it, each state enables only the action that the seed
 //! selects. The ordinary search thus runs the walks, and its traces replay them.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use crate::Model;
 use crate::actions::Action;

@@ -3,7 +3,7 @@
 //! The model omits a real behaviour only if another behaviour that it includes is indistinguishable
 //! to every client.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::oracle::{BelievedRole, Transaction};
 use super::script::Op;

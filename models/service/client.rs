@@ -4,7 +4,7 @@
 //! them after reconnecting. It treats a lost connection as an unknown outcome. It compares every
 //! response and every watch event with the sequential specification.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::committed::{CommittedHistory, CommittedTxn};
 use super::explain::{describe_change, describe_op, describe_result, name};

@@ -6,7 +6,7 @@
 //! retransmission timers fire. Messages that were in flight between servers at the start are lost.
 //! The suffix contains only steps that a real system would take without intervention.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::Model;
 use super::actions::awaits_index;

@@ -4,7 +4,7 @@
 //! credentials, zxids, flags and server options to a copy of the server, and compares each response
 //! with a decision table. The copies add no states to the search.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::client::ADDRESS;
 use super::oracle::BelievedRole;

@@ -5,7 +5,7 @@
 //! keeps the state space small. Clients can disconnect, servers can crash, leaders can change, and
 //! messages between servers can be lost, duplicated and reordered.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 mod actions;
 mod alone;

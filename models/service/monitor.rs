@@ -3,7 +3,7 @@
 //! A client sees only its current connection. These rules also cover the connections that clients
 //! have dropped, because a server cannot distinguish them from slow connections.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::client::number_of;
 use super::explain::name;

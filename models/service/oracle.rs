@@ -7,7 +7,7 @@
 //!   earlier proposals.
 //! * Every other server can lag by any amount.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use search::intern::Interned;
 use service::ZooKeeper;

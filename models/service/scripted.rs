@@ -4,7 +4,7 @@
 //! model, and they are checked against the same sequential specification. Each client receives a
 //! message as soon as its server sends it.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::client::{Receiver, is_logged, is_sync, xid};
 use super::committed::{Cause, CommittedHistory};

@@ -1,7 +1,7 @@
 //! Checks the sessions that start in rare circumstances: after a restart with the same random id,
 //! in data from ZooKeeper or from a backup, with wrong credentials, and in large numbers.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::alone::{Alone, Reload, connection, handshake, new_session, resumption, txn};
 use super::script::Op;

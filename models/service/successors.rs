@@ -1,6 +1,6 @@
 //! Computes the successor state for each action of the service model.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::cache::key;
 use super::client::{Receiver, is_logged, is_sync};

@@ -3,7 +3,7 @@
 //! In the search, a sweep is an action. Here, session ticks cause the sweeps, as in a server. Each
 //! run uses one combination of options and restarts.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::TTL_MS;
 use super::alone::{Alone, Reload, new_session};

@@ -7,7 +7,7 @@
 //! A ghost timer counts the ticks of a client's server since the client's last request. If it never
 //! exceeds the timeout, the client is active and its session must not expire.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::Model;
 use super::explain::name;

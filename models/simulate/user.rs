@@ -21,7 +21,8 @@ pub struct Connection {
     pub user: usize,
     pub machine: usize,
     /// Whether the server has received a snapshot since the connection began. It must close the
-    /// connection if that snapshot hides a response or an event (`spec/19-elections-and-clients.md`).
+    /// connection if that snapshot hides a response or an event
+    /// (`spec/service/elections-and-clients.md`).
     pub spans_snapshot: bool,
 }
 

@@ -3,7 +3,7 @@
 //! An induction over too few states would pass and prove nothing. Random runs of the model, which
 //! does not use the lemmas, provide an independent check.
 //!
-//! Spec: `spec/14-induction.md`.
+//! Spec: `spec/verification/induction.md`.
 
 use super::zab;
 use crate::rng::Rng;

@@ -1,6 +1,6 @@
 //! The actions of the unbounded model.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use crate::zab::model;
 use crate::zab::state::{Envelope, Process, World};

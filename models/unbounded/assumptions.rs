@@ -11,7 +11,7 @@
 //!
 //! Each check runs once for a step or a server and all its renamings.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::probes::probes;
 use crate::zab::explain::{describe_action, server_line};

@@ -4,7 +4,7 @@
 //! possible message and then return each server to its initial state. The model uses that saturated
 //! state as its initial state.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use crate::zab::model::Environment;
 use crate::zab::state::{Budget, CachedProcess, Envelope, Inbox, Node, World};

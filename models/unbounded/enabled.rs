@@ -3,7 +3,7 @@
 //! Every step of the bounded model must be covered by one of these actions or by the normalization
 //! that follows it.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::action::{Action, RoleLoss, RoleLosses, discovers};
 use super::cache::{Quotient, leak};

@@ -11,8 +11,8 @@
 //! The reductions make assumptions about the handlers. The model checks them while it searches
 //! (`assumptions.rs`).
 //!
-//! Spec: `spec/12-unbounded-model.md`. This module may depend on `zab`, `explore`, `search` and
-//! `display`.
+//! Spec: `spec/verification/unbounded-model.md`. This module may depend on `zab`, `explore`,
+//! `search` and `display`.
 
 #![expect(
     clippy::needless_range_loop,
@@ -52,7 +52,7 @@ use verification::invariants::REDUCTION_INVARIANTS;
 /// The description of the model in `check list`.
 pub const ABOUT: &str = "Zab with any number of crashes, timeouts, elections and writes, and a limit on transactions in flight";
 
-/// The recorded configurations. `spec/0-assumptions.md` lists larger ones.
+/// The recorded configurations. `spec/protocol/assumptions.md` lists larger ones.
 pub const BOUNDS: &[Bounds] = &[
     // Some invariants are vacuous with fewer than two transactions.
     Bounds::new(3, 2),

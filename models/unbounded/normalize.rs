@@ -3,7 +3,7 @@
 //!
 //! Normalization must not disable any step that matters to an invariant.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::cache::{Change, Quotient, leak};
 use super::draft::{Draft, MAX_SERVERS, index_of, key};

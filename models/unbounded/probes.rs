@@ -5,7 +5,7 @@
 //! when its leader steps down, but it can do harm only once that server leads epoch 2. The messages
 //! are therefore built from each state of the recipient.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use crate::zab::state::Writes;
 use std::sync::Arc;

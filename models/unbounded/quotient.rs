@@ -4,7 +4,7 @@
 //! trimmed from all histories. Two states may share a canonical form only if they have equivalent
 //! futures.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::cache::{Change, Quotient, leak};
 use super::draft::{Draft, MAX_SERVERS, key};

@@ -3,7 +3,7 @@
 //! The model drops requests that have been handled, so a leader sends unprompted every response
 //! that any request could cause. The production handlers generate each response.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::cache::{Quotient, leak};
 use super::draft::{Draft, index_of};

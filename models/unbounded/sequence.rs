@@ -4,7 +4,7 @@
 //! server and on the record are independent of each other, so each effect takes one lookup,
 //! whatever the number of steps.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::action::{RoleLoss, discovers};
 use super::assumptions::Broken;

@@ -1,7 +1,7 @@
 //! Computes the stable prefix of a server: the transactions that no message in flight can remove
 //! from its history.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use crate::zab::state::{Inbox, Process, Writes};
 use smallvec::SmallVec;

@@ -1,6 +1,6 @@
 //! Executes the actions of the unbounded model as sequences of steps of the bounded model.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::action::{Action, RoleLoss};
 use super::bounds::RECONFIG_WRITE;

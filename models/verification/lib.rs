@@ -3,7 +3,7 @@
 //!
 //! The model checker, the simulator and the tests use this crate. No server depends on it.
 //!
-//! Spec: `spec/invariants.toml`, `spec/0-assumptions.md`.
+//! Spec: `spec/invariants.toml`, `spec/protocol/assumptions.md`.
 
 pub mod invariants;
 mod mutants;

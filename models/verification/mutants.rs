@@ -179,7 +179,7 @@ mutants! {
         /// The leader keeps every transaction that an active learner has not acknowledged.
         UnlimitedLearnerLog,
 
-        // The following mutants reproduce historical bugs; see `spec/bugs.md`.
+        // The following mutants reproduce historical bugs; see `spec/verification/bugs.md`.
 
         /// A follower starts serving at the first Commit, but delivers only at the next one.
         ServeUndelivered,

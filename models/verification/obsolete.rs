@@ -4,7 +4,7 @@
 //! This is sound only if no sequence of later steps can give an obsolete message an effect. A
 //! property test checks that.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::{Mutant, Mutated};
 use std::cmp::Ordering;

@@ -1,6 +1,6 @@
 //! A simulated server with its disk, and the messages that such servers exchange.
 //!
-//! Spec: `spec/0-assumptions.md`, `spec/12-unbounded-model.md`.
+//! Spec: `spec/protocol/assumptions.md`, `spec/verification/unbounded-model.md`.
 
 use crate::transaction::Writes;
 use crate::{Mutant, torn};

@@ -1,6 +1,6 @@
 //! Connects the refinement check of the crate `proof` to the simulated servers and to the record.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use crate::{CrashOutcome, Mutant, Process, Writes, torn};
 use proof::refinement::Verdict;

@@ -6,7 +6,7 @@
 //! checks this for each of its steps: it restores large numbers and a [`Prefix`], and runs the
 //! handlers again.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use crate::invariants::Record;
 use crate::{Process, Writes, transaction};

@@ -2,7 +2,7 @@
 //!
 //! The bounded models, the liveness checks and the induction all take their steps here.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::refinement::{self, Unrefined};
 use crate::{Envelope, Mutated, Process, Writes, invariants};

@@ -4,7 +4,7 @@
 //! like any copy with permuted ids, and the checker visits only one of them. The renaming must
 //! reach every id in a value; a test compares the steps of both states.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::invariants::Record;
 use crate::{Envelope, Process};

@@ -4,7 +4,7 @@
 //! store leaves no other state, whichever system call fails and whichever writes are lost. The
 //! checker restarts servers from all of these states.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::Mutant;
 use types::Zxid;

@@ -5,7 +5,7 @@
 //! replaces each server's history by one that it has recorded itself, and leaves everything else
 //! that the invariants read unchanged.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use zab::{History, Leader, Payload, Report, Role, Stage, State, Storage};
 

@@ -3,7 +3,7 @@
 //!
 //! These actions depend on several servers, because they encode the rule's assumptions.
 //!
-//! Spec: `spec/15-bootstrap.md`.
+//! Spec: `spec/extensions/bootstrap.md`.
 
 use super::action::Action;
 use super::bounds::Bounds;

@@ -2,7 +2,7 @@
 //!
 //! The two configurations are compared in their serialized form, so a new field needs no code here.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use super::model::{Disks, Environment};
 use serde_json::Value;

@@ -8,7 +8,7 @@
 //! Every action is a sequence of steps of the model `zab`, so every counterexample is a real run.
 //! The converse is false: this is a restriction of the runs, and not a reduction.
 //!
-//! Spec: `spec/9-reconfiguration.md`.
+//! Spec: `spec/extensions/reconfiguration.md`.
 
 use super::action::{Action, CrashOutcome};
 use super::enabled::service_actions;

@@ -5,7 +5,7 @@
 //! timeout until the server takes its next role. The invariants are still evaluated in every
 //! intermediate state, and a macro step ends at the first violation.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use super::action::Action;
 use super::faults;

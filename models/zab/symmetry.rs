@@ -4,7 +4,7 @@
 //! fingerprint of a state uses the permutation with the smallest sum of these hashes. The search
 //! never rewrites a state; it treats two states as equal if their fingerprints are equal.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::state::{Envelope, World};

@@ -4,7 +4,7 @@
 //! queue. The server verifies the checksums and that no transaction is missing. It does not load
 //! the tree, because that would double its memory, so `keepright backup` verifies the digests.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 
 use super::connections::Lease;
 use super::{Response, page, text};

@@ -1,6 +1,6 @@
 //! Completes the AdminServer's web pages with their style sheet and their security policy.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::{Response, page};
 use base64::Engine;

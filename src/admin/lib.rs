@@ -4,7 +4,7 @@
 //! commands do. Their connections are limited in number and duration, and a failure to bind their
 //! ports does not affect clients.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod backup;
 mod browser;

@@ -1,6 +1,6 @@
 //! Routes requests to the pages of the AdminServer and of the Prometheus endpoint.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::status_page::{self, StatusPage};
 use super::{Response, browser, page, text};

@@ -1,6 +1,6 @@
 //! The read and write rates of the last five minutes, for the status page's chart.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use port::RequestCounts;
 use std::collections::VecDeque;

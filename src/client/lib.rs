@@ -12,7 +12,7 @@
 //!
 //! [`status`] finds out the health of an ensemble with four-letter commands.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod connect_string;
 mod connection;

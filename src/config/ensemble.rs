@@ -1,6 +1,6 @@
 //! Determines the id of this server and its role in the ensemble.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::{ConfigError, Origin};
 use crate::parser::Parser;

@@ -3,7 +3,7 @@
 //! The defaults describe a standalone server that accepts only local connections. The environment
 //! variables of the official ZooKeeper container image override them.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::ensemble::MY_ID;
 use crate::error::{ConfigError, Origin};

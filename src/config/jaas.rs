@@ -5,7 +5,7 @@
 //! ZooKeeper's `DigestLoginModule`, and the options of a `Krb5LoginModule` name the server's Kerberos
 //! principal and keytab. No error message or debug output contains a password.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;

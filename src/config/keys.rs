@@ -3,7 +3,7 @@
 //! The code that uses a key supplies its default. The keys of the member list belong to the crate
 //! `members`, and `without_effect.rs` and `restrictions.rs` list ZooKeeper's remaining keys.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use self::Kind::{Clamped, Host, Number, Other, Switch, Text};
 use types::spelling;

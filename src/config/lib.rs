@@ -3,7 +3,7 @@
 //! [`Config::load`] is the entry point. An unknown key produces a warning, not an error. A key that
 //! asks for a protection that keepright lacks is an error. No file content causes a panic.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D48 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D48 in `spec/deviations.toml`.
 
 mod ensemble;
 mod environment;

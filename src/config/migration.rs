@@ -1,6 +1,6 @@
 //! The key `zookeeperPeers`, and the settings that cannot be combined with it.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::error::ConfigError;
 use crate::parser::Parser;

@@ -3,7 +3,7 @@
 //! The names and defaults are ZooKeeper's. If the configuration restricts access to a port, the
 //! port is never opened in plaintext.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::ConfigError;
 use crate::parser::Parser;

@@ -3,7 +3,7 @@
 //! If credentials are configured, a server accepts unauthenticated peers only if
 //! `portUnification` allows it. A key that asks for an unsupported protection is an error.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::ConfigError;
 use crate::parser::{Parser, items};

@@ -3,7 +3,7 @@
 //! Parsing never fails, because every text is a valid list of properties. The caller validates the
 //! keys and values.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 /// One key and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]

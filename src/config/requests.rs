@@ -3,7 +3,7 @@
 //! In ZooKeeper, most of them are Java system properties. keepright also accepts them in the file,
 //! and gives each value the same meaning as ZooKeeper does.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::parser::Parser;
 use jute::Dialect;

@@ -3,7 +3,7 @@
 //! If such a key is in effect, loading fails. Ignoring it would start a server that allows what its
 //! configuration forbids.
 //!
-//! Spec: `spec/6-server.md`. `docs/src/reference/restrictions.md` lists all restricting keys.
+//! Spec: `spec/server/server.md`. `docs/src/reference/restrictions.md` lists all restricting keys.
 
 use crate::error::ConfigError;
 use crate::parser::Parser;

@@ -4,7 +4,8 @@
 //! replaced atomically, and `zoo.cfg` is replaced last. After a crash, the files therefore hold
 //! either the old list or the new one.
 //!
-//! Spec: `spec/9-reconfiguration.md`. Differs from ZooKeeper: D45 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/reconfiguration.md`. Differs from ZooKeeper: D45 in
+//! `spec/deviations.toml`.
 
 use crate::keys::{self, DYNAMIC_FILE};
 use crate::properties;

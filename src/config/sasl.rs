@@ -1,6 +1,6 @@
 //! The keys for SASL authentication of clients, with passwords or with Kerberos.
 //!
-//! Spec: `spec/6-server.md` and `spec/kerberos.md`.
+//! Spec: `spec/server/server.md` and `spec/server/kerberos.md`.
 
 use crate::error::{ConfigError, Origin};
 use crate::jaas::{self, KerberosModule, Users};

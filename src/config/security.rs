@@ -2,7 +2,7 @@
 //!
 //! A server never starts with less protection than its configuration asks for.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::{ConfigError, Origin};
 use crate::keys::AUTH_PROVIDER;

@@ -3,7 +3,7 @@
 //! The client port and the peers have the same keys, with the prefixes `ssl` and `ssl.quorum`. The
 //! crate `tls` reads the files.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 use crate::error::ConfigError;
 use crate::jaas::Password;

@@ -2,7 +2,7 @@
 //!
 //! An invalid boolean is an error. It is never treated as `false`.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D46 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D46 in `spec/deviations.toml`.
 
 use crate::error::ConfigError;
 use crate::four_letter::all_commands;

@@ -4,7 +4,7 @@
 //! They get their own warning, so that operators can distinguish them from misspelled keys. A key
 //! that restricts or records something belongs in `restrictions.rs` instead.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 /// The individual keys.
 const KEYS: [&str; 51] = [

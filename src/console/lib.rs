@@ -4,7 +4,7 @@
 //! instead, so a program never reports success after it has lost output. `errln!` ignores a failed
 //! write.
 //!
-//! Spec: `spec/8-reports.md`.
+//! Spec: `spec/verification/reports.md`.
 
 use std::fmt;
 use std::io::{self, Write};

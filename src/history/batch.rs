@@ -1,6 +1,6 @@
 //! Consecutive transactions that a leader sends in one message.
 //!
-//! Spec: `spec/4-broadcast.md`.
+//! Spec: `spec/protocol/broadcast.md`.
 
 use crate::log::{Entry, Payload};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};

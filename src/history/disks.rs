@@ -1,6 +1,6 @@
 //! The identity of a disk, and the table that records the disk of each server.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/extensions/lineage.md`.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Text forms of transactions and differences, for logs, traces and transcripts.
 //!
-//! Spec: `spec/8-reports.md`.
+//! Spec: `spec/verification/reports.md`.
 
 use crate::log::{Difference, Entry, Payload};
 use std::fmt::{self, Display, Formatter};

@@ -3,7 +3,7 @@
 //! Each step of the actor reads the last zxid several times, and finding the last element of a
 //! persistent vector takes about a hundred instructions.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::log::Entry;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

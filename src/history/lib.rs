@@ -12,7 +12,7 @@
 //! | [`VoterConfig`] | The voters that follow from the membership changes in a history. |
 //! | [`Lineage`] | The epochs that wrote a history, which show whether two histories diverge. |
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 // The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)]

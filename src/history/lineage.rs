@@ -11,7 +11,7 @@
 //! A lineage remembers only the newest epochs. Its [`EnsembleId`] distinguishes histories with
 //! different origins, however old those are.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/extensions/lineage.md`.
 
 use crate::disks::DiskTable;
 use serde::{Deserialize, Serialize};

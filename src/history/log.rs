@@ -3,7 +3,7 @@
 //! A history keeps its transactions in zxid order. Compaction drops only transactions that the
 //! snapshot covers.
 //!
-//! Spec: `spec/0-assumptions.md`. Departs from ZooKeeper: D08 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/assumptions.md`. Departs from ZooKeeper: D08 in `spec/deviations.toml`.
 
 use crate::entries::Entries;
 use crate::membership::{Change, MembershipLog};

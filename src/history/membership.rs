@@ -3,7 +3,7 @@
 //! The result depends only on the history and, before its first membership, on the configured
 //! membership. The protocol uses it to decide which servers form a quorum.
 //!
-//! Spec: `spec/9-reconfiguration.md`.
+//! Spec: `spec/extensions/reconfiguration.md`.
 
 use crate::log::{Entry, History, Payload};
 use serde::{Deserialize, Serialize};

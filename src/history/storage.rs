@@ -1,6 +1,6 @@
 //! The durable state of a server: its epochs and its history.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::disks::DiskId;
 use crate::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
@@ -93,7 +93,7 @@ impl<P: Payload> Storage<P> {
     }
 
     /// Returns whether the server is a full member of an ensemble or of an attempt to start one.
-    /// Until then, the bootstrap rule (`spec/15-bootstrap.md`) applies to it.
+    /// Until then, the bootstrap rule (`spec/extensions/bootstrap.md`) applies to it.
     pub fn has_joined(&self) -> bool {
         let has_begun = self.current_epoch > Epoch(0) || self.has_data();
         has_begun && self.disk_state.has_all_promises(self.current_epoch)
@@ -128,7 +128,7 @@ impl<P: Payload> Default for Storage<P> {
 }
 
 /// Whether a disk holds everything that its server has ever promised and acknowledged. See
-/// `spec/10-lineage.md`.
+/// `spec/extensions/lineage.md`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum DiskState {
     /// The disk holds everything, and an epoch has been established since the disk was new.

@@ -13,7 +13,7 @@
 //! contains one record: the time (`u64`, nanoseconds since the Unix epoch), the two
 //! [`ChainDigests`] (`u64` each) and the [`Input`].
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use serde::{Deserialize, Serialize};
 use service::replica::Timer;

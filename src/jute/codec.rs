@@ -3,7 +3,7 @@
 //! The reader does not trust lengths. It never allocates more than the input can fill, and no input
 //! makes it panic.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use bytes::Bytes;
 use std::borrow::Cow;

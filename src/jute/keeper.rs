@@ -3,7 +3,7 @@
 //! The server decodes these operations only if they are enabled. By default it behaves like
 //! ZooKeeper, for which these opcodes do not exist.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::codec::{DecodeError, Reader, Writer};
 use super::opcode;

@@ -4,7 +4,7 @@
 //! The functions in this crate only convert between types and bytes. They open no sockets or files,
 //! and no input makes them panic.
 //!
-//! Spec: `spec/5-service.md` and `spec/6-server.md`.
+//! Spec: `spec/service/service.md` and `spec/server/server.md`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 

@@ -3,7 +3,7 @@
 //! The numbers are those of ZooKeeper's `ZooDefs.OpCode`. The numbers from 500 belong to ClickHouse
 //! Keeper, and [`MOVE_LEADER`] belongs to keepright.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 /// Creates a znode and returns its path.
 pub const CREATE: i32 = 1;

@@ -1,7 +1,7 @@
 //! The records of the client protocol. [`super::request`] and [`super::reply`] encode and decode
 //! them.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::keeper::{KeeperRead, KeeperWrite, Listed};
 use bytes::Bytes;

@@ -4,7 +4,7 @@
 //! without it. An error reply has no body, because clients expect the next reply directly after its
 //! header.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::codec::{DecodeError, Reader, Writer};
 use super::keeper::{KeeperList, KeeperRead, KeeperWrite, Listed};

@@ -7,7 +7,7 @@
 //! An unknown opcode becomes [`Request::Unimplemented`], and an invalid body becomes
 //! [`Request::Malformed`], so the server can reply and keep the connection open.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 //!
 //! Departs from ZooKeeper: D37 in `spec/deviations.toml`.
 

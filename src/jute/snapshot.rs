@@ -19,7 +19,7 @@
 //! refer to an ACL that is not in the list. Such a znode gets [`acl::deny_all`] until recovery
 //! replays the transaction that set its ACL.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::codec::{DecodeError, Reader, Writer, text};
 use simd_adler32::Adler32;

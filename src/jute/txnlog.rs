@@ -7,7 +7,7 @@
 //! * The activation of a member list is written as an error with the code [`ACTIVATE_CODE`].
 //! * A failed multi is written as a multi of errors.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::codec::{DecodeError, Reader, Writer};
 use super::opcode;

@@ -9,7 +9,7 @@
 //! signed choice                      ->
 //! ```
 //!
-//! Spec: `spec/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
+//! Spec: `spec/server/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
 
 use crate::messages::{
     AES_TYPES, BACKUP_BINDINGS, GSS_BINDINGS, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL,

@@ -2,7 +2,7 @@
 //!
 //! The format is version 4 of MIT's "Credential cache file format".
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::Principal;
 use crate::messages::aes_key;

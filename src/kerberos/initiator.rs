@@ -3,7 +3,7 @@
 //! The client always asks for mutual authentication, so it detects a server that lacks the key of
 //! the service.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::ccache::Credential;
 use crate::messages::{Authenticator, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};

@@ -1,6 +1,6 @@
 //! Requests a service ticket from a key distribution center (RFC 4120, section 3.3), over TCP.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::ccache::Credential;
 use crate::messages::{AES_TYPES, Authenticator, aes_key, ap_request, encrypt};

@@ -3,7 +3,7 @@
 //! The format is version 2 of MIT's "Keytab file format", which Heimdal, Java and Active
 //! Directory's `ktpass` also write.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::messages::aes_key;
 use crate::reader::{Reader, read_file, text};

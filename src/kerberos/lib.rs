@@ -8,7 +8,7 @@
 //! reads the files of a Kerberos installation, decides whether a login is valid, and maps the
 //! principal to a ZooKeeper user name.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 mod acceptor;
 mod ccache;

@@ -4,7 +4,7 @@
 //! The rules of `security.auth_to_local` replace the first component of the principal. The host and
 //! the realm are then appended again, unless the configuration removes them.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::Principal;
 use regex_lite::{Captures, Regex};

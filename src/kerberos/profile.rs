@@ -1,6 +1,6 @@
 //! Reads `krb5.conf`: the default realm, the limit on clock skew, and the addresses of the KDCs.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::FileError;
 use crate::reader::{read_file, text};

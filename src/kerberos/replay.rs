@@ -3,7 +3,7 @@
 //! An authenticator is accepted only while its timestamp is within the allowed clock skew, so the
 //! cache can forget it afterwards.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::{LoginError, Principal};
 use std::collections::BTreeSet;

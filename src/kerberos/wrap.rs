@@ -4,7 +4,7 @@
 //! the checksum, but this module adds the header: the library's own Wrap tokens use a key usage
 //! that MIT Kerberos and Java reject.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use crate::LoginError;
 use kerbcore::KerberosKey;

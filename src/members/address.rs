@@ -2,7 +2,7 @@
 //!
 //! The parser does not guess. It rejects a malformed value with an error that names the bad part.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

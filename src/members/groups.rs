@@ -2,7 +2,7 @@
 //!
 //! If a list uses groups or weights, each participant must be in exactly one group.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::{MembersError, PeerAddress, server_id};
 use serde::{Deserialize, Serialize};

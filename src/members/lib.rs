@@ -4,7 +4,7 @@
 //! The same lines appear in a configuration file, in a `reconfig` request and in the znode
 //! `/zookeeper/config`. Every list that this crate accepts has a well-defined quorum.
 //!
-//! Spec: `spec/9-reconfiguration.md`.
+//! Spec: `spec/extensions/reconfiguration.md`.
 //!
 //! Departs from ZooKeeper: D47, D49 in `spec/deviations.toml`.
 

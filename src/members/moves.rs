@@ -5,7 +5,7 @@
 //! server therefore applies the changes in its own configuration file, until a leader has stored
 //! them.
 //!
-//! Spec: `spec/9-reconfiguration.md`.
+//! Spec: `spec/extensions/reconfiguration.md`.
 
 use crate::{Endpoint, Members, PeerAddress, QuorumAddress};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 //!
 //! The monitor only measures. The actor decides what follows from the result.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::time::{Duration, Instant};
 use zab::DiskHealth;

@@ -2,7 +2,7 @@
 //!
 //! Names and formats are ZooKeeper's, so that existing dashboards and scripts work.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod disk_monitor;
 mod distribution;

@@ -2,7 +2,7 @@
 //!
 //! A value that the system does not provide is omitted.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::{Metrics, Value};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};

@@ -1,6 +1,6 @@
 //! Tracks the last, smallest and largest size of a kind of message.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::Aggregate;
 

@@ -10,7 +10,7 @@
 //! The gateway does not count votes. A ZooKeeper server opens its quorum port only when it has won,
 //! so the gateway dials the likely winner until it accepts.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Notification, Output, PeerState, Problem};
 use std::collections::BTreeMap;

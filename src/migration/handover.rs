@@ -13,7 +13,7 @@
 //! Zab never receives an acknowledgement from a ZooKeeper server. A keepright leader therefore
 //! commits only with a quorum of keepright servers, and never handles ZooKeeper's requests.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Link, Output, Packet, Problem, start_of};
 use std::collections::BTreeMap;

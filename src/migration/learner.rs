@@ -9,7 +9,7 @@
 //!   snapshot, so it then requests another one.
 //! * An ACK covers only one proposal.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Link, Output, Packet, Problem, Replay, start_of};
 use std::collections::VecDeque;

@@ -25,7 +25,7 @@
 //!
 //! Like Zab, this crate has no I/O or clock, so the model checker runs the same code as a server.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 mod election;
 mod handover;

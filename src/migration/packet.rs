@@ -1,6 +1,6 @@
 //! The messages that ZooKeeper servers exchange, independent of their encoding.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use std::sync::Arc;
 use types::{Epoch, ServerId, Zxid};

@@ -10,7 +10,7 @@
 //! The service expects a transaction for each resumption, which orders it with the session's other
 //! writes. ZooKeeper logs none, so the empty multi takes its place.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::wire;
 use jute::codec::Writer;

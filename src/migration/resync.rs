@@ -5,7 +5,7 @@
 //! truncation that would split the snapshot. The learner then reports an empty history, and
 //! receives the whole of the leader's. That is safe, because the leader's discovery is over.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Output};
 use std::sync::Arc;

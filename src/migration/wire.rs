@@ -3,7 +3,7 @@
 //! All integers are big-endian. The decoders accept any input: they return an error or wait for
 //! more bytes, and never allocate more than they have received.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use crate::{Notification, Packet, PeerState, Replay, start_of};
 use jute::codec::{Reader, Writer};

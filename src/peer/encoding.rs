@@ -7,7 +7,7 @@
 //!
 //! [`Wire`] describes the messages of one service. ZooKeeper's are the default.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -5,7 +5,7 @@
 //! its public key takes the place of the certificate. A server without credentials uses a
 //! well-known key and accepts every peer, so its traffic is encrypted but not authenticated.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::transport::PROTOCOL;
 use base64::{Engine, prelude::BASE64_STANDARD};

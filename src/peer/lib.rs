@@ -16,7 +16,7 @@
 //!
 //! Only [`network`] does network I/O, so the other layers also run in a deterministic simulation.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 pub mod encoding;
 pub mod identity;

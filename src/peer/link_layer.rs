@@ -4,7 +4,7 @@
 //! like the model checker's network: it may lose, delay and reorder messages. The actor alone
 //! decides what to send and what to repeat.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::encoding::{self, Encoder, Encoding, Received, Wire};
 use crate::transport::{Datagrams, Transport, links::MIN_TIMEOUT_TICKS};

@@ -10,7 +10,7 @@
 //! work. A thread therefore keeps the connections alive for a limited time. It neither delivers
 //! messages nor sends those of the unfinished iteration.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::status::Problem;
 use crate::transport::{Datagrams, HEARTBEAT_INTERVAL, Socket, Transport};

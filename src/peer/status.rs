@@ -1,6 +1,6 @@
 //! The state of each link, and the reasons why a link does not work.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};

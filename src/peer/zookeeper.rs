@@ -1,6 +1,6 @@
 //! Connects the ZooKeeper service to the link layer: its messages, and the parts of its data tree.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::encoding::Wire;
 use crate::link_layer::{Event, LinkLayer};

@@ -4,7 +4,7 @@
 //! change nothing and reveal no secrets. Commands that traverse the tree or all watches run on a
 //! blocking thread, so that they do not stall the event loop.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 //!
 //! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
 

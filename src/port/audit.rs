@@ -4,7 +4,7 @@
 //! whose connection closes before the reply is logged as `invoked`, because it may still take
 //! effect. Control characters are replaced, so that a client cannot forge lines.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use jute::{CreateMode, KeeperWrite, MultiResult, Reply, Request, Response};
 use service::{ClientInput, ZooKeeper};

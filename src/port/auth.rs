@@ -4,7 +4,7 @@
 //! secret. If the configuration enforces authentication, no request reaches the actor before the
 //! client has authenticated.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::digest_md5::{DigestMd5, TokenOutcome, hex};
 use config::jaas::Users;

@@ -2,7 +2,7 @@
 //!
 //! Only measured values are reported. `docs/src/reference/metrics.md` describes each metric.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::status::{Status, links};
 use super::{ClientPort, VERSION};

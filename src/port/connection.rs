@@ -3,7 +3,7 @@
 //! The task stops reading while the client leaves its responses unread. A request that cannot be
 //! decoded closes the connection and never reaches the actor.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 //!
 //! Departs from ZooKeeper: D62 and D95 in `spec/deviations.toml`.
 

@@ -2,7 +2,7 @@
 //!
 //! Clients cannot use up all descriptors, so the server can always open a log or snapshot file.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 

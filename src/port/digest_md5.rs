@@ -4,7 +4,7 @@
 //! Each nonce is accepted once, digests are compared in constant time, and malformed input results
 //! in an error.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use config::jaas::Users;
 use md5::{Digest, Md5};

@@ -9,7 +9,7 @@
 //! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the
 //! locks of a [`Handle`].
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::handle::{Handle, Outgoing};
 use super::operation::Operation;

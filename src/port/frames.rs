@@ -3,7 +3,7 @@
 //! The buffer grows with the bytes received and not with the announced length, so a client cannot
 //! reserve memory cheaply.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use bytes::{Buf, BytesMut};
 use std::io;

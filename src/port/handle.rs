@@ -3,7 +3,7 @@
 //! When the actor closes a connection, the output that was queued before is still written, but
 //! nothing is written without the session's lease.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::Stats;
 use super::output_queue::OutputQueue;

@@ -3,7 +3,7 @@
 //! When a list changes, all clients that watch it request it again. A cache hit produces exactly
 //! the bytes that encoding the list again would produce.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::stats::LENGTH_PREFIX_BYTES;
 use jute::{Reply, Response};

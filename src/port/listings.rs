@@ -3,7 +3,7 @@
 //! They use the data of the AdminServer command of the same name. Some of them reveal znode paths
 //! to unauthenticated clients, so they are available only if the configuration allows them.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use serde_json::{Map, Value};
 

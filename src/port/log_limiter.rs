@@ -1,6 +1,6 @@
 //! Rate-limits warnings about clients, so that a client cannot fill the disk through the log.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
 //! Classifies and names client requests for metrics, traces and the `cons` command.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use jute::Request;
 use service::ClientInput;

@@ -1,6 +1,6 @@
 //! The data for the status page: this server's state, and its own knowledge of the other members.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::status::links;
 use super::{ClientPort, Status, VERSION};

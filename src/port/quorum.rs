@@ -3,7 +3,7 @@
 //! The command also works while there is no quorum. A leader lists every member, including those
 //! that it cannot reach.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::status::links;
 use peer::status::PeerStatus;

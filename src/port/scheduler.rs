@@ -9,7 +9,7 @@
 //! estimate, so no request is scheduled while its client has too much unread output. A read that
 //! has to wait inside the service is the service's concern: see [`service::LongRead`].
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::ConnectionId;
 use foldhash::HashMap;

@@ -2,7 +2,7 @@
 //!
 //! They are updated for every request, so each update costs only a few additions.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::auth::EnsembleMatch;
 use super::operation::{Kind, Operation};

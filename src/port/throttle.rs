@@ -2,7 +2,7 @@
 //!
 //! It admits every connection unless a bucket size is configured.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use config::{ConnectionThrottle, Weights};
 use std::time::Instant;

@@ -6,7 +6,7 @@
 //!
 //! The records collect in the buffer of rustls, and a flush sends many with one system call.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::stats::LENGTH_PREFIX_BYTES;
 use std::io::{self, Write};

@@ -1,6 +1,6 @@
 //! Recognizes other protocols on the client port: HTTP, TLS, or a misspelled four-letter command.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use config::DEFAULT_COMMANDS;
 use types::spelling;

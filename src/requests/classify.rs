@@ -3,7 +3,8 @@
 //! The server that holds the connection serves a [`Read`] by itself. It sends a [`Write`] to the
 //! leader, which orders it in the log.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D18 and D34 in
+//! `spec/deviations.toml`.
 
 use crate::keeper::result::KeeperResultKind;
 use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response};

@@ -2,7 +2,7 @@
 //!
 //! Pending requests form a FIFO queue, so responses are sent in request order.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::classify::{Read, ResponseKind, Submission, Write};
 use jute::ConnectRequest;
@@ -49,7 +49,7 @@ pub struct Connection {
     pub is_abandoned: bool,
 }
 
-/// Whether a connection may send writes to the leader. See `spec/19-elections-and-clients.md`.
+/// Whether a connection may send writes to the leader. See `spec/service/elections-and-clients.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Attachment {
     /// The connection may send writes.

@@ -12,7 +12,7 @@
 //! stream therefore carries the origin's epoch at its start, and the leader rejects streams that
 //! began before its own first epoch.
 //!
-//! Deviations from ZooKeeper: D20 in `spec/deviations.toml`. Spec: `spec/5-service.md`.
+//! Deviations from ZooKeeper: D20 in `spec/deviations.toml`. Spec: `spec/service/service.md`.
 
 use crate::classify::Submission;
 use serde::{Deserialize, Serialize};

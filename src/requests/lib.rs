@@ -11,7 +11,7 @@
 //!
 //! The crate `keepright-service` combines them with sessions and replication.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
 

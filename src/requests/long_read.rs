@@ -5,7 +5,7 @@
 //! response while the event loop serves other clients. The response is the same as if it had been
 //! built immediately.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::keeper::features::Features;
 use crate::response::{self, Reader};

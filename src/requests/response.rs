@@ -4,7 +4,8 @@
 //! but not its data, stat or children. A failed read sets no watch, except `exists` on a missing
 //! znode.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D96 and D98 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D96 and D98 in
+//! `spec/deviations.toml`.
 
 use crate::classify::ResponseKind;
 use crate::keeper::features::Features;

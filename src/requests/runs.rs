@@ -3,7 +3,7 @@
 //! A client's identities can be larger than its write, and decoding them needs several allocations.
 //! A run contains them only once.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::classify::{Submission, Write};
 use serde::{Deserialize, Deserializer, Serializer};

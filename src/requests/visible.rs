@@ -4,7 +4,7 @@
 //! ZooKeeper has no such znodes, and tools that walk the whole tree stop at a znode that they may
 //! not read. The functions here therefore hide them from listings, counts and stats.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use znode::{Acl, ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path};
 

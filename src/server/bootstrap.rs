@@ -4,7 +4,7 @@
 //! quorum until a leader has synchronized it. The operator controls the decision with ZooKeeper's
 //! `db.autocreate` key and `initialize` file.
 //!
-//! Spec: `spec/10-lineage.md`, `spec/15-bootstrap.md`.
+//! Spec: `spec/extensions/lineage.md`, `spec/extensions/bootstrap.md`.
 
 use config::Config;
 use storage::{Codec, DataDir, StorageError};

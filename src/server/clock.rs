@@ -2,7 +2,7 @@
 //!
 //! The wall-clock time is the machine's, so a correction takes effect at once, also backwards.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use service::clock::Time;
 use std::time::{Duration, Instant};

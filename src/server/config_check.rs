@@ -2,7 +2,7 @@
 //!
 //! The checks open no ports, read no data files and leave no files behind.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use config::{Config, HttpAddress};
 use members::Endpoint;

@@ -1,6 +1,6 @@
 //! Explains to the operator why a server does not serve, and detects a second ensemble.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::state_log::list;
 use std::collections::BTreeMap;

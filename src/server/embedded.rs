@@ -5,7 +5,7 @@
 //! Only an [`EmbeddedServer`] has access to that queue. The crate `keepright-testing` builds
 //! ensembles from such servers.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 pub use crate::recovery::Memory;
 pub use crate::runtime::Sockets;

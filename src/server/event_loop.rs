@@ -6,7 +6,7 @@
 //! journal is enabled, the loop writes each input to it before any effect of that input leaves the
 //! process.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::diagnosis::Diagnosis;
 use crate::journal::Journal;

@@ -7,7 +7,7 @@
 //!
 //! A write error ends the journal with a log message. It does not stop the server.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use journal::{ChainDigests, Header, OpenRecord, begin_record, end_record, push_start};
 use service::{Input, Replica};

@@ -10,7 +10,7 @@
 //! The main duty of both layers is to report a save to the actor only after it is durable. They
 //! also report the state of the links and of the disk. The actor makes all protocol decisions.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 pub mod bootstrap;
 pub mod clock;

@@ -7,7 +7,7 @@
 //!
 //! After each reconfiguration, a background thread updates the record and then the files.
 //!
-//! Spec: `spec/9-reconfiguration.md`. Differs from ZooKeeper: D45 and D126 in
+//! Spec: `spec/extensions/reconfiguration.md`. Differs from ZooKeeper: D45 and D126 in
 //! `spec/deviations.toml`.
 
 use config::{Config, ConfigFile, replace_file};

@@ -1,6 +1,6 @@
 //! The state from which a server starts: that of its data directory, or that of a test's memory.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::bootstrap;
 use crate::member_files::MemberFiles;

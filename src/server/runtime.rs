@@ -4,7 +4,7 @@
 //! to the event loop. That thread never waits for the transaction log. It reports a save only after
 //! the log writer has made it durable, and it stops the server at the first disk error.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::clock::Clock;
 use crate::event_loop::{EventLoop, Io};

@@ -1,7 +1,7 @@
 //! Handles the signals of a server process. A signal that ZooKeeper survives does not stop
 //! keepright either.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};

@@ -1,6 +1,6 @@
 //! Logs each change of a server's role, epoch and quorum once, together with its cause.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use service::digest::Mismatch;
 use service::replica::State;

@@ -1,6 +1,6 @@
 //! The timers that the actor has set.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

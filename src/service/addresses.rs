@@ -7,7 +7,8 @@
 //! A server that lists itself as `0.0.0.0` does not know its own address. While it leads, its
 //! learners send it the address that they use.
 //!
-//! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D126 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D126 in
+//! `spec/deviations.toml`.
 
 use crate::leader::state::Queued;
 use crate::{Config, Env, PeerMsg, Service, ServingRole, reconfig};

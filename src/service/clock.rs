@@ -13,7 +13,7 @@
 //! A data directory from ZooKeeper has only timestamps, so its idle times start at zero. The
 //! difference of two timestamps proves nothing, because a clock may have jumped in between.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
 
 pub mod checkpoint;
 

@@ -12,7 +12,7 @@
 //!
 //! Transactions that were on disk at startup are not compared here. Recovery has checked them.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D81 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D81 in `spec/deviations.toml`.
 
 use crate::leader::state::Differing;
 use crate::reconfig::EnsembleStatus;

@@ -17,7 +17,7 @@
 //! checker can therefore run the same code as the server. A client gets the response to a write
 //! only after the write is committed.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
 

@@ -2,7 +2,7 @@
 //!
 //! Only [`PeerMsg`] travels between servers. The network may lose, duplicate, delay and reorder it.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::clock::Time;
 use crate::payload::ZooKeeper;

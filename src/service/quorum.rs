@@ -1,6 +1,6 @@
 //! One server's view of the quorum, which the four-letter command `quor` reports.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::Replica;
 use crate::digest::Mismatch;

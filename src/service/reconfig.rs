@@ -3,7 +3,7 @@
 //! The checks and their order follow ZooKeeper. A new membership is accepted only if it is valid
 //! and its voters are [ready](zab::Readiness).
 //!
-//! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
+//! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
 use crate::payload::{ZooKeeper, listed};

@@ -3,7 +3,7 @@
 //! In a server, Zab implements [`Replication`]. In the model of the service, an oracle implements
 //! it and can behave in any way that Zab can.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::leader::LeaderState;
 use crate::payload::ZooKeeper;

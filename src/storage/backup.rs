@@ -14,7 +14,7 @@
 //!
 //! A restored directory belongs to a [new ensemble](crate::new_ensemble).
 //!
-//! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
+//! Spec: `spec/server/server.md`, `spec/extensions/lineage.md`.
 
 use crate::checksummed::read_if_exists;
 use crate::completeness::{Outline, oldest_state, outline};

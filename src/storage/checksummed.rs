@@ -4,7 +4,7 @@
 //! byte from being read as a different number. ZooKeeper reads only the first line, and its own
 //! files have no checksum line.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
 use crate::files;

@@ -7,7 +7,7 @@
 //! the oldest compatible version (both a big-endian `int` 1), then blocks of at most 32 KiB. Each
 //! block is preceded by its compressed length (`int`).
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;

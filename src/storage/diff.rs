@@ -3,7 +3,7 @@
 //! The comparison relies on the invariant that two histories that contain the same zxid are
 //! identical up to that zxid.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use types::Zxid;
 use zab::{History, Payload};

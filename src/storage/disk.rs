@@ -7,7 +7,7 @@
 //! The methods fail if a data directory or an open file was moved or replaced. See
 //! [`crate::identity`].
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
 #[cfg(any(test, feature = "simulation"))]

@@ -4,7 +4,7 @@
 //! formatted through their `Serialize` implementation, so a new transaction type needs no code
 //! here.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
 use crate::format::Tail;

@@ -4,7 +4,7 @@
 //! binds its ports before it writes. It must read first, because a reconfiguration stores the
 //! addresses of those ports in the history.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::data_dir::DataDir;
 use crate::disk::Disk;

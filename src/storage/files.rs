@@ -3,7 +3,7 @@
 //! Recovery and the log writer reach the operating system only through this module and
 //! [`crate::disk`]. The model checker can therefore run them on a file system in memory.
 //!
-//! Spec: `spec/6-server.md`, `spec/18-disk-model.md`.
+//! Spec: `spec/server/server.md`, `spec/verification/disk-model.md`.
 
 use crate::error::StorageError;
 use crate::identity::ensure_same_file;

@@ -12,7 +12,7 @@
 //! The file exists from startup until a clean shutdown. Without it, every hole counts as
 //! corruption, because another program may have written the log and its flush position is unknown.
 //!
-//! Spec: `spec/6-server.md`, S11.
+//! Spec: `spec/server/server.md`, S11.
 
 use crate::checksummed::{LineFile, parse_line_file, with_checksum};
 use crate::disk::Disk;

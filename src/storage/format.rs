@@ -7,7 +7,7 @@
 //!
 //! The scanner must never mistake a corrupt record for a valid one or for the end of the file.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;

@@ -15,7 +15,7 @@
 //! not maintain the mark (such as ZooKeeper) has used the directory. That program may have
 //! truncated the history, so recovery does not compare the history with the mark.
 //!
-//! Spec: `spec/6-server.md`, S10.
+//! Spec: `spec/server/server.md`, S10.
 
 use crate::checksummed::{read_checksummed, with_checksum};
 use crate::disk::Disk;

@@ -3,7 +3,7 @@
 //! The check never changes the directory. Its final verdict comes from the same code that runs at
 //! startup.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
 use crate::layout::{Layout, is_locked};

@@ -21,7 +21,7 @@
 //! module documentation in `store.rs` explains the order of writes, including the replacement of a
 //! whole history (SNAP).
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 pub mod backup;
 mod checksummed;

@@ -11,7 +11,7 @@
 //!
 //! Processes in other containers or on other machines are not visible.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
 use crate::layout::{Layout, is_locked};

@@ -15,7 +15,7 @@
 //! A directory without markers is new or comes from ZooKeeper. ZooKeeper's rule then applies
 //! (ZOOKEEPER-2967): `dataLogDir` must contain no snapshots, and `dataDir` no logs.
 //!
-//! Spec: `spec/6-server.md`, S9. Differs from ZooKeeper: D70 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`, S9. Differs from ZooKeeper: D70 in `spec/deviations.toml`.
 
 use crate::checksummed::{read_checksummed, with_checksum};
 use crate::disk::{Disk, temporary};

@@ -1,6 +1,6 @@
 //! A parallel map for decoding a snapshot at startup, when the other processors are still idle.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::iter;
 use std::num::NonZero;

@@ -3,7 +3,7 @@
 //! A purge keeps at least the three newest snapshots, and every log that the oldest retained
 //! snapshot needs.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
 
 use crate::disk::Disk;
 use crate::error::StorageError;

@@ -4,7 +4,7 @@
 //! one while it purges. The server never waits for the lock. If the file system has no locks, as on
 //! some network drives, both proceed without one.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::files::in_memory;
 use crate::layout::Layout;

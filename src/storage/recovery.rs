@@ -3,7 +3,7 @@
 //! Recovery fails if it finds that a transaction that may have been acknowledged is missing. It
 //! discards only the remains of an interrupted write at the end of a log file.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
 use crate::checksummed::{
     LineFile, parse_line_file, read_checksummed, read_if_exists, with_checksum,

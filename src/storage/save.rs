@@ -5,7 +5,7 @@
 //! tail to append to it. The log writer would also have to compare histories. If a save only
 //! appends transactions, the event loop therefore passes on just those.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use types::{Epoch, Zxid};
 use zab::{DiskState, Entry, Lineage, Payload, Storage};

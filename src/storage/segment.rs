@@ -4,7 +4,7 @@
 //! Like ZooKeeper, we therefore preallocate the file with zeros, so that most flushes only
 //! overwrite existing blocks. Preallocation never overwrites a record.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::disk::Disk;
 use crate::error::StorageError;

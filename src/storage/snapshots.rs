@@ -4,7 +4,7 @@
 //! neither the log nor the event loop. A snapshot file gets its final name only after it is
 //! durable.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::compress;
 use crate::disk::Disk;

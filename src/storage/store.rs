@@ -28,7 +28,7 @@
 //! Consecutive saves that only append share one flush. A newer snapshot of the same history delays
 //! no save, because the log still covers it (see [`crate::writer`]).
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
 
 use crate::checksummed::with_checksum;
 use crate::diff::{LogChange, diff};

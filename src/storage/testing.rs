@@ -1,7 +1,8 @@
 //! Storage for a simulated machine: the production store without threads, either on real files with
 //! fault injection or on a file system in memory. A server is built without this module.
 //!
-//! Spec: `spec/6-server.md`, `spec/11-simulation.md`, `spec/18-disk-model.md`.
+//! Spec: `spec/server/server.md`, `spec/verification/simulation.md`,
+//! `spec/verification/disk-model.md`.
 
 pub use crate::fault_model::{Fault, Faults, Plan};
 pub use crate::file_system::{FileOp, FileSystem, Name};

@@ -3,7 +3,7 @@
 //! It reports a save only after the save is flushed. After the first disk error it reports nothing
 //! more.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::data_dir::DataDir;
 use crate::error::StorageError;

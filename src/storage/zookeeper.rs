@@ -1,6 +1,6 @@
 //! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on [`jute`].
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::format::{Codec, Mismatch};
 use crate::parallel::parallel_map;

@@ -8,7 +8,7 @@
 //! marker, and silently continues with the next file. A wrong checksum aborts its startup. It skips
 //! a snapshot that it cannot read.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::checksummed::{LineFile, parse_line_file};
 use crate::format::{END_OF_RECORD, HEADER, RECORD_HEADER_BYTES, checksum_matches, head};

@@ -1,6 +1,6 @@
 //! Builds the TLS acceptor for the secure client port and the AdminServer.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::certificate::{ClientVerifier, valid_until};
 use super::error::TlsError;

@@ -1,6 +1,6 @@
 //! TLS for clients and peers: loads key stores and verifies certificates.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod acceptor;
 mod certificate;

@@ -2,7 +2,7 @@
 //!
 //! Trust depends only on keys and signatures, never on a name that the peer could choose freely.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::certificate::{ClientVerifier, verify_host};
 use super::error::{StoreProblem, TlsError};

@@ -2,7 +2,7 @@
 //!
 //! If the new files are invalid, the server keeps the previous ones.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::acceptor::{Acceptor, acceptor};
 use super::error::TlsError;

@@ -2,7 +2,7 @@
 //!
 //! An unreachable collector is logged once, and again when it recovers.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use opentelemetry::KeyValue;
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};

@@ -5,7 +5,7 @@
 //! sampler that is based on the trace id makes the same decision on all servers. Serving a request
 //! never waits for the collector.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod export;
 mod mode;

@@ -1,6 +1,6 @@
 //! Decides from OpenTelemetry's standard environment variables whether tracing is enabled.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 /// The tracing mode that the environment requests.
 #[derive(Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 //! Pending spans are discarded when the server stops serving, because their transactions may never
 //! commit.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::{Ids, Traces};
 use metrics::{Advance, between};

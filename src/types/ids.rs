@@ -2,7 +2,7 @@
 //!
 //! Each identifier has its own type, so the compiler rejects a mix-up. No identifier wraps around.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

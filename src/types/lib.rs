@@ -3,7 +3,7 @@
 //!
 //! This crate depends on no other keepright crate.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 mod mutant;
 pub mod nesting;

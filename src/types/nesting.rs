@@ -3,7 +3,7 @@
 //! The types of requests and transactions are recursive, but ZooKeeper allows only one level.
 //! Without this check, data from a peer or a file could make the deserializer overflow the stack.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};

@@ -7,7 +7,7 @@
 //!
 //! No other module may use `im` directly. Clippy and a test enforce this rule.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 #![allow(clippy::disallowed_types)] // This is the only module that may use `im`.
 

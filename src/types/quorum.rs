@@ -3,7 +3,7 @@
 //! Any two quorums of one membership share a voter. Each voter counts once, and a server that is
 //! not a voter never counts.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::ServerId;
 use crate::persistent::Vector;

@@ -1,6 +1,6 @@
 //! Retransmission timeouts that follow the measured round-trip time.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use std::time::Duration;
 

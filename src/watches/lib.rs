@@ -6,7 +6,7 @@
 //! Watches are not replicated. They exist only on the server that holds the connection, and end
 //! with the connection. After reconnecting, the client restores them with setWatches.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D98 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D98 in `spec/deviations.toml`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
 

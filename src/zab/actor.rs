@@ -1,6 +1,6 @@
 //! The actor and its timers.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::config::Config;
 use crate::hooks::Hooks;

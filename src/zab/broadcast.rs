@@ -18,7 +18,7 @@
 //! Observers are ZooKeeper's addition to the paper. They receive only committed transactions
 //! (`on_inform`) and never count toward a quorum.
 //!
-//! Spec: `spec/4-broadcast.md`.
+//! Spec: `spec/protocol/broadcast.md`.
 
 use crate::actor::Timer;
 use crate::message::{Ack, Commit, Message, Msg, Proposal};

@@ -16,7 +16,7 @@
 //!
 //! The actor has no clock. While a gap is open, it counts the ticks of [`Timer::Fetch`].
 //!
-//! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D136 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D136 in `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
 use crate::config::FlowControl;

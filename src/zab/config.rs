@@ -1,6 +1,6 @@
 //! The membership, timeouts and limits of a server.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

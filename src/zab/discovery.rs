@@ -15,7 +15,7 @@
 //! 2. **The new epoch contains every committed transaction.** Such a transaction is durable on a
 //!    quorum, which shares a server with the quorum that promised.
 //!
-//! Spec: `spec/2-discovery.md`.
+//! Spec: `spec/protocol/discovery.md`.
 
 use crate::actor::Timer;
 use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};

@@ -1,7 +1,7 @@
 //! The entry points of the actor, which pass each input to its handler, and the handlers that
 //! concern all phases: completed saves and failure detection.
 //!
-//! Spec: `spec/1-election.md` to `spec/4-broadcast.md`.
+//! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 
 use crate::actor::{Out, Timer, Zab};
 use crate::message::{Message, Msg};

@@ -1,6 +1,6 @@
 //! Text forms of messages and roles, for logs, traces and transcripts.
 //!
-//! Spec: `spec/8-reports.md`.
+//! Spec: `spec/verification/reports.md`.
 
 use crate::message::{Message, Notice, Proposal};
 use crate::state::{Role, Stage};

@@ -14,7 +14,7 @@
 //! the leader. Safety does not depend on it: the later phases are safe even if several servers
 //! believe that they have won.
 //!
-//! Spec: `spec/1-election.md`.
+//! Spec: `spec/protocol/election.md`.
 
 use crate::actor::{Timer, Zab};
 use crate::config::Elections;

@@ -1,7 +1,7 @@
 //! The data with which a learner [catches up](crate::catch_up): its unsaved transactions, its gap
 //! and its pending request.
 //!
-//! Spec: `spec/4-broadcast.md`.
+//! Spec: `spec/protocol/broadcast.md`.
 
 use crate::config::FlowControl;
 use crate::message::{Commit, Fetch, Message};

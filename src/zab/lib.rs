@@ -143,7 +143,7 @@
 //! assert!(states.iter().all(|state| state.committed().to_string() == "1.1"));
 //! ```
 //!
-//! Spec: `spec/1-election.md` to `spec/4-broadcast.md`.
+//! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 
 // The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)]

@@ -4,8 +4,8 @@
 //! fact that its sender never retracts. All messages except FollowerInfo carry the epoch or
 //! election round to which they belong, so that the receiver can recognize a stale message.
 //!
-//! Spec: the "Messages" sections of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
-//! ZooKeeper: D01 in `spec/deviations.toml`.
+//! Spec: the "Messages" sections of `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
+//! Departs from ZooKeeper: D01 in `spec/deviations.toml`.
 
 use crate::vote::Notification;
 use history::{

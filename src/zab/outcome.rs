@@ -3,7 +3,7 @@
 //! The actor does not log. Each handler returns a [`StepOutcome`] instead, and the runtime decides
 //! what to do with it.
 //!
-//! Spec: `spec/8-reports.md`.
+//! Spec: `spec/verification/reports.md`.
 
 use std::fmt::{self, Display, Formatter};
 use types::ServerId;

@@ -13,7 +13,7 @@
 //! A stalled learner streams again as soon as it acknowledges anything new. The record affects only
 //! which messages the leader sends and how much log it keeps, so safety does not depend on it.
 //!
-//! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D135 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D135 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::extensions::recovering::NOT_CAUGHT_UP;

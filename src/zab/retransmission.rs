@@ -6,7 +6,7 @@
 //! With [`FlowControl`](crate::FlowControl), the leader repeats transactions only to a learner that
 //! makes no [`progress`](crate::progress), and it responds to a learner's [`Fetch`].
 //!
-//! Spec: `spec/4-broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
 use crate::message::{Fetch, FollowerInfo, Message, Msg, Proposal, SyncStep};

@@ -3,7 +3,7 @@
 //! The state holds only values that a later step reads. Any other value would multiply the number
 //! of states that the model checker has to visit.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::config::Bootstrap;
 use crate::inflow::Inflow;

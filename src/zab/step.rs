@@ -1,6 +1,6 @@
 //! The context of one step of the actor, and the operations that all phases use.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::actor::{Out, Timer, Zab};
 use crate::hooks::Hooks;

@@ -15,7 +15,7 @@
 //! history before the current epoch.** Otherwise a crash could leave the new epoch with an old
 //! history. That server could win the next discovery, and committed transactions would be lost.
 //!
-//! Spec: `spec/3-synchronization.md`.
+//! Spec: `spec/protocol/synchronization.md`.
 
 use crate::actor::{Timer, Zab};
 use crate::extensions::recovering::NOT_CAUGHT_UP;

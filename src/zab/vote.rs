@@ -1,6 +1,6 @@
 //! The data of the election: votes, notifications and the state of a LOOKING server.
 //!
-//! Spec: `spec/1-election.md`.
+//! Spec: `spec/protocol/election.md`.
 
 use history::StateSummary;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 //!
 //! An entry that the server cannot interpret matches no client.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::{ErrorCode, Identities};
 use base64::Engine;

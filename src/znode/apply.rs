@@ -12,7 +12,7 @@
 //! Such a znode is *premature*: its czxid is not below the zxid of the transaction. If it obstructs
 //! a create or a delete, it is discarded with its descendants. The log creates all of them again.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 //!
 //! Departs from ZooKeeper: D39 in `spec/deviations.toml`.
 

@@ -5,7 +5,7 @@
 //! bytes. The path after the hash resolves collisions. Page boundaries are never visible to
 //! callers.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::index::{Index, Item};
 use super::packed::{Packed, Znode};

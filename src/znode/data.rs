@@ -3,7 +3,7 @@
 //! Null data and empty data are different values, because ZooKeeper returns whichever of the two
 //! the client stored.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};

@@ -1,6 +1,6 @@
 //! ZooKeeper's error codes (`KeeperException.Code`), with the same numbers.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use serde::{Deserialize, Serialize};
 

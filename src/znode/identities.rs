@@ -3,7 +3,7 @@
 //! Some clients authenticate before every request, and some add thousands of identities. The set
 //! therefore removes duplicates, and an ACL check does not scan all of its elements.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::acl::{AuthId, IpRange};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@
 //!
 //! The shape of the tree depends on the insertion order, so it is never visible to callers.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use smallvec::SmallVec;
 use std::ops::Range;

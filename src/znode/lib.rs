@@ -3,7 +3,7 @@
 //! The tree depends only on the transactions that were applied, so two servers that apply the same
 //! transactions have equal trees.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 

@@ -13,7 +13,7 @@
 //! releases). keepright reads that form but never writes it. Decoding does not depend on the
 //! configuration, so all servers interpret a tree in the same way.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 //!
 //! Departs from ZooKeeper: D31 in `spec/deviations.toml`.
 

@@ -1,6 +1,6 @@
 //! The unpacked view of one znode. The tree stores znodes in a [packed](super::packed) form.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::data::DataRef;
 use super::{AclList, Lifetime, SessionId, Stat, acl};

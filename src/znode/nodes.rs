@@ -6,7 +6,7 @@
 //! The order of the child lists depends on the build of the program, so it is never visible outside
 //! the tree. Equality and hashing depend only on the znodes, not on their insertion order.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::children::{ChildList, Key};
 use super::index::{Index, Item};

@@ -6,7 +6,7 @@
 //! A page is never empty, and all of its znodes have the same ACL. A znode with a long name or long
 //! data has its own page, so a change to a neighbour does not copy it.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::index::Item;
 use super::packed::{Packed, Znode};

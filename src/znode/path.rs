@@ -1,6 +1,6 @@
 //! Validates and splits znode paths. It accepts exactly the paths that ZooKeeper accepts.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use thiserror::Error;
 

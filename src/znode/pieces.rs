@@ -1,6 +1,6 @@
 //! Concatenates short byte slices on the stack, without an allocation for a typical znode.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 /// The size of the stack buffer. Most znodes are smaller, including their path.
 pub(super) const TYPICAL_BYTES: usize = 256;

@@ -4,7 +4,7 @@
 //! current usage in `/zookeeper/quota/a/zookeeper_stats` and updates it with every transaction. The
 //! usage depends only on the transactions, so it is the same on all servers.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 //!
 //! Departs from ZooKeeper: D63 in `spec/deviations.toml`.
 

@@ -2,7 +2,7 @@
 //!
 //! The tree does not store stats. It computes one from a [`Node`](super::Node) for each request.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::SessionId;
 use serde::{Deserialize, Serialize};

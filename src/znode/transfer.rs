@@ -3,7 +3,7 @@
 //! The format has the last zxid, the sessions and the znodes; the receiver recomputes the rest.
 //! Znodes are streamed, because a list of all of them would be several times larger than the tree.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder};
 use serde::de::{Error, SeqAccess, Visitor};

@@ -5,7 +5,7 @@
 //!
 //! [`Nodes`] stores the znodes. The other fields are sessions and indexes over the znodes.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::acl::{self, AclList};
 use super::data::DataRef;

@@ -4,7 +4,7 @@
 //! A transaction describes a result, not a request. The leader has validated the request against
 //! the state after all earlier proposals, so applying a transaction involves no decision.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::{Data, ErrorCode, Lifetime, acl::AclList};
 use serde::{Deserialize, Serialize};

@@ -196,7 +196,7 @@ def main():
     options = parser.parse_args()
     os.environ["PATH"] = f"{options.programs.resolve()}{os.pathsep}{os.environ['PATH']}"
 
-    pages = [ROOT / "README.md", *ROOT.glob("docs/src/**/*.md"), *ROOT.glob("spec/*.md")]
+    pages = [ROOT / "README.md", *ROOT.glob("docs/src/**/*.md"), *ROOT.glob("spec/**/*.md")]
     pages = [page for page in pages if options.page in str(page.relative_to(ROOT))]
     if not pages:
         sys.exit(f"no page matches {options.page}")

@@ -1,6 +1,6 @@
 //! Tests that `check replay` and `check explain` process the journals of real servers.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod ensemble;
 

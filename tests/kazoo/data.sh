@@ -1,6 +1,7 @@
 #!/bin/sh
 # Uses kazoo to test servers whose disks were wiped, used standalone or swapped, or lack a file. No
-# acknowledged write may be lost silently, and no two servers may differ (spec/10-lineage.md).
+# acknowledged write may be lost silently, and no two servers may differ
+# (spec/extensions/lineage.md).
 #   tests/kazoo/data.sh [BINARY]     the release build if none is given
 set -eu
 BINARY="${1:-}"

@@ -1,6 +1,6 @@
 //! Tests the forms of server addresses, and address changes by reconfiguration.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::client::Client;
 use super::ensemble::Ensemble;

@@ -1,6 +1,6 @@
 //! Tests Kerberos logins of the tools at a real server. The tickets are made without a KDC.
 //!
-//! Spec: `spec/kerberos.md`.
+//! Spec: `spec/server/kerberos.md`.
 
 use super::{PROGRAM, Server};
 use ::kerberos::testing::{REALM, SERVICE, Ticket, keytab};

@@ -1,7 +1,7 @@
 //! Tests authentication between servers with a key or certificates, and how servers identify
 //! each other.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::ensemble::Ensemble;
 use super::{Client, PROGRAM, Server, create, spawn};

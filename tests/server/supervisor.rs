@@ -1,6 +1,6 @@
 //! Tests the integration with a service manager such as systemd: notifications and SIGHUP.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::*;
 use std::os::unix::net::UnixDatagram;

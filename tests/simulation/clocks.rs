@@ -1,6 +1,6 @@
 //! Wrong wall clocks, and the check that timestamps follow them and their corrections.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use service::replica::State;
 use std::time::Duration;

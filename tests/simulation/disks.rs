@@ -1,7 +1,7 @@
 //! Checks at the end of a run that each data directory passes `keepright fsck`, recovers, and is
 //! readable by ZooKeeper.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::World;
 use super::machine::Machine;

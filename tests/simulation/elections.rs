@@ -1,7 +1,7 @@
 //! Faults that aim at the leader: many elections in a row, a failure right after a
 //! reconfiguration, and a leadership transfer to a server that has just failed.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::faults::FaultKind;
 use super::{CLIENTS, World};

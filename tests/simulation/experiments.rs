@@ -1,6 +1,6 @@
 //! Experiments that inject a single fault and measure its effect.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::faults::FaultKind;
 use super::machine::Machine;

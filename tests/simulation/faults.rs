@@ -3,7 +3,7 @@
 //! Each run enables a random subset of the kinds (swarm testing). Rare combinations then occur in
 //! some runs, without being masked by other faults.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::experiments::create;
 use super::network::Network;

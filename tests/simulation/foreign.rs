@@ -1,6 +1,6 @@
 //! Faults from outside the ensemble: another ensemble's data, and replayed or forged datagrams.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::machine::line;
 use super::routes::Route;
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// Discards the datagrams of a server whose data is replaced. `spec/10-lineage.md`
+    /// Discards the datagrams of a server whose data is replaced. `spec/extensions/lineage.md`
     /// assumes that no datagram outlives the data of its sender or receiver.
     pub(super) fn forget_datagrams(&mut self, sid: u8) {
         let involves = |route: &Route| route.from == sid || route.to == sid;

@@ -4,7 +4,7 @@
 //! what the servers believe. If the clients are idle or stuck on faulty servers, the check submits
 //! writes of its own.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::machine::Machine;
 use super::{Event, FLUSH, World};

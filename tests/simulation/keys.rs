@@ -1,6 +1,6 @@
 //! The ensemble keys of simulated servers.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::operator::Step;
 use super::{Event, World};

@@ -2,7 +2,7 @@
 //!
 //! A run fails if the leader drops a learner whose transfer is making progress.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::experiments::{FAULT_WINDOW, SINGLE_FAULTS, Slowdown, create, of};
 use super::faults::FaultKind;

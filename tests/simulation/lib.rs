@@ -7,7 +7,7 @@
 //! [`run`] injects random faults and checks that the ensemble recovers. [`SCENARIOS`] are scripted
 //! regression scenarios. The other functions measure the effect of single faults.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 mod clocks;
 mod disks;

@@ -3,7 +3,7 @@
 //! They detect a second ensemble, a false report of divergence, a retained log above its limit,
 //! needless snapshots, and a TTL that does not end.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::World;
 use super::health::SAMPLE_INTERVAL;
@@ -181,7 +181,8 @@ impl World {
             self.limits.lease.1 += SAMPLE_INTERVAL;
             self.limits.lease_leaders.insert(process.process_id);
         }
-        // Each leader may take the time since its last checkpoint with it (`spec/5-service.md`).
+        // Each leader may take the time since its last checkpoint with it
+        // (`spec/service/service.md`).
         let lost = CHECK_INTERVAL.max(Duration::from_millis(self.settings.tick_ms / 2));
         let slack = LEASE_SLACK.max(lost * (self.limits.lease_leaders.len() as u32 + 1));
         let (ttl, age) = (Duration::from_millis(LEASE_MS as u64), self.limits.lease.1);

@@ -3,7 +3,7 @@
 //!
 //! The server starts as a real one does: it reads a `zoo.cfg` and recovers from real files.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::foreign::Foreign;
 use super::port::Port;

@@ -3,7 +3,7 @@
 //! The operator follows the guides in `docs/src/operators/`. For example, it never retires a server
 //! whose vote still counts, and restores old data only when all other servers are up to date.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::faults::End;
 use super::machine::{Machine, line};

@@ -2,7 +2,7 @@
 //!
 //! A run passes only if every member serves and every client is served after the faults end.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::experiments::create;
 use super::machine::Machine;

@@ -3,7 +3,7 @@
 //! It uses the production request scheduler, and charges simulated processing time for each
 //! request.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/server/server.md`.
 
 use super::{Event, World};
 use ::port::ConnectionId;

@@ -1,6 +1,6 @@
 //! The last phase of some runs: the operator restores a backup on all members.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::World;
 use std::fs::File;

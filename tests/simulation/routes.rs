@@ -5,7 +5,7 @@
 //! and a gateway rewrites both addresses of each flow, as in Kubernetes. The gateway never expires
 //! a flow, so a flow to a machine that has moved stays broken.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

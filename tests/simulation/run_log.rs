@@ -2,7 +2,7 @@
 //!
 //! Recording does not influence the run.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use console::outln;
 use std::cell::{Cell, RefCell};

@@ -3,7 +3,7 @@
 //! Faults are removed in large groups first, and then one by one. A removal is kept only if the run
 //! still fails in the same way.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::{CLIENTS, Failure, FaultKind, Options, run};
 use std::collections::BTreeSet;

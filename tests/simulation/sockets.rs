@@ -2,7 +2,7 @@
 //!
 //! No ICMP errors arrive, as behind a firewall.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::routes::{PORT, Route, Routes};
 use peer::transport::{Datagrams, Socket, Transport};

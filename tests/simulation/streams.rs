@@ -2,7 +2,7 @@
 //!
 //! A stream belongs to one server process, and does not survive its restart.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::port::{MAX_UNREAD_BYTES, connection};
 use super::{CLIENT_DELAY, CLIENTS, Event, World};

@@ -4,7 +4,7 @@
 //! simulator never lets blank servers form a quorum of their own configuration files unless they
 //! can find out that an ensemble exists, or `db.autocreate` is false.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/10-lineage.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/extensions/lineage.md`.
 
 use super::World;
 use super::faults::{End, FaultKind};

@@ -4,7 +4,7 @@
 //! The servers run in rounds, and each handles all input since its last round, as real servers do
 //! under load. Only acknowledged writes count. The results do not depend on the load of the host.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 use super::experiments::create;
 use super::machine::{Machine, Settings};

@@ -1,4 +1,4 @@
-//! Tests of broadcast. Spec: `spec/4-broadcast.md`.
+//! Tests of broadcast. Spec: `spec/protocol/broadcast.md`.
 
 use crate::cluster::{Cluster, config, s, z};
 use crate::sim::{Faults, Sim};

@@ -3,7 +3,7 @@
 //! The cluster has no network and no clock. It returns all effects of a step to the caller, and
 //! checks the invariants after every step. Both the timed simulation and the random walk use it.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;

@@ -1,7 +1,7 @@
 //! Tests that no network input makes a server panic, whether it is arbitrary bytes or a well-formed
 //! message that no correct server would send.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::Numbers;
 use crate::sim::{Random, with_seeds};

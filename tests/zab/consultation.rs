@@ -1,6 +1,6 @@
 //! Tests of elections among servers that differ in their memberships or their disks.
 //!
-//! Spec: `spec/1-election.md`.
+//! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{config, s, voters};
 use crate::sim::Sim;

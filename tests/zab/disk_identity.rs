@@ -1,6 +1,6 @@
 //! Tests of replaced servers that return with their old disks.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/extensions/lineage.md`.
 
 use crate::cluster::{Numbers, config, s};
 use crate::sim::{Faults, Sim, with_seeds};

@@ -1,4 +1,4 @@
-//! Tests of the election. Spec: `spec/1-election.md`.
+//! Tests of the election. Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
 use crate::sim::Sim;

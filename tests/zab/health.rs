@@ -1,5 +1,5 @@
 //! Tests of disk health, notices, leadership transfer and long state transfers.
-//! Spec: `spec/1-election.md`.
+//! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s};
 use crate::sim::Sim;

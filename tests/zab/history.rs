@@ -1,4 +1,4 @@
-//! Tests of `History`, mostly against a naive model. Spec: `spec/0-assumptions.md`.
+//! Tests of `History`, mostly against a naive model. Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{ACTIVATE, Numbers, voters, z};
 use proptest::collection::vec;

@@ -1,6 +1,6 @@
 //! Tests of diverged histories and lost disks.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/extensions/lineage.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, voters, z};
 use crate::sim::Sim;

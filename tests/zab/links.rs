@@ -1,4 +1,4 @@
-//! Tests of link awareness. Spec: `spec/1-election.md`.
+//! Tests of link awareness. Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, config, s};
 use crate::sim::Sim;

@@ -3,8 +3,8 @@
 //! The actors run in memory and in virtual time. A randomized test that fails prints the command
 //! that repeats it.
 //!
-//! Spec: `spec/1-election.md` to `spec/4-broadcast.md`, `spec/9-reconfiguration.md`,
-//! `spec/10-lineage.md`.
+//! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`,
+//! `spec/extensions/reconfiguration.md`, `spec/extensions/lineage.md`.
 
 // The tests use hash sets only for lookups, and read seeds from the environment.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]

@@ -2,7 +2,7 @@
 //!
 //! The checker removes such messages from its network, which is sound only if this holds.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{Cluster, Envelope, Numbers, config, z};
 use crate::sim::{Sim, one_seed, with_seeds};

@@ -3,7 +3,7 @@
 //! A server that fails to restart a timer drops a healthy peer. That violates no safety invariant,
 //! so these tests check it directly in every state of random walks.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{Envelope, Numbers};
 use crate::sim::with_seeds;

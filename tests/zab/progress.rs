@@ -1,6 +1,6 @@
 //! Tests of flow control: the leader's record of progress, log retention and gap repair.
 //!
-//! In these tests each transaction has a size of one byte. Spec: `spec/4-broadcast.md`.
+//! In these tests each transaction has a size of one byte. Spec: `spec/protocol/broadcast.md`.
 
 use crate::cluster::{Effects, Envelope, Numbers, config, s, z};
 use crate::sim::Sim;

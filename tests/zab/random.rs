@@ -1,7 +1,7 @@
 //! Random schedules with all faults. The invariants must hold after each step, and the ensemble
 //! must serve again once the faults end.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{JOINING_WITNESS, Numbers, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
 use crate::sim::{Faults, Random, Sim, one_seed, with_seeds};

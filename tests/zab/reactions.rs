@@ -4,7 +4,8 @@
 //! `reactions/` record all effects. To regenerate them, run
 //! `TRANSCRIPTS=write cargo test -p keepright-zab --test zab reactions`.
 //!
-//! Spec: the messages in `spec/1-election.md` to `spec/4-broadcast.md` and `spec/10-lineage.md`.
+//! Spec: the messages in `spec/protocol/election.md` to `spec/protocol/broadcast.md` and
+//! `spec/extensions/lineage.md`.
 
 mod leader;
 mod learner;

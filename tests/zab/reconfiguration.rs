@@ -1,7 +1,7 @@
 //! Tests of reconfiguration: which quorums decide during a change, and that the ensemble keeps
 //! making progress.
 //!
-//! Spec: `spec/9-reconfiguration.md`.
+//! Spec: `spec/extensions/reconfiguration.md`.
 
 use crate::cluster::{ACTIVATE, Cluster, Envelope, Numbers, config, s, voters, z};
 use crate::sim::{Faults, Random, Sim, with_seeds};

@@ -3,7 +3,7 @@
 //! It runs the actors' own timers, a faulty network and asynchronous saves. Tests can crash and
 //! pause servers and cut links. All randomness derives from one seed.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 //! The checker merges states that differ only by a permutation of the voters. That is sound only if
 //! renaming and taking a step commute.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{Envelope, Numbers};
 use crate::sim::{Random, with_seeds};

@@ -1,5 +1,5 @@
-//! Tests of discovery and synchronization. Spec: `spec/2-discovery.md`,
-//! `spec/3-synchronization.md`.
+//! Tests of discovery and synchronization. Spec: `spec/protocol/discovery.md`,
+//! `spec/protocol/synchronization.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
 use crate::sim::{Faults, Sim};

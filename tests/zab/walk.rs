@@ -4,7 +4,7 @@
 //! walk goes deeper than the checker, but is not exhaustive. It never removes a message, because
 //! `obsolete.rs` uses it to test which messages may be removed.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{
     Cluster, Effects, Envelope, JOINING_WITNESS, Numbers, STANDALONE_WITNESS, config, voters,

@@ -2,7 +2,7 @@
 //!
 //! Every table entry comes from a search or a measurement in this run.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 mod zab;
 

@@ -3,7 +3,7 @@
 //! It uses the production actor in the model of `check run zab`, and checks the same kinds of
 //! properties as for the other protocols.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use explore::exploration::Exploration;
 use models::zab::action::CrashOutcome;

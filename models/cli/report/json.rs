@@ -1,6 +1,6 @@
 //! The reports that `check` prints with `--json`.
 //!
-//! Spec: `spec/8-reports.md`.
+//! Spec: `spec/verification/reports.md`.
 
 use super::bugs::{BugResult, count};
 use super::cases::Search;

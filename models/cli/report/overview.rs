@@ -89,7 +89,7 @@ pub fn scope(runs: &[Run]) -> String {
          scenarios deliver some of them promptly. Servers fail by crashing, and data that a disk \
          has reported as durable survives a crash. The models do not include the network \
          transport or real clocks. A hash collision hides a state with probability {:.0e}. See \
-         spec/0-assumptions.md.",
+         spec/protocol/assumptions.md.",
         summary::collision_probability(runs)
     );
     let closest = runs.iter().find(|run| run.name == "production");

@@ -1,6 +1,6 @@
 //! Writes `spec/checked.txt`, the record of the configurations that `check --all` searches.
 //!
-//! Spec: `spec/0-assumptions.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use explore::run::Run;
 use explore::trace_file;

@@ -109,17 +109,17 @@ const INTRODUCTION: &str = "\
 
 This page lists the evidence for each guarantee. There are three levels.
 
-* **Proved for all sizes.** A theorem holds for the [abstract specification](../spec/16-proof.md),
+* **Proved for all sizes.** A theorem holds for the [abstract specification](../spec/verification/proof.md),
   with any number of servers, epochs, transactions and reconfigurations. It assumes that no voter
   loses its disk. A row states the guarantee as the models check it, and the specification has the
-  [exact theorems](../spec/16-proof.md#what-is-proved). The Rust code itself is not proved. The
+  [exact theorems](../spec/verification/proof.md#what-is-proved). The Rust code itself is not proved. The
   invariant `refinement` ties it to the specification, but only in the steps of the listed models,
   of the simulation and of replayed journals.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
   the [recorded bounds](#recorded-bounds) of the listed models. The scenarios *generated*, *sampled*
   and *walk_...*, and a part of *tables*, are random samples with fixed seeds instead.
 * **Only simulated or tested.** No row below covers the peer transport, TLS, authentication, the
-  client port or the event loop. The [simulation](../spec/11-simulation.md) and the tests cover
+  client port or the event loop. The [simulation](../spec/verification/simulation.md) and the tests cover
   them, and they also run larger ensembles and longer histories.
 
 A *witness* is a reachable state in which the premise of a guarantee is true. A *mutant* is a
@@ -249,7 +249,7 @@ fn recorded_bounds(models: &BTreeSet<&str>) -> String {
     let mut text =
         "\n## Recorded bounds\n\n`check --all` repeats these searches. `check run MODEL` \
          explains the bounds.\nMost replica scenarios also [limit the faults of the \
-         network](../spec/17-replica-model.md#the-network).\n"
+         network](../spec/verification/replica-model.md#the-network).\n"
             .to_owned();
     let checked = read("spec/checked.txt");
     for model in models {

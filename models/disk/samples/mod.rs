@@ -3,7 +3,7 @@
 //!
 //! This is sampling, not an exhaustive search. The seeds are fixed, so a failure is reproducible.
 //!
-//! Spec: `spec/18-disk-model.md`.
+//! Spec: `spec/verification/disk-model.md`.
 
 /// Fails the current sample unless the condition holds.
 macro_rules! require {

@@ -1,4 +1,5 @@
-//! The rules of recovery (`spec/6-server.md`), as a function of the description of a directory.
+//! The rules of recovery (`spec/server/server.md`), as a function of the description of a
+//! directory.
 
 use crate::changes::{end_of, snapshot};
 use crate::payload::{Digests, Entry, FAILED_REQUEST, Storage};

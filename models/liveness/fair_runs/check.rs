@@ -138,7 +138,7 @@ fn claim(model: &Unbounded) -> String {
     };
     format!(
         "on every fair run, the ensemble serves clients{delivers} after the faults end, with \
-         {election} and the assumptions in spec/13-liveness.md"
+         {election} and the assumptions in spec/verification/liveness.md"
     )
 }
 

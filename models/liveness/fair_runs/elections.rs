@@ -4,7 +4,7 @@
 //! the faults end, the servers must elect a leader by themselves, and a timer fires only after the
 //! messages that it waits for have arrived.
 //!
-//! Spec: `spec/13-liveness.md`.
+//! Spec: `spec/verification/liveness.md`.
 
 use super::graph::{Event, Live, LiveState, Nodes, Stage, Transition};
 use super::suffix::{Enabled, Network, is_quiescent};

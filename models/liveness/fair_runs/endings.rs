@@ -5,7 +5,7 @@
 //! Neither affects safety, but both affect liveness: a LOOKING server must rejoin, and a server
 //! that promised a later epoch rejects the leader's epoch. This module restores those cases.
 //!
-//! Spec: `spec/13-liveness.md`.
+//! Spec: `spec/verification/liveness.md`.
 
 use super::graph::{Event, Live, Nodes, Stage, Target, Transition};
 use crate::unbounded::action::RoleLoss;

@@ -4,7 +4,7 @@
 //! graph of all fault-free continuations (`suffix.rs`, or `elections.rs` with the real election).
 //! It then searches that graph for a fair cycle with [`search::fair`] (`check.rs`).
 //!
-//! Spec: `spec/13-liveness.md`.
+//! Spec: `spec/verification/liveness.md`.
 
 mod check;
 mod elections;

@@ -3,7 +3,7 @@
 //! Every transition runs the production handlers. Fairness applies only to messages that their
 //! sender retransmits, and a server that receives no useful messages eventually times out.
 //!
-//! Spec: `spec/13-liveness.md`.
+//! Spec: `spec/verification/liveness.md`.
 
 use super::graph::{Event, Live, LiveState, Nodes, Stage, Target, Transition};
 use crate::zab::model::Action;

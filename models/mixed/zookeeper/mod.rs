@@ -3,7 +3,7 @@
 //! The actor follows the observed protocol of ZooKeeper 3.9.5 and 3.8.0. Its log is ideal: a TRUNC
 //! or SNAP removes every discarded transaction, although ZooKeeper may keep one in an old file.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 mod leader;
 

@@ -3,7 +3,7 @@
 //! It shares only the types of requests and responses with the production code, so that it cannot
 //! share its bugs. This file specifies the writes. `reads` specifies the reads and the watches.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 mod reads;
 

@@ -1,6 +1,6 @@
 //! The sequential specification of reads and watches.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::{ADDRESS, Caller, Change, ReferenceTree, Znode, is_below};
 use WatchKind::{Child, Contents, Data, Exist, Persistent, Recursive};

@@ -3,7 +3,7 @@
 //! The same functions list what a step may assume and what it must establish. An error here
 //! therefore makes the check fail, and does not hide a wrong step.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use super::execution::Fact;
 use super::quorums::Deciders;

@@ -3,7 +3,7 @@
 //! The specification assumes that a voter keeps its disk, so no theorem covers these faults. The
 //! rules below are checked for every step, but they are **not proved** to be sufficient.
 //!
-//! Spec: `spec/16-proof.md`, `spec/10-lineage.md`.
+//! Spec: `spec/verification/proof.md`, `spec/extensions/lineage.md`.
 
 use super::quorums::{self, Deciders};
 use super::step::Step;

@@ -1,6 +1,6 @@
 //! Runs the interpreter for one server, and describes the guards and the claims that fail.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use super::tree::Tree;
 use super::{Verdict, ensure};

@@ -3,7 +3,7 @@
 //! The specification identifies a history with its last zxid. That is justified if every copy of a
 //! transaction has the content and the predecessor with which it was proposed.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use types::Zxid;
 use zab::{Difference, Entry, History, Message, Payload, Snapshot};

@@ -4,7 +4,7 @@
 //! therefore reads only data: the voters and weights of a membership, and the index of the
 //! memberships in a history, which it compares with the snapshot and the transactions.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use super::{Verdict, ensure};
 use types::quorum::Membership;

@@ -2,7 +2,7 @@
 //!
 //! The choice needs no trust. If it is wrong, a guard or a claim fails.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use super::claims::{self, Sink, Votes, epoch, server};
 use super::execution::{Action, Execution, Fact};

@@ -3,7 +3,7 @@
 //! A relation is false if these histories do not show it. A membership is the zxid of its proposal,
 //! or zero if it precedes the snapshot.
 //!
-//! Spec: `spec/16-proof.md`.
+//! Spec: `spec/verification/proof.md`.
 
 use super::execution::{Fixed, NAMES};
 use super::quorums::{self, Deciders};

@@ -1,6 +1,6 @@
 //! The invariants, known weaknesses and mutants of Multi-Paxos.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::explain::{describe_value, describe_vote, for_slot};
 use super::{Rule::*, *};

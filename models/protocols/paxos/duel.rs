@@ -1,6 +1,6 @@
 //! Detects the livelock in which two proposers preempt each other forever.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::*;
 use crate::environment::{Ensemble, Envelope, World};

@@ -1,6 +1,6 @@
 //! The invariants, known weaknesses and mutants of Paxos, and the descriptions of its states.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::duel::duel;
 use super::{Rule::*, *};

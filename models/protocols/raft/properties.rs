@@ -1,6 +1,6 @@
 //! The invariants, known weaknesses and mutants of Raft.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::explain::describe;
 use super::split_votes::split_votes;

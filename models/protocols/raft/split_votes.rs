@@ -1,6 +1,6 @@
 //! Detects the livelock in which every election ends in a split vote.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::*;
 use crate::environment::{Ensemble, Envelope, World};

@@ -1,6 +1,6 @@
 //! The invariants, known weaknesses and mutants of scheme two, and the descriptions of its states.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::{Rule::*, *};
 use crate::choice;

@@ -1,7 +1,7 @@
 //! The invariants, known weaknesses and mutants of three-phase commit, and the descriptions of its
 //! states.
 //!
-//! Spec: `spec/consensus.md`.
+//! Spec: `spec/introduction/consensus.md`.
 
 use super::{Rule::*, *};
 use crate::prelude::*;

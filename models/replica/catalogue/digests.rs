@@ -1,6 +1,6 @@
 //! The scenarios in which one server has a corrupt tree.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use super::{BASE, WRITE, clients};
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Tick, Timeout};

@@ -1,6 +1,6 @@
 //! The scenarios in which clients keep their connections during an election.
 //!
-//! Spec: `spec/19-elections-and-clients.md`.
+//! Spec: `spec/service/elections-and-clients.md`.
 
 use super::{BASE, PAIR, WATCH, WITH_OBSERVER, WRITE, clients};
 use crate::scenario::Fault::{Crash, Partition, Reconnect, Tick, Timeout};

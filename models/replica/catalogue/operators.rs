@@ -1,7 +1,7 @@
 //! The scenarios for the content of reconfigurations, for changes of roles, and for an operator's
 //! requests that meet other events.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use super::{
     ADD_4, BASE, DEMOTE_1_AT_FIRST_VERSION, PAIR, PROMOTE_1, REMOVE_1, REMOVE_3, THREE, WILDCARD,

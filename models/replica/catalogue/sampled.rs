@@ -1,6 +1,6 @@
 //! The scenarios that check generated inputs, and those that random walks sample.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 use super::{
     ADD_3, BASE, PROMOTE_1, READ, REMOVE_3, WATCH, WITH_OBSERVER, WRITE, change, clients, move_to,

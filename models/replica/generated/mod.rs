@@ -3,7 +3,7 @@
 //! These checks sample the content of inputs, whereas the other scenarios search their
 //! interleavings. The seeds are fixed, so every run checks the same inputs.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 /// Returns an error with the formatted context unless both values are equal.
 macro_rules! same {

@@ -2,9 +2,10 @@
 //!
 //! The monitor keeps its own ghost state, which it derives from the inputs and outputs. It cannot
 //! read the replica's private fields, so it does not inherit their mistakes. Each check restates a
-//! rule of `spec/5-service.md`, `spec/6-server.md` or `spec/9-reconfiguration.md`.
+//! rule of `spec/service/service.md`, `spec/server/server.md` or
+//! `spec/extensions/reconfiguration.md`.
 //!
-//! Spec: `spec/17-replica-model.md`.
+//! Spec: `spec/verification/replica-model.md`.
 
 /// Returns a [`Violation`] of the invariant with the formatted message unless the condition holds.
 macro_rules! ensure {

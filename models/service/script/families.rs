@@ -5,7 +5,7 @@
 //!
 //! Every variant starts with the znodes `/a` and `/a/b`. The znode `/a/n` does not exist yet.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::Access::{Public, Restricted};
 use super::Op::{

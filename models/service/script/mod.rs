@@ -4,7 +4,7 @@
 //! product of lists of operations, watches and settings. All invariants are checked in every
 //! scenario.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 mod families;
 mod kinds;

@@ -1,6 +1,6 @@
 //! The operations of a script, and the requests that they stand for.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::{Access, WatchKind, privileged_id};
 use jute::{CreateMode, Reconfiguration, Request};

@@ -3,7 +3,7 @@
 //! Each check enumerates its cases on copies of the server, so it adds no states. Only [`walks`]
 //! runs several servers, and samples its cases.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 /// Returns an error with the formatted message unless the condition holds.
 macro_rules! ensure {

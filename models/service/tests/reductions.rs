@@ -3,7 +3,7 @@
 //! Configurations that are too large to explore without reductions are counted, not skipped
 //! silently.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::service::bounds::Bounds;
 use crate::service::state::World;

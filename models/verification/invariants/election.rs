@@ -1,6 +1,6 @@
 //! The invariants of the election.
 //!
-//! Spec: `spec/1-election.md`.
+//! Spec: `spec/protocol/election.md`.
 
 use super::{Ensemble, Recorded, Verdict, servers, unless_flagged};
 use types::quorum::ServerSet;

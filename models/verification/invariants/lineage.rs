@@ -1,6 +1,6 @@
 //! The invariants for the identity of ensembles and histories.
 //!
-//! Spec: `spec/10-lineage.md`, `spec/15-bootstrap.md`.
+//! Spec: `spec/extensions/lineage.md`, `spec/extensions/bootstrap.md`.
 
 use super::{Ensemble, Recorded, Verdict, Violation, entry, history, whole};
 use types::Zxid;

@@ -1,6 +1,6 @@
 //! The invariant of log retention.
 //!
-//! Spec: `spec/invariants.toml`, `spec/4-broadcast.md`.
+//! Spec: `spec/invariants.toml`, `spec/protocol/broadcast.md`.
 
 use super::{Ensemble, Recorded, Verdict};
 use zab::{Payload, State};

@@ -1,6 +1,6 @@
 //! The invariants of reconfiguration, and of the promises whose quorums it changes.
 //!
-//! Spec: `spec/9-reconfiguration.md`, `spec/invariants.toml`.
+//! Spec: `spec/extensions/reconfiguration.md`, `spec/invariants.toml`.
 
 use super::{Ensemble, Recorded, Verdict, entry, history, servers, unless_flagged, whole};
 use types::quorum::{Membership, ServerSet};

@@ -3,7 +3,7 @@
 //! They concern steps that the search does not take, so no state shows their violation. The model
 //! runs those steps separately, and sets a flag in the record.
 //!
-//! Spec: `spec/12-unbounded-model.md`.
+//! Spec: `spec/verification/unbounded-model.md`.
 
 use super::{Ensemble, Recorded, Verdict, unless_flagged};
 

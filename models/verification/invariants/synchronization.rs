@@ -2,7 +2,7 @@
 //!
 //! They require only what the protocol guarantees on a network that loses and reorders messages.
 //!
-//! Spec: `spec/invariants.toml`, `spec/bugs.md`.
+//! Spec: `spec/invariants.toml`, `spec/verification/bugs.md`.
 
 use super::describe::{entry, epochs, history};
 use super::{Ensemble, Recorded, Server, Stored, Verdict, unless_flagged, whole};

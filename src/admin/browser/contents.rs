@@ -4,7 +4,7 @@
 //! stricter than getChildren, which also returns the names of unreadable children. Every list has a
 //! maximum length.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::Rejection;
 use base64::Engine;

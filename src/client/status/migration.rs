@@ -1,6 +1,6 @@
 //! Determines whether the next step of a migration from or to ZooKeeper is safe.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use super::query::{QueryOptions, four_letter_command};
 use super::report::{EnsembleStatus, Health, Role, ServerStatus};

@@ -3,7 +3,7 @@
 //! `keepright status` and the status page display the result. The queries change no znodes, and
 //! they also work with Apache ZooKeeper.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod discover;
 mod link;

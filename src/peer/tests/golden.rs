@@ -3,7 +3,7 @@
 //! The wire format must not change unnoticed. Otherwise servers of two versions could interpret the
 //! same bytes differently.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::encoding::encode;
 use crate::transport::links::Heartbeat;

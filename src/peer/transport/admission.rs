@@ -4,7 +4,7 @@
 //! incarnation. The source address has no meaning. No message is read from a connection before it
 //! is admitted.
 //!
-//! Spec: `spec/6-server.md`, `spec/15-bootstrap.md`. Differs from ZooKeeper: D23 in
+//! Spec: `spec/server/server.md`, `spec/extensions/bootstrap.md`. Differs from ZooKeeper: D23 in
 //! `spec/deviations.toml`.
 
 use super::connection::{Close, Connection, parameters};

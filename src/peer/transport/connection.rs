@@ -1,6 +1,6 @@
 //! One QUIC connection, and the QUIC parameters of all connections.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::links::{HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS};
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};

@@ -6,7 +6,7 @@
 //! * If a process hangs, or its host is down, all its peers stop receiving from it at the same
 //!   time. They compare their [suspicions](super::links).
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::connection::Close;
 use super::{Handle, Link, Transport};

@@ -11,7 +11,7 @@
 //! effect. The link goes down only if all other peers from which the learner receives agree. One
 //! slow server or one bad path then cannot cause an election.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

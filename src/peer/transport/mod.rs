@@ -9,7 +9,7 @@
 //! streams. The actor expects both. This module does no I/O: datagrams and the time go in, and
 //! messages and datagrams come out.
 //!
-//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D15 in `spec/deviations.toml`.
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D15 in `spec/deviations.toml`.
 
 mod admission;
 mod connection;

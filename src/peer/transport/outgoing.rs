@@ -8,7 +8,7 @@
 //!
 //! Votes, acknowledgements and commits thus wait behind at most [`CONGESTED_BYTES`] in this server.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::encoding::{self, Encoder, Wire};
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Keeps the links working: dials members, replaces outdated connections, and logs problems.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use super::connection::{Close, Connection, parameters};
 use super::links::{Link, count_lone_silence, hold_while_isolated, ticks};

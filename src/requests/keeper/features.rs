@@ -4,7 +4,7 @@
 //! the server supports. Each server generates these znodes from its own configuration. They are not
 //! in the tree, and do not appear in listings of the root.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use jute::{Request, Response};
 use znode::{Data, Stat};

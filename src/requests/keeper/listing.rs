@@ -2,7 +2,7 @@
 //!
 //! A client learns at most the name of a znode that it may not read. Responses have a size limit.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::response::MAX_RESPONSE_BYTES;
 use crate::visible;

@@ -1,6 +1,6 @@
 //! ClickHouse Keeper's extensions to the ZooKeeper protocol, enabled by `keeper.operations`.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 pub mod features;
 pub(crate) mod listing;

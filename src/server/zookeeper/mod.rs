@@ -3,7 +3,7 @@
 //! The [`Gateway`] makes all decisions. This module passes its inputs to the replica, and
 //! [`ports`] carries its packets.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 pub(crate) mod ports;
 mod secure;

@@ -3,7 +3,7 @@
 //! Each connection is a task on the event loop's thread. It reports to the loop through a queue,
 //! and it ends when the loop drops its [`Connection`].
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use super::Action;
 use super::secure::{Security, Stream};

@@ -1,6 +1,6 @@
 //! Opens the connections to ZooKeeper servers, with TLS if `sslQuorum` is set.
 //!
-//! Spec: `spec/21-migration.md`.
+//! Spec: `spec/server/migration.md`.
 
 use config::{Certificates, Credentials};
 use members::Endpoint;

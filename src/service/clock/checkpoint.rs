@@ -9,7 +9,7 @@
 //! wrong clock or a clock step only starts another group. Because the leader computes each sum from
 //! a measurement, the idle time that results is never too long, whatever the timestamps are.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
 
 use crate::sessions::secret;
 use types::Zxid;

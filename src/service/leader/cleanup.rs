@@ -2,7 +2,7 @@
 //!
 //! A znode that has children is never unused.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D32 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D32 in `spec/deviations.toml`.
 
 use super::state::CheckpointTimes;
 use crate::Config;

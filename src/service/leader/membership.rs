@@ -5,7 +5,8 @@
 //! healthy. The leader therefore first proposes a no-op, the *probe*. A server is ready only if it
 //! has acknowledged the probe.
 //!
-//! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D125 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D125 in
+//! `spec/deviations.toml`.
 
 use super::state::{Delayed, LeaderState, Queued};
 use crate::Config;

@@ -5,7 +5,7 @@
 //! connection that no longer owns its session. All state here is discarded when the leadership
 //! ends.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D19, D33, D38, D60 and D71 in
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D19, D33, D38, D60 and D71 in
 //! `spec/deviations.toml`.
 
 mod cleanup;

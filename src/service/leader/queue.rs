@@ -7,7 +7,7 @@
 //! The writes of one session are never reordered, and a large write is never delayed when no other
 //! large write is in flight.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use types::Zxid;
 use types::persistent::Vector;

@@ -5,7 +5,7 @@
 //! election follows, in which a server that yields wins only if no other candidate is available
 //! ([`zab::extensions::leadership_transfer`]).
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D88 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D88 in `spec/deviations.toml`.
 
 use super::state::Transfer;
 use crate::reconfig::{self, EnsembleStatus};

@@ -2,7 +2,7 @@
 //!
 //! The event loop and journal replay both call [`Input::run`], so they drive the actor identically.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::clock::Time;
 use crate::replica::{Restriction, State, Timer};

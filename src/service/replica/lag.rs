@@ -6,7 +6,7 @@
 //! it catches up. A stalled learner thus stops serving within syncLimit, and a slow one lags by at
 //! most twice that time.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D90 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D90 in `spec/deviations.toml`.
 
 use crate::ZooKeeper;
 use types::Zxid;

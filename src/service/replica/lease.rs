@@ -9,7 +9,7 @@
 //! server requests the renewal, and lasts for about a third of the session timeout. All output for
 //! clients passes through this module. Without a lease, it is *withheld* until the next renewal.
 //!
-//! Spec: `spec/22-leases.md`. Deviations from ZooKeeper: D161 in `spec/deviations.toml`.
+//! Spec: `spec/service/leases.md`. Deviations from ZooKeeper: D161 in `spec/deviations.toml`.
 
 mod table;
 

@@ -3,7 +3,7 @@
 //! The service sees only committed transactions, except that the leader validates writes against
 //! its own proposals. The replica passes Zab's messages and saves to the runtime unchanged.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 pub(crate) mod input;
 mod lag;

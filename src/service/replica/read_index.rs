@@ -12,7 +12,7 @@
 //! began, so no delayed or duplicated message can confirm a later round. The origin repeats its
 //! message on each heartbeat and in each new epoch.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::ActorStep;
 use crate::PeerMsg;

@@ -15,7 +15,7 @@
 //! Each message contains the origin's time of the Touch, and the lease starts at that time. A
 //! delayed or duplicated message therefore cannot make a lease too long.
 //!
-//! Spec: `spec/22-leases.md`.
+//! Spec: `spec/service/leases.md`.
 
 use super::ActorStep;
 use crate::hooks::condition::Condition::LeaderIsConfirmed;

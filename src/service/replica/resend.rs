@@ -6,7 +6,7 @@
 //! like TCP. The model checker covers every schedule, because its timers may fire at any time. A
 //! timeout always applies, so a lost acknowledgement cannot stall the stream.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 use crate::Service;
 use crate::requests::forward::StreamId;

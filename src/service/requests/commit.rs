@@ -3,7 +3,7 @@
 //! The order is fixed: the tree changes, watches fire, and then the waiting client gets its
 //! response. A client thus receives a watch event before any response that shows the change.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
 use crate::requests::connection::{Pending, SessionStage, Waiting};

@@ -3,7 +3,7 @@
 //! The log therefore contains nothing that ZooKeeper cannot read. Each operation checks the same
 //! ACLs as the ZooKeeper operations that it consists of.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
 
 use crate::hooks::condition::Condition::RemovalHasChildren;
 use crate::requests::prepare::{self, ANY_VERSION, Requester};

@@ -5,7 +5,7 @@
 //! a znode that was created and deleted again. If a connection may have missed such an event, the
 //! server closes it, so that its client knows of the gap.
 //!
-//! Spec: `spec/19-elections-and-clients.md`.
+//! Spec: `spec/service/elections-and-clients.md`.
 
 use crate::requests::visible;
 use crate::{Env, Service};

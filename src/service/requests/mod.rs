@@ -7,7 +7,7 @@
 //! 2. The leader validates it and turns it into a transaction (`prepare`).
 //! 3. Every server applies the committed transaction, and the origin responds (`commit`).
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 pub mod sync;
 pub mod view;

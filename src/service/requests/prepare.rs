@@ -4,7 +4,8 @@
 //! return only transactions that [`Tree::apply`] accepts. The checks and their order follow
 //! ZooKeeper, because clients depend on which error they get.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D36 and D65 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D36 and D65 in
+//! `spec/deviations.toml`.
 
 use crate::Config;
 use crate::hooks::condition::Condition::MayOwnEphemerals;

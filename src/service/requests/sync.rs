@@ -7,7 +7,8 @@
 //!
 //! A read index never becomes wrong, so a round continues across elections and snapshots.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D18 and D34 in
+//! `spec/deviations.toml`.
 
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::state::Rounds;

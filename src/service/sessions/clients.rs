@@ -3,7 +3,7 @@
 //! Client input is untrusted. Responses are sent in request order, except that an authentication
 //! request is handled immediately, as in ZooKeeper.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use crate::hooks::condition::Condition::{ConnectionIsIdle, PasswordIsValid, ServerIsBehind};
 

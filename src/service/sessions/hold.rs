@@ -8,7 +8,7 @@
 //! that safe. The server also closes a connection after a third of its session's timeout, and at
 //! the latest after syncLimit, so that the client can reach that leader.
 //!
-//! Spec: `spec/19-elections-and-clients.md`. Deviations from ZooKeeper: D160 in
+//! Spec: `spec/service/elections-and-clients.md`. Deviations from ZooKeeper: D160 in
 //! `spec/deviations.toml`.
 
 use crate::hooks::condition::Condition::HoldHasEnded;

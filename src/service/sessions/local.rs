@@ -6,7 +6,7 @@
 //! The leader does not track local sessions and trusts the origin to check them. One origin's
 //! writes arrive in order, so the leader does not need to know which connection owns the session.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D35 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D35 in `spec/deviations.toml`.
 
 use crate::hooks::condition::Condition::MayUpgradeSession;
 use crate::leader::NO_CXID;

@@ -5,7 +5,7 @@
 //! exist. Only the leader tracks their timeouts. Local and read-only sessions exist on only one
 //! server.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 pub mod local;
 pub mod secret;

@@ -3,7 +3,7 @@
 //! Only clients that accept read-only mode are served, and their writes fail. A read-only session
 //! exists only on this server. It ends with its connection or when the mode ends.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D42 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D42 in `spec/deviations.toml`.
 
 use crate::requests::classify::Write;
 use crate::requests::connection::Handshake;

@@ -15,7 +15,7 @@
 //! origin has applied that transaction and tries again. If a snapshot has replaced it, the outcome
 //! of the writes cannot be determined, and the origin closes the connection.
 //!
-//! Spec: `spec/19-elections-and-clients.md`.
+//! Spec: `spec/service/elections-and-clients.md`.
 
 use crate::requests::classify::{Submission, Write};
 use crate::requests::connection::Attachment;

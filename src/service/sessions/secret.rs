@@ -4,7 +4,7 @@
 //! and durable without any change to the log or snapshot formats. A leader that finds no secret
 //! creates one from random bytes, before it proposes any other transaction.
 //!
-//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
 
 use bytes::Bytes;
 use sha1::{Digest, Sha1};

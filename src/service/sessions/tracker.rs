@@ -3,7 +3,7 @@
 //! Time is counted in session ticks. A session never expires before its client has been inactive
 //! for the whole timeout.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};

@@ -10,7 +10,7 @@
 //!
 //! Tests sample one outcome of a power loss, and the model checker enumerates the outcomes.
 //!
-//! Spec: `spec/6-server.md`, `spec/18-disk-model.md`.
+//! Spec: `spec/server/server.md`, `spec/verification/disk-model.md`.
 
 use crate::disk::Call;
 use crate::format::{RECORD_HEADER_BYTES, SECTOR_BYTES};

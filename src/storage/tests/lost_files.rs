@@ -1,5 +1,5 @@
-//! Regression tests for the bugs that the disk model has found (`spec/18-disk-model.md`). In each,
-//! a file or an unflushed directory change is lost.
+//! Regression tests for the bugs that the disk model has found (`spec/verification/disk-model.md`).
+//! In each, a file or an unflushed directory change is lost.
 
 use super::*;
 use crate::testing::{FileSystem, Memory, log_file};

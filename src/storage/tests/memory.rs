@@ -1,6 +1,6 @@
 //! Runs the storage code on a [`FileSystem`] in memory, and records its file operations.
 //!
-//! Spec: `spec/18-disk-model.md`.
+//! Spec: `spec/verification/disk-model.md`.
 
 use crate::disk::Call;
 use crate::file_system::{FileOp, FileSystem};

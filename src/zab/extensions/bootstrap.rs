@@ -18,7 +18,7 @@
 //! that have data. It can always join an existing ensemble without delay.
 //! [`recovering`](super::recovering) then decides whether it counts toward a quorum.
 //!
-//! Spec: `spec/15-bootstrap.md`. Departs from ZooKeeper: D121 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/bootstrap.md`. Departs from ZooKeeper: D121 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::config::Bootstrap;

@@ -17,7 +17,7 @@
 //! A server can always join a leader that has a quorum. Safety depends on these rules only if a
 //! disk is rolled back, and no rule can cover every such case.
 //!
-//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D195 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D195 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};

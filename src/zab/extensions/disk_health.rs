@@ -20,7 +20,7 @@
 //!
 //! The reports may be late or wrong. They affect only who leads, so safety does not depend on them.
 //!
-//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D140 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D140 in `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
 use crate::message::DiskHealth;

@@ -11,7 +11,7 @@
 //! 3. A disk that differs from the table counts neither in discovery nor for a commit. Its server
 //!    marks it as wiped, and can then recover like a server with an empty disk.
 //!
-//! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
 use crate::message::{Message, Notice};
 use crate::outcome::{Ignored, StepOutcome};

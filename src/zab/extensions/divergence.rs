@@ -9,7 +9,7 @@
 //! A third server may not know of the rejection, and may vote for either of the two. A server
 //! therefore declines leadership if the voters that it has not rejected are not a quorum.
 //!
-//! Spec: `spec/10-lineage.md`.
+//! Spec: `spec/extensions/lineage.md`.
 
 use crate::config::Elections;
 use crate::message::{Contact, Message, NewEpoch, Rejection};

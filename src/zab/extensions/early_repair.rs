@@ -12,7 +12,7 @@
 //! soon as its peer is ready for it. Each message here is one that a heartbeat also causes. The
 //! model `production` checks these rules.
 //!
-//! Spec: `spec/1-election.md`.
+//! Spec: `spec/protocol/election.md`.
 
 use crate::config::Elections;
 use crate::message::{Message, Notice};

@@ -5,7 +5,7 @@
 //! that does not yield. If the successor has failed, the others therefore elect one of themselves
 //! as soon as their links to it are down.
 //!
-//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D88 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D88 in `spec/deviations.toml`.
 
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::step::Step;

@@ -8,7 +8,7 @@
 //! The reports may be late or wrong. They affect only who is elected and how long a server waits,
 //! so safety does not depend on them.
 //!
-//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D97 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D97 in `spec/deviations.toml`.
 
 use crate::actor::{Out, Zab};
 use crate::mutant;

@@ -25,7 +25,7 @@
 //! other timeout. Safety therefore does not depend on these rules, and a model's budget for
 //! timeouts also limits the elections that a duplicated message can cause.
 //!
-//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
 use crate::config::Elections;

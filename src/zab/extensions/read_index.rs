@@ -10,7 +10,7 @@
 //! and Practice", section 6.4). The service exchanges the messages, because they change nothing in
 //! this actor.
 //!
-//! Spec: `spec/5-service.md`. Departs from ZooKeeper: D18 in `spec/deviations.toml`.
+//! Spec: `spec/service/service.md`. Departs from ZooKeeper: D18 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::state::State;

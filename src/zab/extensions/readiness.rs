@@ -11,7 +11,7 @@
 //! Voters that are not running do not delay a reconfiguration. As in ZooKeeper, an operator may add
 //! a server before starting it.
 //!
-//! Safety does not depend on these rules. Spec: `spec/9-reconfiguration.md`. Departs from
+//! Safety does not depend on these rules. Spec: `spec/extensions/reconfiguration.md`. Departs from
 //! ZooKeeper: D125 in `spec/deviations.toml`.
 
 use crate::actor::Zab;

@@ -13,7 +13,8 @@
 //! A server always uses the membership at the end of its own history, whether that is committed or
 //! not. The configured membership applies only until the history contains one.
 //!
-//! Spec: `spec/9-reconfiguration.md`. Departs from ZooKeeper: D44 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/reconfiguration.md`. Departs from ZooKeeper: D44 in
+//! `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::mutant;

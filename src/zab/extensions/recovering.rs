@@ -12,7 +12,7 @@
 //!    committed without it. An intact quorum has then followed this leader since the loss, so no
 //!    lost promise can have established a later epoch.
 //!
-//! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52, D122 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52, D122 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};

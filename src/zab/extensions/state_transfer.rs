@@ -5,7 +5,7 @@
 //! peers a large message is making progress. The timeout is not extended for a transfer that has
 //! stalled, or if the leader's learners are not a quorum.
 //!
-//! Spec: `spec/3-synchronization.md`. Departs from ZooKeeper: D99 in `spec/deviations.toml`.
+//! Spec: `spec/protocol/synchronization.md`. Departs from ZooKeeper: D99 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
 use crate::outcome::{Ignored, StepOutcome};

@@ -54,7 +54,7 @@ fn run() -> Result<bool, String> {
         .iter()
         .filter(|mutant| chosen.iter().any(|c| c.name == mutant.name))
         .collect();
-    let listed = root.join("spec/mutants.md");
+    let listed = root.join("spec/verification/mutants.md");
     let text = std::fs::read_to_string(&listed).unwrap_or_default();
     let viable = chosen.iter().copied();
     let viable: Vec<_> = viable

@@ -49,7 +49,7 @@ pub fn print(
         let count = by_suite.get(suite.name).copied().unwrap_or_default();
         println!("{count:>12}  by {:12} {}", suite.name, suite.description);
     }
-    println!("{equivalent:>5}  listed in spec/mutants.md");
+    println!("{equivalent:>5}  listed in spec/verification/mutants.md");
     println!("{:>5}  neither caught nor listed", missed.len());
     for name in &missed {
         println!("       {name}");

@@ -1,6 +1,6 @@
 //! Scenarios in which empty servers could start a second ensemble, or could block the first one.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/15-bootstrap.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/extensions/bootstrap.md`.
 
 use super::super::machine::{address, line};
 use super::super::{Settings, World};

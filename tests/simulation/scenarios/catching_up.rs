@@ -1,6 +1,6 @@
 //! Scenarios in which a follower falls behind, most of them under 2 MB/s of writes.
 //!
-//! Spec: `spec/11-simulation.md`, `spec/6-server.md` and `spec/5-service.md`.
+//! Spec: `spec/verification/simulation.md`, `spec/server/server.md` and `spec/service/service.md`.
 
 use super::super::World;
 use super::super::network::Network;

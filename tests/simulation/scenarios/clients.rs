@@ -1,6 +1,6 @@
 //! Scenarios with unusual client requests.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/service/service.md`.
 
 use super::super::World;
 use super::super::experiments::create;

@@ -2,7 +2,7 @@
 //!
 //! The server must refuse to start, and must start again once the files are restored.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/server/server.md`.
 
 use super::super::{BEGINNING, World};
 use super::SECOND;

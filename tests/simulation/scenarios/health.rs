@@ -3,7 +3,7 @@
 //! Writes must resume within two seconds if the healthy servers are a quorum. If all disks are
 //! slow, the ensemble must keep working slowly.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/1-election.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/protocol/election.md`.
 
 use super::super::faults::FaultKind;
 use super::super::{CLIENTS, Settings, World};

@@ -2,7 +2,7 @@
 //!
 //! The oracle checks all commits, as in every run.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/10-lineage.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/extensions/lineage.md`.
 
 use super::super::experiments::of;
 use super::super::foreign::{Foreign, run_foreign_ensemble};

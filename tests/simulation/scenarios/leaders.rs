@@ -3,7 +3,7 @@
 //! The network returns no ICMP errors, as behind a firewall. Clients write continuously, and
 //! failover must not take as long as `syncLimit`.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/server/server.md`.
 
 use super::super::faults::FaultKind;
 use super::super::foreign::ATTACKER;

@@ -4,7 +4,7 @@
 //! without other faults. A scenario checks the observable outcome and not the mechanism that
 //! achieves it.
 //!
-//! Spec: `spec/11-simulation.md`.
+//! Spec: `spec/verification/simulation.md`.
 
 mod bootstrap;
 mod catching_up;

@@ -1,6 +1,6 @@
 //! Scenarios in which a learner stays in contact with its leader but is slow or makes no progress.
 //!
-//! Spec: `spec/11-simulation.md` and `spec/4-broadcast.md`.
+//! Spec: `spec/verification/simulation.md` and `spec/protocol/broadcast.md`.
 
 use super::super::World;
 use super::catching_up::{check_caught_up, load};

@@ -1,7 +1,7 @@
 //! The families that leave the common paths: several timeouts, the superuser, closed sessions,
 //! large requests and held connections.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 use super::super::Access::{Public, Restricted};
 use super::super::Op::{self, Children, Close, Create, Delete, Exists, Get, Permit, Set, Sync};

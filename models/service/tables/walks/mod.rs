@@ -4,7 +4,7 @@
 //! The exhaustive scenarios have at most two clients with short scripts, and one option at a time.
 //! A walk combines everything, but it is only a sample. The seeds are fixed, so a failure repeats.
 //!
-//! Spec: `spec/5-service.md`.
+//! Spec: `spec/service/service.md`.
 
 mod clients;
 mod connection;

@@ -3,7 +3,7 @@
 //! These tests need exact write rates and a probe for "this leader can commit now". They therefore
 //! disable the simulated clients and pass requests directly to the leader's event loop.
 //!
-//! Spec: `spec/6-server.md`.
+//! Spec: `spec/server/server.md`.
 
 mod catching_up;
 mod failover;
