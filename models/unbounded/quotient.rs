@@ -182,6 +182,10 @@ impl Quotient<'_> {
             promised |= own.promised;
             later[index] = &own.later;
         }
+        // Always retain the epoch of the most recent leader.
+        if let Some((last, _)) = draft.record.leaders.last() {
+            epochs |= 1 << last.0;
+        }
         // Preserve the fact that the accepted epoch of a server is above its current epoch. Such a
         // server may be partway through synchronization with a later leader. Earlier promises are
         // considered first.
@@ -195,10 +199,6 @@ impl Quotient<'_> {
                     epochs |= 1 << epoch;
                 }
             }
-        }
-        // Always retain the epoch of the most recent leader.
-        if let Some((last, _)) = draft.record.leaders.last() {
-            epochs |= 1 << last.0;
         }
         if retain.promises {
             epochs |= promised;
