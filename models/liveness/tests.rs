@@ -25,12 +25,13 @@ fn checked(model: &str, bounds: Bounds, mutant: Mutant) -> ConvergenceModel {
 }
 
 /// A change in these numbers means that the protocol, the scheduler or the environment changed.
-/// Explain it in the commit message.
+/// Explain it in the commit message. Delayed messages from one sender arrive in the order of their
+/// hashes, so a new field of a message can also change them.
 #[test]
 fn every_state_converges_within_the_recorded_rounds() {
     let recorded = [
         ("zab", Bounds::new(3, 1, 1, 0), 20),
-        ("ensemble", Bounds::new(2, 1, 1, 0), 13),
+        ("ensemble", Bounds::new(2, 1, 1, 0), 17),
         // In this configuration, a server waits for a better vote.
         ("ensemble", Bounds::new(3, 1, 1, 0), 23),
         ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 25),
