@@ -1,4 +1,4 @@
-//! Measures how much CPU time the refinement check adds to a search and to the induction.
+//! Measures how much CPU time the refinement check adds to a search.
 //!
 //! Each round runs a row on one thread with the check and without it, in alternating order. All
 //! other invariants are checked in both runs. The table shows the median CPU seconds (user and
@@ -12,7 +12,6 @@
 
 use clap::Parser;
 use explore::exploration::Exploration;
-use induction::Universe;
 use models::unbounded::{self, Unbounded};
 use models::zab::bounds::Bounds;
 use models::zab::catalogue;
@@ -36,8 +35,7 @@ struct Options {
     bench: bool,
 }
 
-/// Runs a complete check with or without the refinement check, and returns the number of its states
-/// or steps.
+/// Runs a complete check with or without the refinement check, and returns its number of states.
 type Work = Box<dyn Fn(bool) -> usize>;
 
 fn main() {
@@ -55,7 +53,6 @@ fn main() {
         ),
         unbounded(unbounded::BOUNDS[2]),
         unbounded(unbounded::BOUNDS[7]),
-        induct(),
     ];
     println!("without    with  overhead         range  row");
     for (name, work) in rows {
@@ -93,24 +90,6 @@ fn search(
         outcome.distinct
     };
     (name, Box::new(work))
-}
-
-/// Returns the row of `check induct` with its default options.
-fn induct() -> (String, Work) {
-    let work = |checks_refinement| {
-        let report = induction::check(induction::Options {
-            checks_refinement,
-            ..induction::Options::of(Universe {
-                epochs: 2,
-                max_history: 1,
-                pending_saves: false,
-                snapshots: false,
-            })
-        });
-        assert!(report.is_complete && report.violations.is_empty());
-        report.steps
-    };
-    ("induct".to_owned(), Box::new(work))
 }
 
 fn measure(name: &str, work: &Work, rounds: usize) {

@@ -28,7 +28,6 @@ parts=(
     "bugs: check bugs"
     "mutants: check mutants"
     "liveness: check live"
-    "induction: check induct"
     "walks: check simulate"
     "power-loss: simulate --seed 3 --power-loss"
     "single-faults: simulate --seed 1 --single-faults && simulate --seed 1 --single-faults --tree 1000"

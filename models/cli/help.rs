@@ -125,17 +125,6 @@ Examples:
 The properties and assumptions are in spec/verification/convergence.md and
 spec/verification/liveness.md.";
 
-pub const INDUCT: &str = "\
-Examples:
-  check induct                             two epochs, and histories of one transaction
-  check induct --max-history 2             histories of two transactions
-  check induct --epochs 3 --max-history 0  three epochs, and empty histories
-  check induct --pending-saves             saves that take time to become durable
-  check induct --snapshots                 snapshots and log compaction
-  check induct --mutant keep_own_history   find a step that violates a lemma
-
-The lemmas and their limits are described in spec/verification/induction.md.";
-
 pub const PROVE: &str = "\
 Examples:
   check prove                                 use each installed solver

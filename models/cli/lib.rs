@@ -11,7 +11,6 @@ mod error;
 mod exact;
 mod files;
 mod help;
-mod induct;
 mod limits;
 mod live;
 mod mutants;
@@ -143,14 +142,6 @@ enum Command {
         #[command(flatten, next_help_heading = "Limits")]
         limits: SearchLimits,
     },
-    /// Check that the lemmas behind the invariants are inductive: every step preserves them
-    #[command(after_help = help::INDUCT)]
-    Induct {
-        #[command(flatten)]
-        options: induct::Options,
-        #[command(flatten, next_help_heading = "Limits")]
-        limits: BasicLimits,
-    },
     /// Prove with an SMT solver that abstract Zab is safe for any number of servers
     #[command(after_help = help::PROVE)]
     Prove(prove::Options),
@@ -261,7 +252,6 @@ impl Cli {
             Command::Mutants(mutants) => mutants.run(),
             Command::Bugs(bugs) => bugs.run(),
             Command::Live { options, limits } => live::run(&options, limits.get()),
-            Command::Induct { options, limits } => induct::run(&options, limits.get()),
             Command::Prove(options) => prove::run(&options),
             Command::Simulate {
                 options,

@@ -25,7 +25,7 @@ pub struct SearchLimits {
     pub(super) hash_seed: Option<u64>,
 }
 
-/// The limits that apply to searches, simulations and induction.
+/// The limits that apply to searches and simulations.
 #[derive(Args, Clone, Copy)]
 pub struct BasicLimits {
     /// Number of threads [default: all cores]

@@ -2,7 +2,6 @@
 
 mod distributed;
 mod exploration;
-mod induction;
 mod reductions;
 
 use crate::bugs::case::Case;

@@ -1,6 +1,6 @@
 //! The runtime of a simulated server: it runs the production handlers and executes their commands.
 //!
-//! The bounded models, the liveness checks and the induction all take their steps here.
+//! The models of Zab and the liveness checks all take their steps here.
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 

@@ -2,7 +2,7 @@
 //!
 //! `catalogue` lists the models and `model` defines one. `enabled` lists the actions in a state,
 //! `transition` runs the handlers for one action, and `successors` computes the next states. The
-//! simulated server itself is in the `verification` crate, because the induction uses it too.
+//! simulated server itself is in the `verification` crate.
 //!
 //! This module may depend on `explore`, `search` and `display`.
 

@@ -229,11 +229,6 @@ fn invalid_commands_are_rejected_with_a_hint() {
             "unknown mutant nothing; expected one of",
         ),
         ("check live --epochs 0", "1..=40"),
-        ("check induct --epochs 4", "1..=3"),
-        (
-            "check induct --mutant nothing",
-            "unknown mutant nothing; expected one of",
-        ),
         ("check run ensemble --malformed-votes 2", "at most 1"),
         ("check run zab --scenario locks", "the service model"),
         (

@@ -208,8 +208,7 @@ fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
 }
 
 /// This refinement implies that invariants checked with the oracle also hold with the real
-/// election, if the check lets a FollowerInfo report any epoch. The unbounded model and the
-/// induction do.
+/// election, if the check lets a FollowerInfo report any epoch. The unbounded model does.
 #[test]
 fn real_election_refines_the_oracle() {
     let replaced = budgets::Bounds {
