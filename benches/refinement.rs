@@ -12,15 +12,15 @@
 
 use clap::Parser;
 use explore::exploration::Exploration;
-use models::unbounded::{self, Unbounded};
-use models::zab::bounds::Bounds;
-use models::zab::catalogue;
-use models::zab::model::Environment;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use search::engine::{End, Limits};
 use verification::Mutant::Unmodified;
 use verification::refinement;
+use zab_models::bounded::bounds::Bounds;
+use zab_models::bounded::catalogue;
+use zab_models::bounded::model::Environment;
+use zab_models::unbounded::{self, Unbounded};
 
 /// Measure the overhead of the refinement check
 #[derive(Parser)]

@@ -17,7 +17,7 @@ RUN deploy/static.sh /out && mkdir /empty
 FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .
-RUN cargo install --locked --root /out --path models/cli
+RUN cargo install --locked --root /out --path models/frontends/cli
 
 FROM debian:stable-slim AS check
 COPY --from=build-check /out/bin/check /usr/local/bin/

@@ -152,7 +152,11 @@ fn snake_case(name: &str) -> String {
 /// Returns the variants of all `Mutant` enums (protocol, service and replica), in snake case.
 fn declared_mutants() -> BTreeSet<String> {
     let protocol = Mutant::ALL.iter().map(|mutant| format!("{mutant:?}"));
-    let sources = ["models/service/hooks.rs", "models/replica/mutants.rs"].map(read);
+    let sources = [
+        "models/service/hooks.rs",
+        "models/service/replica/mutants.rs",
+    ]
+    .map(read);
     let service = sources
         .iter()
         .flat_map(|source| between(source, "pub enum Mutant {", "\n}").lines())
@@ -204,14 +208,14 @@ fn cases(file: &str, constructor: &str) -> Vec<Case> {
 }
 
 fn mutant_cases() -> Vec<Case> {
-    let mut all = cases("models/mutants/mod.rs", "case");
-    let source = read("models/mutants/unbounded.rs");
+    let mut all = cases("models/zab/mutants/mod.rs", "case");
+    let source = read("models/zab/mutants/unbounded.rs");
     all.extend(source.split("\n    case(").skip(1).map(|row| Case {
         name: between(row, "\"", "\"").to_owned(),
         mutant: snake_case(between(row, "Mutant::", ")")),
         invariant: between(row, ".violates(\"", "\"").to_owned(),
     }));
-    all.extend(cases("models/replica/mutants.rs", "case"));
+    all.extend(cases("models/service/replica/mutants.rs", "case"));
     let source = read("models/service/mutants.rs");
     all.extend(source.split("\n    Named(").skip(1).map(|row| Case {
         name: between(row, "\"", "\"").to_owned(),
@@ -244,7 +248,7 @@ fn tabulated_invariants(model: &str) -> Vec<(String, String)> {
 }
 
 fn bug_cases() -> Vec<Case> {
-    cases("models/bugs/cases.rs", "case")
+    cases("models/zab/bugs/cases.rs", "case")
 }
 
 /// Returns the (invariant, witness) pairs of the service model.
@@ -260,7 +264,8 @@ fn service_invariants() -> Vec<(String, String)> {
 
 /// Returns the (invariant, witness) pairs of the replica model.
 fn replica_invariants() -> Vec<(String, String)> {
-    let source = read("models/replica/violation.rs") + &read("models/replica/invariants.rs");
+    let source =
+        read("models/service/replica/violation.rs") + &read("models/service/replica/invariants.rs");
     let pair = |row: &str| {
         let name = row.split(',').next().unwrap_or_default().trim();
         let id = between(&source, &format!("const {name}: &str = \""), "\"");
@@ -332,14 +337,14 @@ fn every_mutant_in_the_spec_is_tested() {
         tested.insert(case.name);
     }
     // Some mutants need five servers, so only the liveness tests detect them.
-    let liveness_tests = read("models/liveness/tests.rs");
+    let liveness_tests = read("models/zab/liveness/tests.rs");
     tested.extend(mentioned_mutants(&liveness_tests).filter(|name| in_spec.contains(name)));
     assert_same(&tested, &in_spec);
 }
 
 #[test]
 fn spec_lists_the_models_that_check_each_invariant() {
-    let source = read("models/zab/catalogue.rs");
+    let source = read("models/zab/bounded/catalogue.rs");
     let mut in_code = BTreeSet::new();
     for spec in source.split("    Spec {\n").skip(1) {
         let setting = format!("const {}: Setting", between(spec, "setting: ", ","));
@@ -555,7 +560,7 @@ fn every_coverage_mark_of_the_simulation_is_part_of_a_message() {
     let mut paths = [
         files("src", "rs"),
         files("tests/simulation", "rs"),
-        files("models/promises", "rs"),
+        files("models/properties/promises", "rs"),
     ]
     .concat();
     paths.retain(|path| path != LIST);

@@ -13,10 +13,10 @@ mod measure;
 use clap::Parser;
 use comfy_table::{CellAlignment, Table, presets};
 use measure::{Engine as Kind, Measurement, measure};
-use models::zab::bounds::Bounds;
-use models::zab::catalogue;
 use std::error::Error;
 use std::process::{Command, ExitCode};
+use zab_models::bounded::bounds::Bounds;
+use zab_models::bounded::catalogue;
 
 /// Compare the engine of check with stateright's engines
 #[derive(Parser)]

@@ -2,13 +2,13 @@
 //!
 //! Every engine checks the same model and properties. Only complete searches are reported.
 
-use models::zab::model::Environment;
 use search::engine::{self, End, Limits, Progress};
 use search::memory;
 use serde::{Deserialize, Serialize};
 use stateright::{Checker, DiscoveryClassification, HasDiscoveries, Model};
 use std::error::Error;
 use std::time::Instant;
+use zab_models::bounded::model::Environment;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 

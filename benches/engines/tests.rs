@@ -3,9 +3,9 @@
 mod measure;
 
 use measure::{Engine, measure};
-use models::mutants;
-use models::zab::bounds::Bounds;
-use models::zab::catalogue;
+use zab_models::bounded::bounds::Bounds;
+use zab_models::bounded::catalogue;
+use zab_models::mutants;
 
 const ENGINES: [(Engine, usize); 5] = [
     (Engine::Check, 1),

@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/introduction/consensus.md`.
 
-use display::svg::LaneRole;
+use explore::display::svg::LaneRole;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::fmt;

@@ -4,9 +4,9 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::protocol::PropertyKind;
-use display::conclusion::{Conclusion, Verdict};
-use display::style::wrapped;
-use display::table;
+use explore::display::conclusion::{Conclusion, Verdict};
+use explore::display::style::wrapped;
+use explore::display::table;
 use explore::exploration::MutantCase;
 use explore::run::interrupted;
 use explore::trace::TraceReport;

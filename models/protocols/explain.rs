@@ -2,9 +2,9 @@
 
 use super::environment::{Action, Ensemble, Envelope, World, client, insert_sorted};
 use super::protocol::{Protocol, number};
-use display::messages::Messages;
-use display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::checked::StateLine;
+use explore::display::messages::Messages;
+use explore::display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::trace;
 use search::engine::fingerprint;
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use super::cost::{self, Cost};
 use super::environment::Ensemble;
 use super::protocol::{Protocol, ProtocolInfo};
 use super::spawn::{Deployable, Deployment};
-use display::unknown::unknown;
+use explore::display::unknown::unknown;
 use explore::erased::AnyModel;
 use explore::exploration::{Exploration, MutantCase};
 

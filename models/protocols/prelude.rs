@@ -7,5 +7,5 @@ pub use crate::kind::Kind;
 pub use crate::protocol::PropertyKind::{Agreement, Leadership, Progress, Stability, Validity};
 pub use crate::protocol::{Claim, Describe, Invariant, Protocol, ProtocolInfo, Roles};
 pub use crate::reachability::all_done;
-pub use display::svg::LaneRole::{self, Follows, Idle, Leads};
+pub use explore::display::svg::LaneRole::{self, Follows, Idle, Leads};
 pub use stateright::actor::{Actor, Id, Out};

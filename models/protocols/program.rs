@@ -7,7 +7,7 @@ use super::claims;
 use super::kind::{Error, Kind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
 use console::{errln, outln};
-use display::conclusion::{Conclusion, Verdict};
+use explore::display::conclusion::{Conclusion, Verdict};
 use explore::exploration::Exploration;
 use explore::run::{Run, interrupted};
 use explore::summary::{self, Witnesses};

@@ -3,7 +3,7 @@
 
 use super::bounds::Bounds;
 use super::environment::{Ensemble, Envelope, World};
-use display::svg::LaneRole;
+use explore::display::svg::LaneRole;
 use stateright::actor::{Actor, Id};
 use std::fmt::Debug;
 use std::hash::Hash;

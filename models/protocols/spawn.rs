@@ -7,7 +7,7 @@ use super::environment::client;
 use super::kind::Error;
 use super::protocol::Protocol;
 use console::outln;
-use display::unknown::unknown;
+use explore::display::unknown::unknown;
 use postcard::{from_bytes, to_stdvec};
 use serde::{Serialize, de::DeserializeOwned};
 use stateright::actor::{Actor, Command, Id, Out, spawn};

@@ -59,7 +59,7 @@ fn every_known_weakness_is_found() {
     }
 }
 
-/// `models/cli/tests/traces.rs` tests that each mutant violates its invariant.
+/// `models/frontends/cli/tests/traces.rs` tests that each mutant violates its invariant.
 #[test]
 fn every_invariant_has_a_mutant() {
     for kind in ALL.iter() {

@@ -3,7 +3,7 @@
 use super::bounds::Bounds;
 use super::environment::{Ensemble, World};
 use super::protocol::{Protocol, Roles};
-use display::svg::LaneRole::{self, Follows, Idle, Leads};
+use explore::display::svg::LaneRole::{self, Follows, Idle, Leads};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,8 +5,8 @@ use super::explain::{describe_message, describe_op, describe_output, name};
 use super::oracle::BelievedRole;
 use super::state::{Client, Server, World};
 use super::{Action, Model};
-use display::messages::{Messages, short};
-use display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark};
+use explore::display::messages::{Messages, short};
+use explore::display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark};
 use explore::trace;
 use types::ServerId;
 

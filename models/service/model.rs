@@ -3,9 +3,10 @@
 use super::invariants::{Footprint, Invariant};
 use super::state::{World, chain};
 use super::{Action, Model, NAME, convergence, diagram, explain, hash_of_sessions, mutants};
-use display::svg::Diagram;
 use explore::checked::StateLine;
 use explore::checked::{Checked, ModelInfo, ids};
+use explore::display::svg::Diagram;
+use explore::exploration::Exploration;
 use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
 use search::intern::{fingerprint, mix};
@@ -156,6 +157,14 @@ impl Expand for Model {
         states: &[World],
     ) -> impl Iterator<Item = u64> {
         states.iter().map(move |world| self.discover(world, open))
+    }
+}
+
+// This instantiates the generic search here, because the `check` program is not optimized.
+impl From<Model> for Box<dyn Exploration> {
+    #[inline(never)]
+    fn from(model: Model) -> Self {
+        Box::new(model)
     }
 }
 

@@ -61,7 +61,7 @@ def problems(fixes, faults):
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no bug uses the fix {name}"
     scenarios = (ROOT / "tests/simulation/scenarios/mod.rs").read_text()
-    kinds = (ROOT / "models/promises/faults.rs").read_text()
+    kinds = (ROOT / "models/properties/promises/faults.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)

@@ -4,8 +4,8 @@
 //! that the server can know of.
 
 use super::{Run, Verdict};
-use crate::service::alone::{Alone, Reload};
-use crate::service::script::Op;
+use crate::alone::{Alone, Reload};
+use crate::script::Op;
 use jute::CreateMode;
 
 const HOUR_MS: i64 = 60 * 60 * 1000;

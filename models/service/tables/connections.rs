@@ -3,9 +3,9 @@
 //! The clients must all get the same responses, and nothing of them may remain after they leave.
 
 use super::{Run, Verdict};
-use crate::service::alone::{Alone, connection, handshake, new_session, resumption, txn};
-use crate::service::oracle::BelievedRole;
-use crate::service::script::{Op, TICK_MS};
+use crate::alone::{Alone, connection, handshake, new_session, resumption, txn};
+use crate::oracle::BelievedRole;
+use crate::script::{Op, TICK_MS};
 use jute::{ConnectRequest, CreateMode, Request};
 use service::{ClientInput, ClientOutput, Effect, Env, Service};
 use stateright::actor::Id;

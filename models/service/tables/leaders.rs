@@ -1,8 +1,8 @@
 //! Checks a leader with several sessions, senders or znodes that differ in only one respect.
 
 use super::Verdict;
-use crate::service::alone::{Alone, Reload, connection, new_session};
-use crate::service::script::{Access, Op, TICK_MS};
+use crate::alone::{Alone, Reload, connection, new_session};
+use crate::script::{Access, Op, TICK_MS};
 use jute::{ConnectRequest, CreateMode, Request, Response};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, Inbox, Limits, Outbox, StreamId};

@@ -1,10 +1,10 @@
 //! Checks the options and the kinds of data that no scenario of the search has.
 
 use super::Verdict;
-use crate::service::alone::{Alone, Reload, connection, new_session, resumption, txn};
-use crate::service::oracle::{BelievedRole, LEARNERS, Oracle};
-use crate::service::script::{MembershipChange, Op};
-use crate::service::startup::zookeeper_password;
+use crate::alone::{Alone, Reload, connection, new_session, resumption, txn};
+use crate::oracle::{BelievedRole, LEARNERS, Oracle};
+use crate::script::{MembershipChange, Op};
+use crate::startup::zookeeper_password;
 use jute::{ConnectRequest, CreateMode, KeeperList, KeeperRead, Kinds, Request};
 use service::replication::skip_to_recovered;
 use service::sessions::secret::{self, Secret};

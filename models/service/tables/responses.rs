@@ -1,9 +1,9 @@
 //! Checks the responses that scripted clients cannot provoke.
 
 use super::Verdict;
-use crate::service::alone::{Alone, connection, new_session, outputs_to};
-use crate::service::oracle::BelievedRole;
-use crate::service::script::{Access, LONG_LISTING, Op, privileged_id};
+use crate::alone::{Alone, connection, new_session, outputs_to};
+use crate::oracle::BelievedRole;
+use crate::script::{Access, LONG_LISTING, Op, privileged_id};
 use jute::{CreateMode, Request, Response};
 use service::{ClientInput, ClientOutput};
 use std::collections::BTreeSet;

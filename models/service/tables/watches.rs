@@ -1,10 +1,10 @@
 //! Checks many watches at once, by comparison with a server that has not been interrupted.
 
 use super::Verdict;
-use crate::service::alone::{Alone, connection, new_session, outputs_to};
-use crate::service::script::Op::{self, Children, Create, Delete, Exists, Set, Watch};
-use crate::service::script::WatchKind::{Persistent, Recursive};
-use crate::service::script::{Access, LONG_LISTING};
+use crate::alone::{Alone, connection, new_session, outputs_to};
+use crate::script::Op::{self, Children, Create, Delete, Exists, Set, Watch};
+use crate::script::WatchKind::{Persistent, Recursive};
+use crate::script::{Access, LONG_LISTING};
 use jute::{CreateMode, EventType, KeeperList, KeeperRead, Kinds, Request, SetWatches};
 use service::{ClientInput, ClientOutput};
 use types::Zxid;

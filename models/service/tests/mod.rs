@@ -2,8 +2,8 @@
 
 mod reductions;
 
-use crate::service::bounds::Bounds;
-use crate::service::{BOUNDS, Model, NAME, diagnosis, invariants, mutants, record, unmodified};
+use crate::bounds::Bounds;
+use crate::{BOUNDS, Model, NAME, diagnosis, invariants, mutants, record, unmodified};
 use search::engine::{self, End, Limits, Outcome, Progress};
 use stateright::Model as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -131,4 +131,14 @@ fn recorded_service_rows_match_the_default_bounds_and_small_counts() {
     }
     assert_eq!(rows.next(), None, "no row of other bounds");
     assert!(VIEWED.load(Relaxed));
+}
+
+#[test]
+fn hashed_and_exact_state_counts_agree() {
+    for (scenario, elections, reconnects) in [("moves", 0, 1), ("locks", 0, 0), ("registers", 1, 0)]
+    {
+        let bounds = of(scenario).with(elections, 0, reconnects, 0).sending(1);
+        let compared = explore::exact::compare(unmodified(bounds), Limits::none_in_tests(1));
+        assert!(compared.agree(), "{}", compared.line());
+    }
 }

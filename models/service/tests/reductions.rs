@@ -5,10 +5,10 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use crate::service::bounds::Bounds;
-use crate::service::state::World;
-use crate::service::successors::has_unread;
-use crate::service::{Action, Model, mutants, script, unmodified};
+use crate::bounds::Bounds;
+use crate::state::World;
+use crate::successors::has_unread;
+use crate::{Action, Model, mutants, script, unmodified};
 use console::outln;
 use search::engine::{self, End, Limits, Outcome, Progress};
 use search::intern::fingerprint;

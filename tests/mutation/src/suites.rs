@@ -71,8 +71,8 @@ pub const SUBJECTS: &[Subject] = &[
         name: "verification",
         // The integration tests of the protocol exercise this crate.
         package: "keepright-zab",
-        root: "models/verification/lib.rs",
-        files: &["models/verification/**"],
+        root: "models/properties/verification/lib.rs",
+        files: &["models/properties/verification/**"],
         suites: ZAB_SUITES,
     },
     Subject {
@@ -139,11 +139,14 @@ pub const SUBJECTS: &[Subject] = &[
     },
 ];
 
-/// The unit test program of the models.
-pub const MODELS_TARGET: &str = "lib models";
+/// The unit test program of the models of Zab.
+pub const MODELS_TARGET: &str = "lib keepright_zab_models";
+
+/// The unit test program of the service model.
+pub const SERVICE_MODELS_TARGET: &str = "lib keepright_service_models";
 
 /// The unit test program of the `check` program.
-pub const CHECKER_TARGET: &str = "lib checker";
+pub const CHECKER_TARGET: &str = "lib keepright_check";
 
 const TRANSPORT_SUITES: &[Suite] = &[
     Suite {
@@ -240,7 +243,7 @@ const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "counts",
         description: "state counts of the service model",
-        target: MODELS_TARGET,
+        target: SERVICE_MODELS_TARGET,
         arguments: &[
             "service_state_counts_are_as_recorded",
             "recorded_service_rows_match",

@@ -1,7 +1,7 @@
 //! Creates and compiles the copy of the workspace that contains all mutants.
 
 use crate::list::{self, Mutant};
-use crate::suites::{CHECKER_TARGET, MODELS_TARGET, Subject};
+use crate::suites::{CHECKER_TARGET, MODELS_TARGET, SERVICE_MODELS_TARGET, Subject};
 use crate::weave;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -191,8 +191,11 @@ impl Workspace {
                 _ if *target == CHECKER_TARGET => {
                     ["--package=keepright-check".to_owned(), "--lib".to_owned()]
                 }
+                _ if *target == SERVICE_MODELS_TARGET => {
+                    ["--package=keepright-service-models", "--lib"].map(str::to_owned)
+                }
                 _ if *target == MODELS_TARGET => {
-                    ["--package=keepright-models", "--lib"].map(str::to_owned)
+                    ["--package=keepright-zab-models", "--lib"].map(str::to_owned)
                 }
                 Some(("lib", name @ ("simulation" | "requests"))) => {
                     [format!("--package=keepright-{name}"), "--lib".to_owned()]

@@ -3,10 +3,10 @@
 use super::connection::{Call, Closing, Connection, Kind, Stage};
 use super::ensemble::{Ensemble, HANDSHAKE_TICKS};
 use super::requests::{Generator, may_end_local_session};
-use crate::service::alone::{connection, new_session, resumption};
-use crate::service::client::ADDRESS;
-use crate::service::script::privileged_id;
-use crate::service::tables::Verdict;
+use crate::alone::{connection, new_session, resumption};
+use crate::client::ADDRESS;
+use crate::script::privileged_id;
+use crate::tables::Verdict;
 use jute::{Request, Response};
 use promises::reference::Caller;
 use service::{ClientInput, Effect};

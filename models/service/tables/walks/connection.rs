@@ -1,8 +1,8 @@
 //! The specification of one connection: which outputs it may get, and which it must have got.
 
-use crate::service::committed::CommittedTxn;
-use crate::service::script::WatchKind;
-use crate::service::tables::Verdict;
+use crate::committed::CommittedTxn;
+use crate::script::WatchKind;
+use crate::tables::Verdict;
 use jute::{ConnectRequest, EventType, Reply, Request, Response, SetWatches, WatchEvent};
 use promises::reference::{Caller, Watch};
 use service::watches::NO_ZXID;

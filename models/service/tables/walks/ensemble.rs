@@ -2,12 +2,12 @@
 
 use super::connection::{Closing, Connection, Stage};
 use super::requests::may_end_local_session;
-use crate::rng::Rng;
-use crate::service::alone::{Alone, connection};
-use crate::service::committed::CommittedTxn;
-use crate::service::oracle::{BelievedRole, Transaction};
-use crate::service::script::Settings;
-use crate::service::tables::Verdict;
+use crate::alone::{Alone, connection};
+use crate::committed::CommittedTxn;
+use crate::oracle::{BelievedRole, Transaction};
+use crate::script::Settings;
+use crate::tables::Verdict;
+use explore::rng::Rng;
 use jute::{ConnectResponse, Reply};
 use service::{ClientOutput, Effect, Env, PeerMsg, Service};
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,11 +13,11 @@ mod requests;
 mod servers;
 
 use super::Verdict;
-use crate::rng::Rng;
-use crate::service::alone::Alone;
-use crate::service::script::{Feature, Sessions, Settings};
+use crate::alone::Alone;
+use crate::script::{Feature, Sessions, Settings};
 use connection::Stage;
 use ensemble::{Ensemble, Server, TICK_MS};
+use explore::rng::Rng;
 use jute::Request;
 use service::Config;
 use std::collections::BTreeSet;
@@ -312,7 +312,7 @@ impl Ensemble {
                     "stores the timeout {stored:?} for connection {index}"
                 );
                 it.has_gap = false;
-                let id = crate::service::alone::connection(index);
+                let id = crate::alone::connection(index);
                 watches.extend(it.watcher.watches.iter().map(|watch| (&*watch.path, id)));
             }
         }
@@ -386,7 +386,7 @@ impl Ensemble {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::mutants;
+    use crate::mutants;
 
     /// Each mutant has a scenario that was written for it. The walks were not.
     #[test]

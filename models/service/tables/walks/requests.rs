@@ -1,7 +1,7 @@
 //! Generates requests of every kind, with valid and invalid arguments.
 
-use crate::rng::Rng;
-use crate::service::script::privileged_id;
+use crate::script::privileged_id;
+use explore::rng::Rng;
 use jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request, SetWatches};
 use promises::reference::{CONFIG, PRIVATE, ReferenceTree};
 use types::Zxid;

@@ -3,9 +3,9 @@
 use super::clients::EARLY_XIDS;
 use super::connection::{Closing, Kind, Stage};
 use super::ensemble::{Ensemble, HANDSHAKE_TICKS, Process, TICK_MS};
-use crate::service::committed::CommittedTxn;
-use crate::service::oracle::{BelievedRole, Transaction};
-use crate::service::tables::Verdict;
+use crate::committed::CommittedTxn;
+use crate::oracle::{BelievedRole, Transaction};
+use crate::tables::Verdict;
 use promises::reference::Caller;
 use service::leader::NO_CXID;
 use service::{PeerMsg, Service};

@@ -1,0 +1,27 @@
+//! Model-independent parts of the model checker: running a search, reporting its result, and
+//! printing, saving and browsing counterexamples.
+//!
+//! A model implements [`checked::Checked`]. The command line handles models of different types
+//! through [`exploration::Exploration`]. The search engine itself is in the `search` crate.
+
+pub mod checked;
+pub mod coverage;
+pub mod display;
+pub mod erased;
+mod error;
+pub mod exact;
+pub mod exploration;
+pub mod explorer;
+pub mod mutant;
+pub mod output;
+pub mod progress;
+pub mod properties;
+pub mod random;
+mod replay;
+pub mod rng;
+pub mod run;
+pub mod summary;
+pub mod trace;
+pub mod trace_file;
+
+pub use error::{Error, FormatError};

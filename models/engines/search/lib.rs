@@ -1,0 +1,17 @@
+//! The search engine of the checker. It visits every reachable state of a stateright `Model`.
+//!
+//! This crate does not depend on any protocol.
+
+pub mod collisions;
+pub mod distributed;
+pub mod engine;
+pub mod fair;
+pub mod intern;
+pub mod lossy_cache;
+pub mod memo;
+pub mod memory;
+pub mod row;
+pub mod schedule;
+pub mod visited;
+pub mod watchdog;
+pub mod workers;

@@ -1,0 +1,92 @@
+//! Control experiments for mutants.
+//!
+//! The unmodified protocol must pass the bounds in which a mutant is caught, and the mutant must
+//! not be caught within smaller bounds.
+
+use crate::report::cases::Search;
+use console::outln;
+use explore::display::conclusion::{Conclusion, Verdict};
+use explore::exploration::{Exploration, MutantCase};
+use explore::run::interrupted;
+use search::engine::{End, Limits};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use zab_models::bugs::case::Case;
+
+/// The result of several searches that must all finish without a violation.
+#[derive(Default, Serialize)]
+pub struct Controls {
+    /// The number of searches that should run.
+    pub planned: usize,
+    /// The number of searches that finished without a violation.
+    passed: usize,
+    /// A description of each search that found a violation.
+    failed: Vec<String>,
+}
+
+impl Controls {
+    /// Searches the unmodified protocol in each distinct configuration of `cases`.
+    pub fn unmodified<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limits) -> Self {
+        let (mut controls, mut seen) = (Self::default(), BTreeSet::new());
+        for case in cases.filter(|case| seen.insert(case.configuration())) {
+            let configuration = case.configuration();
+            let title = format!("unmodified {configuration}");
+            let failure = format!("The unmodified protocol does not pass {configuration}");
+            controls.search(&title, case.unmodified().into(), limits, failure);
+        }
+        controls
+    }
+
+    /// Repeats each of `searches` within its next smaller bounds.
+    pub fn smaller(searches: &[&Search], limits: Limits) -> Self {
+        let mut controls = Self::default();
+        for Search { name, case, .. } in searches {
+            for case in case.smaller_cases() {
+                let (invariant, configuration) = (case.invariant(), case.configuration());
+                let title = format!("{name} in {configuration}");
+                let failure = format!("{name}: {invariant} is also violated in {configuration}");
+                controls.search(&title, case.exploration(), limits, failure);
+            }
+        }
+        controls
+    }
+
+    /// Runs one search. `failure` is the text to report if it finds a violation.
+    fn search(
+        &mut self,
+        title: &str,
+        model: Box<dyn Exploration>,
+        limits: Limits,
+        failure: String,
+    ) {
+        self.planned += 1;
+        if interrupted() {
+            return;
+        }
+        match model.find_violation(title, limits, false).0.end {
+            End::Complete => self.passed += 1,
+            End::Violation => self.failed.push(failure),
+            End::Stopped | End::OutOfMemory | End::Failed => {}
+        }
+    }
+
+    /// Prints one line for each search that found a violation.
+    pub fn print_failures(&self) {
+        self.failed.iter().for_each(|failure| outln!("{failure}"));
+    }
+
+    /// Returns the verdict. `subject` describes the searches.
+    pub fn conclusion(&self, subject: &str) -> Conclusion {
+        let (planned, passed, failed) = (self.planned, self.passed, self.failed.len());
+        if failed > 0 {
+            let reason = format!("{failed} of {planned} searches of {subject} found a violation");
+            Conclusion::new(Verdict::Failed, reason)
+        } else if passed < planned {
+            let reason = format!("{passed} of {planned} searches of {subject} finished");
+            Conclusion::new(Verdict::Incomplete, reason)
+        } else {
+            let reason = format!("there is no violation in {subject}");
+            Conclusion::new(Verdict::Passed, reason)
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The error type of the `check` program.
+
+use explore::display::unknown::unknown;
+use std::io;
+use std::path::PathBuf;
+use zab_models::bounded::bounds::BoundsError;
+
+/// The result of a command or of one of its parts.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason why a command cannot run. A violated invariant is a result and not an error.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The request is invalid. The message names the problem and the next step.
+    #[error("{0}")]
+    Usage(String),
+    /// The operation that the text describes has failed.
+    #[error("{0}: {1}")]
+    Io(String, #[source] io::Error),
+    /// The contents of this file caused the inner error.
+    #[error("{}: {}", .0.display(), .1)]
+    InFile(PathBuf, #[source] Box<Error>),
+    #[error(transparent)]
+    Bounds(#[from] BoundsError),
+    #[error(transparent)]
+    Protocol(#[from] protocols::kind::Error),
+    #[error(transparent)]
+    Explore(#[from] explore::Error),
+    #[error(transparent)]
+    Journal(#[from] replay::Error),
+    #[error(transparent)]
+    Simulation(#[from] simulate::Error),
+    #[error(transparent)]
+    Distributed(#[from] search::distributed::Error),
+}
+
+impl Error {
+    /// Returns the error for an invalid request.
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self::Usage(message.into())
+    }
+
+    /// Returns the error that no `kind` (such as "model") among the `known` ones is called `name`.
+    pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
+        Self::Usage(unknown(kind, name, known))
+    }
+
+    /// Returns a function for `map_err` that prefixes an I/O error with the failed `operation`.
+    pub fn io(operation: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+        |error| Self::Io(operation.into(), error)
+    }
+}

@@ -1,0 +1,90 @@
+//! `check replay`: replays saved traces or journals against the current code.
+//!
+//! The `explore` crate compares each replayed step of a trace with the recorded one.
+
+use crate::error::{Error, Result};
+use crate::reopen::model_of;
+use clap::Args;
+use console::outln;
+use explore::display::table::counted;
+use explore::exploration::Exploration;
+use explore::output::OutputFiles;
+use explore::trace::TraceReport;
+use explore::trace_file;
+use std::path::{Path, PathBuf};
+
+/// The options of `check replay`.
+#[derive(Args)]
+pub struct Replay {
+    /// Trace files written by --save, or one journal directory per server
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// Open the last state of the last file in a browser
+    #[arg(long)]
+    explore: bool,
+    /// The port that --explore listens on, on localhost
+    #[arg(long, default_value_t = 3000)]
+    port: u16,
+    #[command(flatten, next_help_heading = "Output")]
+    files: OutputFiles,
+    #[command(flatten, next_help_heading = "Output")]
+    window: Option<replay::Window>,
+}
+
+impl Replay {
+    /// Replays trace files, or journals if the paths are directories. Returns `Ok(false)` if an
+    /// invariant is violated.
+    pub fn run(self) -> Result<bool> {
+        let has_journals = self.paths.iter().any(|path| path.is_dir());
+        let problem = match self.paths.iter().find(|path| !path.is_dir()) {
+            Some(file) if has_journals => &format!(
+                "{} is not a directory, but other arguments are: pass either trace files or journal directories",
+                file.display()
+            ),
+            Some(_) if self.window.is_some() => "--from and --to apply only to journals",
+            Some(_) => return run(&self.paths, self.explore.then_some(self.port), &self.files),
+            None if self.explore => "--explore applies only to trace files, not to journals",
+            None => {
+                let window = self.window.unwrap_or_default();
+                return Ok(replay::run(&self.paths, &window, &self.files)?);
+            }
+        };
+        Err(Error::usage(problem))
+    }
+}
+
+/// Replays and prints each trace. If `port` is given, opens the explorer on the last one. Returns
+/// `Ok(false)` if a trace violates an invariant.
+pub fn run(paths: &[PathBuf], port: Option<u16>, output: &OutputFiles) -> Result<bool> {
+    let mut holds = true;
+    let mut last = None;
+    for path in paths {
+        let (exploration, report) = file(path)?;
+        report.print();
+        let (path, steps) = (path.display(), counted(report.trace.steps.len(), "step"));
+        match &report.trace.invariant {
+            Some(id) => outln!("{path}: {id} is violated after {steps}, as recorded"),
+            None => outln!("{path}: {steps}, as recorded"),
+        }
+        holds &= report.trace.invariant.is_none();
+        last = Some((exploration, report));
+    }
+    output.write(last.as_ref().map(|(_, report)| report))?;
+    if let (Some(port), Some((exploration, report))) = (port, last) {
+        let address = &report.address;
+        outln!("\nThe last state is at http://localhost:{port}/#/steps/{address}");
+        exploration.serve(port)?;
+    }
+    Ok(holds)
+}
+
+/// Replays one trace file, and returns its model and its report. Every error names the file.
+pub fn file(path: &Path) -> Result<(Box<dyn Exploration>, TraceReport)> {
+    let trace = trace_file::load(path)?;
+    let in_file = |error| Error::InFile(path.to_owned(), Box::new(error));
+    let model = model_of(&trace).map_err(in_file)?;
+    let report = model
+        .replay(&trace)
+        .map_err(|error| in_file(error.into()))?;
+    Ok((model, report))
+}

@@ -1,0 +1,195 @@
+//! `check live`: checks that the ensemble serves clients again after the faults end.
+//!
+//! The model selects the method. The bounded Zab models and the service model follow deterministic
+//! fair schedules from every state. The unbounded model covers every fair run. The other
+//! protocols check that a fault-free path to completion exists, and show their known livelocks.
+//!
+//! Spec: `spec/verification/convergence.md`, `spec/verification/liveness.md`.
+
+use super::bounds::{AllBounds, DEFAULT, Target};
+use super::run::{self, Engine, Format};
+use super::select::{Plan, zab_mutant};
+use crate::error::{Error, Result};
+use clap::Args;
+use console::errln;
+use explore::coverage::Coverage;
+use explore::output::OutputFiles;
+use explore::trace_file;
+use protocols::protocol::PropertyKind;
+use search::engine::Limits;
+use std::path::PathBuf;
+use zab_models::bounded::bounds::Bounds;
+use zab_models::bounded::catalogue::{self, Spec};
+use zab_models::bounded::coverage;
+use zab_models::liveness::report::{self, Detail};
+use zab_models::unbounded;
+
+/// The options of `check live`.
+#[derive(Args)]
+#[group(skip)]
+pub struct Options {
+    /// The model or protocol (see `check list models`) [default: all, or unbounded if one of its
+    /// options is given]
+    model: Option<String>,
+    /// Check a mutant or a historical bug in the model unbounded, and search for a counterexample
+    #[arg(long, value_name = "NAME")]
+    mutant: Option<String>,
+    /// Print the path to the state that takes longest to recover, and the recovery (bounded Zab
+    /// models only)
+    #[arg(long, help_heading = "Output")]
+    worst: bool,
+    /// Write the counterexample as an SVG sequence diagram (model unbounded only)
+    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    svg: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Bounds")]
+    bounds: Option<Bounds>,
+    #[command(flatten)]
+    service: Option<service_models::bounds::Options>,
+    #[command(flatten)]
+    unbounded: Option<unbounded::bounds::Options>,
+}
+
+/// One part of a liveness check.
+pub enum Check {
+    /// Checks of the Zab models, which share one report.
+    Zab(Vec<report::Check>),
+    /// A model that evaluates its progress properties during the ordinary search: the service, or
+    /// the other protocols.
+    Search(Plan),
+}
+
+impl Options {
+    /// Returns the selected checks. Fails if an option does not apply to the selected model.
+    pub fn checks(&self) -> Result<Vec<Check>> {
+        let given = AllBounds {
+            shared: self.bounds,
+            service: self.service.clone(),
+            unbounded: self.unbounded,
+            ..AllBounds::default()
+        };
+        let needs_unbounded =
+            self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
+        let implied = needs_unbounded.then_some(unbounded::NAME);
+        let model = self.model.as_deref().or(implied);
+        given.check_applicable(model)?;
+        let Some(model) = model else {
+            let mut of_zab = report::default_checks(None);
+            of_zab.push(self.fair_runs_check()?);
+            let others = progress_check(protocols::ALL.iter().map(|kind| kind.info.name))?;
+            return Ok(vec![Check::Zab(of_zab), service_check(None), others]);
+        };
+        let is_bounded_zab = catalogue::find(model).is_some();
+        if self.worst && !is_bounded_zab {
+            let problem = "--worst applies only to the bounded Zab models";
+            return Err(Error::usage(problem));
+        }
+        if model == unbounded::NAME {
+            return Ok(vec![Check::Zab(vec![self.fair_runs_check()?])]);
+        }
+        if needs_unbounded {
+            let problem = "--mutant and --svg apply only to the model unbounded";
+            return Err(Error::usage(problem));
+        }
+        Ok(vec![match given.target(model)? {
+            Target::Zab(spec, bounds) => convergence_check(spec, bounds)?,
+            Target::Service(bounds) => service_check(bounds),
+            Target::Replica(_) => {
+                return Err(Error::usage(
+                    "the replica model checks liveness in every search: check run replica",
+                ));
+            }
+            Target::Protocol(_, None) => progress_check([model].into_iter())?,
+            _ => {
+                let problem = format!("to check {model} with other bounds, use check run {model}");
+                return Err(Error::Usage(problem));
+            }
+        }])
+    }
+
+    fn fair_runs_check(&self) -> Result<report::Check> {
+        let given = self.bounds.unwrap_or(DEFAULT);
+        if given != DEFAULT && given != DEFAULT.with_pending_saves() {
+            return Err(Error::usage(
+                "check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves",
+            ));
+        }
+        let mut bounds = self.unbounded.unwrap_or_default().of(given);
+        if bounds.election {
+            bounds.epochs.get_or_insert(1); // Two epochs take far longer.
+        }
+        let case = self.mutant.as_deref().map(zab_mutant).transpose()?;
+        let mutant = case.map(|case| (case.name, case.mutant));
+        Ok(report::Check::FairRuns(bounds, mutant))
+    }
+}
+
+fn convergence_check(spec: &'static Spec, bounds: Option<Bounds>) -> Result<Check> {
+    let name = spec.setting.name;
+    let checks = match bounds {
+        Some(bounds) if bounds.por => {
+            let problem = "--por skips states, but check live must start from every state";
+            return Err(Error::usage(problem));
+        }
+        Some(bounds) => vec![report::Check::Convergence(spec, spec.validate(bounds)?)],
+        None => report::default_checks(Some(name)),
+    };
+    if checks.is_empty() {
+        let problem = format!("the model {name} has no default bounds for check live; give bounds");
+        return Err(Error::Usage(problem));
+    }
+    Ok(Check::Zab(checks))
+}
+
+fn service_check(bounds: Option<service_models::bounds::Bounds>) -> Check {
+    Check::Search(Plan::within(
+        bounds,
+        service_models::BOUNDS,
+        service_models::converging,
+    ))
+}
+
+/// Plans the searches of other protocols, with only the known weaknesses that concern progress.
+fn progress_check<'a>(protocols: impl Iterator<Item = &'a str>) -> Result<Check> {
+    let mut plan = Plan::recorded(protocols)?;
+    plan.claims
+        .retain(|claimed| claimed.property.category == PropertyKind::Progress);
+    Ok(Check::Search(plan))
+}
+
+/// Runs the selected checks until one does not pass. Returns `Ok(true)` if all properties hold, or
+/// if the selected mutant is caught.
+pub fn run(options: &Options, limits: Limits) -> Result<bool> {
+    for check in options.checks()? {
+        let conclusion = match check {
+            Check::Zab(checks) => {
+                let detail = if options.worst {
+                    Detail::Slowest
+                } else {
+                    Detail::Tables
+                };
+                let (conclusion, diagram) =
+                    report::run(&checks, detail, limits, &Coverage::new(&coverage::AXES));
+                match (&options.svg, diagram) {
+                    (Some(file), Some(diagram)) => {
+                        trace_file::write(file, &diagram)?;
+                        errln!("The sequence diagram is in {}", file.display());
+                    }
+                    (Some(_), None) => {
+                        errln!("check: there is no counterexample, so no file was written")
+                    }
+                    (None, _) => {}
+                }
+                conclusion
+            }
+            Check::Search(plan) => {
+                let files = OutputFiles::default();
+                run::run_all(plan, Engine::Check, limits, Format::Tables, &files)?.conclusion
+            }
+        };
+        conclusion.print();
+        if !conclusion.is_passed() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,285 @@
+//! Tests that the commands that `check` prints are valid, and that invalid commands get useful
+//! errors.
+
+mod evidence;
+mod traces;
+
+use super::*;
+use crate::bounds::Target;
+use crate::select::find_mutant;
+use explore::checked::Checked;
+use verification::prelude::*;
+use zab_models::bounded::catalogue;
+use zab_models::mutants::cases;
+
+#[test]
+fn command_definition_is_consistent() {
+    Cli::command().debug_assert();
+}
+
+/// Parses `check explore MODEL FLAGS` and returns the mutant and the bounds.
+fn opened(model: &str, flags: &str) -> (Option<String>, Target) {
+    let arguments = ["check", "explore", model].into_iter();
+    let cli = Cli::try_parse_from(arguments.chain(flags.split_whitespace()));
+    let cli = cli.unwrap_or_else(|error| panic!("{model} {flags}: {error}"));
+    match cli.command {
+        Some(Command::Explore { mutant, bounds, .. }) => {
+            (mutant, bounds.target(model).expect(flags))
+        }
+        _ => panic!("{model} {flags}: not the explorer"),
+    }
+}
+
+#[test]
+fn printed_command_opens_the_same_bounds_mutant_and_invariant() {
+    for case in cases::all() {
+        let name = case.name;
+        let flags = case.environment().info().flags;
+        let (mutant, Target::Zab(spec, bounds)) = opened(case.model, &flags) else {
+            panic!("{name}: not a Zab model");
+        };
+        let again = select::open_zab(spec, mutant.as_deref(), bounds).expect(name);
+        let mutant = again.zab.mutant();
+        assert_eq!((again.bounds, mutant), (case.bounds, case.mutant), "{name}");
+        let checks = |property: &stateright::Property<_>| property.name == case.invariant;
+        assert!(
+            again.properties.iter().any(checks),
+            "{name}: {}",
+            case.invariant
+        );
+    }
+    for spec in catalogue::ALL {
+        for bounds in spec.bounds {
+            let name = spec.setting.name;
+            let again = opened(name, &spec.unmodified(*bounds).info().flags);
+            let is_same = matches!(again, (None, Target::Zab(_, Some(again))) if again == *bounds);
+            assert!(is_same, "{name} {bounds}");
+        }
+    }
+}
+
+#[test]
+fn printed_command_opens_the_same_model_of_the_service() {
+    for case in service_models::mutants::ALL {
+        let (name, Target::Service(bounds)) =
+            opened(service_models::NAME, &case.model().info().flags)
+        else {
+            panic!("{}: not the service", case.name);
+        };
+        let name = name.expect(case.name);
+        let again =
+            select::open_mutant(service_models::mutants::ALL, &name, bounds).expect(case.name);
+        let found = (again.bounds, again.mutant);
+        assert_eq!(found, (case.bounds, case.mutant), "{}", case.name);
+        let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
+        assert!(again.info().invariants.iter().any(checks), "{}", case.name);
+    }
+    for bounds in service_models::BOUNDS {
+        let (_, again) = opened(
+            service_models::NAME,
+            &service_models::unmodified(*bounds).info().flags,
+        );
+        let is_same = matches!(again, Target::Service(Some(again)) if again == *bounds);
+        assert!(is_same, "{bounds}");
+    }
+}
+
+#[test]
+fn printed_command_opens_the_same_protocol_bounds_and_claim() {
+    for kind in protocols::ALL.iter() {
+        let info = &kind.info;
+        let mut all: Vec<_> = info.bounds.to_vec();
+        all.extend([
+            info.bounds[0].timeouts(0),
+            info.bounds[0].partitions(2).timely(),
+        ]);
+        for bounds in all {
+            let (_, again) = opened(info.name, &bounds.flags());
+            let is_same = matches!(again, Target::Protocol(_, Some(again)) if again == bounds);
+            assert!(is_same, "{} {bounds}", info.name);
+        }
+    }
+}
+
+/// Returns the example command lines in the help of `command` and its subcommands.
+fn examples(command: &clap::Command) -> Vec<String> {
+    let help = command.get_after_help().map(ToString::to_string);
+    let lines = help.iter().flat_map(|help| help.lines());
+    let examples_here = lines.filter_map(|line| line.strip_prefix("  check"));
+    // Two spaces separate an example from its description.
+    let command_line = |line: &str| format!("check{}", line.split("  ").next().unwrap_or(line));
+    let mut all: Vec<_> = examples_here.map(command_line).collect();
+    all.extend(command.get_subcommands().flat_map(examples));
+    all
+}
+
+#[test]
+fn every_help_example_is_valid() {
+    let examples = examples(&Cli::command());
+    assert!(examples.len() > 20, "{examples:?}");
+    examples.iter().for_each(|example| assert_valid(example));
+}
+
+/// Asserts that a command line parses, and that its model, bounds and names exist.
+fn assert_valid(example: &str) {
+    let cli = Cli::try_parse_from(example.split_whitespace())
+        .unwrap_or_else(|error| panic!("{example}: {error}"));
+    let is_known = match cli.command {
+        Some(Command::Run { scope, .. } | Command::Exact { scope, .. }) => scope.plan().map(|_| ()),
+        Some(Command::Bugs(bugs::Bugs {
+            name: Some(name), ..
+        })) => zab_models::bugs::find(&name)
+            .map(|_| ())
+            .ok_or(Error::Usage(name)),
+        Some(Command::Mutants(mutants::Mutants {
+            name: Some(name), ..
+        })) => find_mutant(&name).map(|_| ()).ok_or(Error::Usage(name)),
+        Some(Command::Live { options, .. }) => options.checks().map(|_| ()),
+        Some(Command::Explore {
+            model: Some(model),
+            mutant,
+            bounds,
+            ..
+        }) => select::open(&model, mutant.as_deref(), &bounds).map(|_| ()),
+        _ => Ok(()),
+    };
+    is_known.unwrap_or_else(|error| panic!("{example}: {error}"));
+}
+
+#[test]
+fn analogous_and_inapplicable_bugs_are_found_by_name() {
+    for name in ["akka-raft32", "zk2901", "ZOOKEEPER-2901"] {
+        let cli = Cli::try_parse_from(["check", "bugs", name]).expect(name);
+        assert!(cli.run().expect(name), "{name}");
+    }
+}
+
+#[test]
+fn invalid_commands_are_rejected_with_a_hint() {
+    for (line, expected) in [
+        ("check --threads 0", "at least 1"),
+        ("check --max-time 0", "omit the option"),
+        ("check --max-states 1,000", "without separators"),
+        (
+            "check run service --scenario tables --elections 1",
+            "injects its own faults",
+        ),
+        (
+            "check run disk --start sampled --crashes 5",
+            "injects its own faults",
+        ),
+        ("check run zab --servers 0", "1..=6"),
+        ("check run zab --writes 255", "0..=100"),
+        (
+            "check run nothing",
+            "expected one of: election, zab, reconfig, ensemble, replaced, joining, bootstrap",
+        ),
+        ("check run zab --acceptors 3", "only to the other protocols"),
+        ("check run paxos --servers 5", "--proposers and --acceptors"),
+        ("check run paxos --acceptors 0", "1..=5"),
+        (
+            "check run paxos --wipes 1 --observers 1",
+            "--proposers and --acceptors",
+        ),
+        ("check run scheme_one --acceptors 3", "one acceptor"),
+        (
+            "check run two_phase --proposers 2",
+            "--servers and --writes",
+        ),
+        (
+            "check run paxos --claim nothing",
+            "expected one of: paxos_duel",
+        ),
+        (
+            "check explore paxos --mutant nothing",
+            "expected one of: paxos_own_value",
+        ),
+        (
+            "check explore paxos --claim nothing",
+            "expected one of: paxos_duel",
+        ),
+        ("check live paxos --crashes 1", "use check run paxos"),
+        ("check live service --worst", "the bounded Zab models"),
+        ("check live zab --por", "from every state"),
+        ("check run ensemble --por", "for the models zab"),
+        ("check run zab --por --link-failures 1", "--por goes with"),
+        ("check live zab --scenario locks", "the service model"),
+        ("check run ensembel", "did you mean ensemble?"),
+        ("check mutants no_trunk", "did you mean no_trunc?"),
+        ("check mutants zk962", "check bugs zk962"),
+        ("check mutants etcd13766", "check bugs etcd13766"),
+        ("check bugs etcd13767", "did you mean etcd13766?"),
+        ("check bugs no_trunc", "check mutants no_trunc"),
+        ("check muatnts", "'mutants'"),
+        ("check bugs --svg x", "check bugs NAME"),
+        ("check live zab --json", "unexpected argument"),
+        ("check run --writes 1", "bounds need a model"),
+        ("check run zab --wipes 1", "--observers"),
+        ("check run zab --disk-errors 1", "--pending-saves"),
+        ("check run zab --epochs 2", "only to the unbounded model"),
+        ("check run unbounded --crashes 1", "has no budgets"),
+        ("check run unbounded --snapshots 2", "has no budgets"),
+        ("check run unbounded --observers 1", "add --epochs 2"),
+        (
+            "check run unbounded --election --max-in-flight 1",
+            "nothing else",
+        ),
+        ("check live unbounded --crashes 1", "only --pending-saves"),
+        ("check live zab --mutant no_trunc", "the model unbounded"),
+        ("check live alone", "no default bounds"),
+        (
+            "check live --mutant nothing",
+            "unknown mutant nothing; expected one of",
+        ),
+        ("check live --epochs 0", "1..=40"),
+        ("check run ensemble --malformed-votes 2", "at most 1"),
+        ("check run zab --scenario locks", "the service model"),
+        (
+            "check run service --timeouts 2",
+            "--servers, --crashes, --snapshots and --unreduced",
+        ),
+        (
+            "check run service --scenario nothing",
+            "unknown scenario nothing; expected one of",
+        ),
+        ("check live nothing", "expected one of"),
+        (
+            "check mutants nothing",
+            "unknown mutant nothing; expected one of",
+        ),
+        ("check bugs nothing", "unknown bug nothing; expected one of"),
+        (
+            "check explore zab --mutant nothing",
+            "unknown mutant of zab nothing; expected one of",
+        ),
+        ("check explore service --mutant nothing", "expected one of"),
+        ("check --record x", "--all"),
+        ("check list no_such_entry", "nothing matches"),
+        ("check --record x run zab", "cannot be used with"),
+    ] {
+        let error = match Cli::try_parse_from(line.split_whitespace()) {
+            Err(error) => error.to_string(),
+            Ok(cli) => cli.run().expect_err(line).to_string(),
+        };
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
+fn reference_page_matches_the_help() {
+    use support::reference::{add_sections, assert_up_to_date, help_block};
+
+    const INTRODUCTION: &str = "\
+# Commands of check
+
+<!-- Generated by `UPDATE_DOCS=1 cargo test -p keepright-check --lib reference`. Do not edit. -->
+
+This page contains the output of `--help` for every command. Install the program with
+`cargo install --path models/frontends/cli`, or run it in a clone with `cargo run --release --bin check --`.
+";
+    let mut program = Cli::command();
+    program.build();
+    let mut page = INTRODUCTION.to_owned() + &help_block(&program);
+    add_sections(&mut page, &program, "## `check");
+    assert_up_to_date("check.md", &page);
+}

@@ -1,0 +1,611 @@
+//! Tests that the counterexample of every mutant and bug is explained, readable, and can be saved
+//! and replayed.
+
+use crate::bounds::AllBounds;
+use crate::controls::Controls;
+use crate::files;
+use crate::report::bugs::BugResult;
+use crate::report::cases::Search;
+use crate::report::list::Filter;
+use crate::report::{self, cases, json, list};
+use crate::select::find_mutant;
+use crate::select::{Plan, all_mutants};
+use explore::checked::Checked;
+use explore::display::style::{Palette, columns};
+use explore::erased::AnyModel;
+use explore::exploration::Exploration;
+use explore::mutant::named;
+use explore::run::Run;
+use explore::summary::{self, Witnesses};
+use explore::trace::{Trace, TraceReport};
+use explore::trace_file;
+use search::engine::Limits;
+use serde_json::{Value, json};
+use service_models::replica;
+use stateright::Model as _;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use zab_models::bounded::bounds::Bounds;
+use zab_models::bounded::catalogue;
+use zab_models::bugs;
+use zab_models::mutants::{self, Named};
+
+const LIMITS: Limits = Limits::none(2);
+
+fn of_zab() -> impl Iterator<Item = Named> {
+    mutants::cases::all().map(|case| case.named())
+}
+
+fn of_others() -> impl Iterator<Item = Named> {
+    let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
+    let claims = claims.map(|claimed| (claimed.property.id, claimed.case));
+    crate::select::other_mutants().chain(claims)
+}
+
+type Counterexamples = Vec<(&'static str, TraceReport)>;
+
+/// Returns the counterexample of each case. Panics if a case violates no invariant.
+fn counterexamples(cases: impl Iterator<Item = Named>) -> Counterexamples {
+    let counterexamples = |(name, case): Named| {
+        let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
+        let counterexample =
+            counterexample.unwrap_or_else(|| panic!("{name} survives {}", case.invariant()));
+        (name, counterexample)
+    };
+    cases.map(counterexamples).collect()
+}
+
+fn zab_counterexamples() -> &'static Counterexamples {
+    static ALL: OnceLock<Counterexamples> = OnceLock::new();
+    ALL.get_or_init(|| counterexamples(of_zab()))
+}
+
+fn all_counterexamples() -> impl Iterator<Item = &'static (&'static str, TraceReport)> {
+    static OTHERS: OnceLock<Counterexamples> = OnceLock::new();
+    let others = OTHERS.get_or_init(|| counterexamples(of_others()));
+    zab_counterexamples().iter().chain(others)
+}
+
+fn trace_of(name: &str) -> Trace {
+    let mut all = of_zab();
+    let (_, case) = all
+        .find(|(known, _)| *known == name)
+        .expect("the name is known");
+    let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
+    counterexample.expect("the case has a counterexample").trace
+}
+
+/// A change in these lengths means that the protocol, its environment, an invariant or a mutant
+/// changed. Explain it in the commit message. A length counts states, including the initial one.
+#[test]
+fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
+    let recorded = include_str!("lengths.txt").lines();
+    let recorded: BTreeSet<String> = recorded.map(str::to_owned).collect();
+    let found = zab_counterexamples().iter().map(|(name, counterexample)| {
+        let invariant = counterexample
+            .trace
+            .invariant
+            .as_deref()
+            .unwrap_or_default();
+        format!(
+            "{name} {invariant} {}",
+            counterexample.trace.steps.len() + 1
+        )
+    });
+    let found: BTreeSet<String> = found.collect();
+    let (new, gone): (Vec<_>, Vec<_>) = (
+        found.difference(&recorded).collect(),
+        recorded.difference(&found).collect(),
+    );
+    assert!(
+        new.is_empty() && gone.is_empty(),
+        "models/frontends/cli/tests/lengths.txt lacks {new:#?} and has {gone:#?}"
+    );
+}
+
+#[test]
+fn every_counterexample_names_the_violating_values() {
+    for (name, counterexample) in all_counterexamples() {
+        let trace = &counterexample.trace;
+        let why = trace.explanation.as_deref().unwrap_or_default();
+        assert!(!why.is_empty(), "{name}: {:?}", trace.invariant);
+        let is_vague = why.contains("an earlier step");
+        assert!(!is_vague, "{name}: {:?}", trace.invariant);
+        if protocols::ALL
+            .iter()
+            .any(|kind| kind.info.name == trace.model)
+        {
+            continue; // These protocols use other names for their participants.
+        }
+        let names_one = ["server", "client", "epoch", "ensemble"].iter();
+        let names_one = names_one.into_iter().any(|word| why.contains(word));
+        assert!(
+            names_one && why.contains(|c: char| c.is_ascii_digit()),
+            "{name}: {why}"
+        );
+    }
+}
+
+#[test]
+fn saved_counterexamples_replay_identically() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (name, counterexample) in all_counterexamples() {
+        let file = folder.path().join(name);
+        trace_file::save(&file, &counterexample.trace).expect("it can be written");
+        let (_, again) = files::file(&file).unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert_eq!(again.trace, counterexample.trace, "{name}");
+        assert_eq!(again.address, counterexample.address, "{name}");
+        assert_eq!(again.diagram, counterexample.diagram, "{name}");
+    }
+}
+
+#[test]
+fn replay_in_the_unbounded_model_prints_the_same_explorer_command() {
+    let case = mutants::unbounded::all().filter(|(name, _)| *name == "current_without_accepted");
+    let (name, counterexample) = &counterexamples(case)[0];
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join(name);
+    trace_file::save(&file, &counterexample.trace).expect("it can be written");
+    let (_, again) = files::file(&file).expect(name);
+    assert_eq!(again.command, counterexample.command);
+}
+
+/// Saves the counterexample of `gap_accepted`, applies `change` to the file, and returns the error
+/// from replaying it.
+fn replay_error(change: impl FnOnce(&mut Value)) -> String {
+    static SAVED: OnceLock<Trace> = OnceLock::new();
+    let trace = SAVED.get_or_init(|| trace_of("gap_accepted"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("trace.json");
+    trace_file::save(&file, trace).expect("it can be written");
+    let text = std::fs::read_to_string(&file).expect("the name is known");
+    let mut value: Value = serde_json::from_str(&text).expect("it is JSON");
+    change(&mut value);
+    std::fs::write(&file, value.to_string()).expect("it can be written");
+    match files::file(&file) {
+        Ok(_) => "the file was accepted".to_owned(),
+        Err(error) => {
+            let (error, named) = (error.to_string(), file.display().to_string());
+            assert!(error.starts_with(&named), "{error} names the file");
+            error[named.len()..].to_owned()
+        }
+    }
+}
+
+#[test]
+fn rejects_a_modified_step_and_reports_its_number() {
+    let error_text = replay_error(|file| file["steps"][4]["action"]["deliver"]["from"] = json!(3));
+    assert!(
+        error_text.starts_with(": step 5 is not possible"),
+        "{error_text}"
+    );
+    let error_text = replay_error(|file| file["steps"][4]["lines"][0]["text"] = json!("s1 down"));
+    assert!(
+        error_text.starts_with(": step 5 differs from the file"),
+        "{error_text}"
+    );
+    assert!(error_text.contains("recorded: s1 down"), "{error_text}");
+    let error_text = replay_error(|file| file["steps"][4]["description"] = json!("all is well"));
+    assert!(
+        error_text.starts_with(": step 5 differs from the file"),
+        "{error_text}"
+    );
+    let error_text = replay_error(|file| file["steps"][4]["sent"] = json!(["s1 to s2: nothing"]));
+    assert!(
+        error_text.starts_with(": step 5 differs from the file"),
+        "{error_text}"
+    );
+    let error_text = replay_error(|file| file["start"]["lines"][0]["text"] = json!("s1 down"));
+    assert!(
+        error_text.starts_with(": the initial state differs from the file"),
+        "{error_text}"
+    );
+    let error_text = replay_error(|file| file["start"]["number"] = json!(7));
+    assert!(error_text.contains("no initial state 7"), "{error_text}");
+    let error_text = replay_error(|file| file["explanation"] = json!("bad luck"));
+    assert!(error_text.starts_with(": the explanation"), "{error_text}");
+}
+
+#[test]
+fn rejects_a_trace_without_its_last_step() {
+    let error_text = replay_error(|file| {
+        file["steps"].as_array_mut().expect("steps").pop();
+    });
+    assert!(
+        error_text.contains("holds after the last step"),
+        "{error_text}"
+    );
+}
+
+#[test]
+fn rejects_a_mutant_trace_for_the_unmodified_protocol() {
+    let error_text = replay_error(|file| file["mutant"] = json!("Unmodified"));
+    assert!(error_text.contains("step 10"), "{error_text}");
+}
+
+#[test]
+fn rejects_unknown_names_and_fields() {
+    for (field, value) in [
+        ("model", "raft"),
+        ("mutant", "NoSuchMutant"),
+        ("invariant", "no_such_invariant"),
+        ("bounds", "--servers many"),
+        ("bounds", "--no-such-bound 1"),
+        ("format", "a shopping list"),
+    ] {
+        let error_text = replay_error(|file| file[field] = json!(value));
+        let unknown = value.split_whitespace().next().unwrap_or_default();
+        assert!(
+            error_text.contains(unknown),
+            "{field} {value}: {error_text}"
+        );
+    }
+    let error_text = replay_error(|file| file["bounds"] = json!(""));
+    assert!(error_text.contains("no bounds"), "{error_text}");
+    let error_text = replay_error(|file| file["version"] = json!(2));
+    assert!(error_text.contains("version 2"), "{error_text}");
+    let error_text = replay_error(|file| file["steps"][0]["surprise"] = json!(1));
+    assert!(
+        error_text.contains("corrupt") && error_text.contains("surprise"),
+        "{error_text}"
+    );
+    let error_text = replay_error(|file| {
+        file.as_object_mut().expect("an object").remove("steps");
+    });
+    assert!(
+        error_text.contains("corrupt") && error_text.contains("steps"),
+        "{error_text}"
+    );
+}
+
+#[test]
+fn rejects_missing_and_invalid_files_and_reports_the_path() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let error_text = |path: PathBuf| match files::file(&path) {
+        Ok(_) => panic!("{} was taken", path.display()),
+        Err(error) => {
+            let error = error.to_string();
+            assert!(error.contains(&path.display().to_string()), "{error}");
+            error
+        }
+    };
+    error_text(folder.path().join("not there"));
+    let file = folder.path().join("half");
+    std::fs::write(&file, r#"{ "format": "keepright trace", "ver"#).expect("a file");
+    assert!(error_text(file).contains("line 1 column"));
+    let file = folder.path().join("list");
+    std::fs::write(&file, "[1, 2]").expect("a file");
+    assert!(error_text(file).contains("not a trace file"));
+    let output = explore::output::OutputFiles::default();
+    let result = files::run(&[folder.path().to_owned()], None, &output);
+    assert!(
+        result
+            .expect_err("a directory")
+            .to_string()
+            .contains("directory")
+    );
+}
+
+fn assert_narrow(text: &str) {
+    for line in text.lines() {
+        // A URL cannot be wrapped.
+        let is_address = line.trim_start().starts_with("http://");
+        let width = line.chars().count();
+        assert!(width <= columns() || is_address, "{width} columns: {line}");
+    }
+}
+
+#[test]
+fn no_line_of_a_counterexample_is_wider_than_a_terminal() {
+    let mut broken = 0;
+    let mut lines = 0;
+    for (_, counterexample) in all_counterexamples() {
+        assert_narrow(&counterexample.text(Palette::PLAIN));
+        for step in &counterexample.trace.steps {
+            lines += step.lines.len();
+            let wide =
+                |line: &&explore::checked::StateLine| line.text.chars().count() + 4 > columns();
+            broken += step.lines.iter().filter(wide).count();
+        }
+    }
+    assert!(
+        broken * 50 < lines,
+        "{broken} of {lines} servers take more than a line"
+    );
+}
+
+#[test]
+fn plain_output_has_no_colours_and_marks_changes() {
+    let trace = trace_of("gap_accepted");
+    let text = trace.text(&trace.title(), Palette::PLAIN);
+    assert!(!text.contains('\x1b'));
+    assert!(
+        text.contains("  > s1 LEADING, discovery"),
+        "changed servers are marked: {text}"
+    );
+    assert!(
+        text.contains("    s2 LOOKING;"),
+        "unchanged servers are not marked: {text}"
+    );
+}
+
+/// Returns limits that end a search early, so that the reported numbers are small.
+fn short() -> Limits {
+    Limits {
+        max_states: Some(300),
+        ..LIMITS
+    }
+}
+
+#[test]
+fn no_line_of_a_report_is_wider_than_a_terminal() {
+    let of_protocol = catalogue::ALL.iter().flat_map(|spec| {
+        let run = |bounds: &_| spec.unmodified(*bounds).run(short());
+        spec.bounds.iter().map(run)
+    });
+    let of_service = service_models::BOUNDS.iter();
+    let of_service = of_service.map(|bounds| service_models::unmodified(*bounds).run(short()));
+    let others = protocols::ALL.iter().flat_map(|kind| kind.runs(None));
+    let others = others.map(|run| run.run(short()));
+    let runs: Vec<Run> = of_protocol.chain(of_service).chain(others).collect();
+    let table = summary::runs();
+    assert_narrow(summary::BOUNDS_LEGEND);
+    assert_narrow(&table.header());
+    for run in &runs {
+        assert_narrow(&table.row(summary::row(run)));
+    }
+    assert_narrow(&summary::remarks(&runs));
+    assert_narrow(&summary::invariant_table(&runs));
+    assert_narrow(&list::text(&Filter::new(None)));
+    let claims: Vec<_> = protocols::ALL
+        .iter()
+        .flat_map(|kind| kind.claims(None))
+        .collect();
+    assert_narrow(&protocols::claims::table(&protocols::claims::try_all(
+        &claims,
+        short(),
+    )));
+    let selected: Vec<_> = all_mutants().collect();
+    let table = cases::table("mutant", &selected);
+    assert_narrow(&table.header());
+    for named in selected {
+        assert_narrow(&table.row(Search::run(named, short(), false).0.row()));
+    }
+    let all: Vec<_> = bugs::all().iter().collect();
+    let table = report::bugs::table(&all);
+    assert_narrow(&table.header());
+    let search = |bug: &'static bugs::Bug| {
+        let case = bug.mutant().and_then(find_mutant);
+        let search = case.map(|case| Search::run((&bug.name, case), short(), false).0.into());
+        BugResult { bug, search }
+    };
+    let results: Vec<_> = all.into_iter().map(search).collect();
+    for result in &results {
+        assert_narrow(&report::bugs::explanation(result.bug));
+        assert_narrow(&table.row(result.cells()));
+    }
+    assert_narrow(&report::bugs::comparison_with_tlc(&results).expect("some costs are published"));
+}
+
+#[test]
+fn vacuous_invariants_fail_only_with_default_bounds() {
+    let spec = catalogue::find("zab").expect("the name is known");
+    let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
+    let vacuous = summary::invariant_results(&runs)
+        .into_iter()
+        .filter(|result| {
+            let vacuous = matches!(result.status, summary::InvariantStatus::Vacuous);
+            assert_eq!(vacuous, result.found_in.is_empty(), "{}", result.id);
+            vacuous
+        });
+    assert!(vacuous.count() > 0);
+    let conclusion_text = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
+    assert!(conclusion_text(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
+    assert!(conclusion_text(Witnesses::Required).starts_with("FAILED: vacuous"));
+    let asked = |bounds| {
+        let all = AllBounds {
+            shared: bounds,
+            ..AllBounds::default()
+        };
+        Plan::new(Some("zab"), &all).ok().map(|plan| plan.witnesses)
+    };
+    assert_eq!(
+        asked(Some(Bounds::new(3, 1, 0, 0))),
+        Some(Witnesses::Optional)
+    );
+    assert_eq!(asked(None), Some(Witnesses::Required));
+}
+
+#[test]
+fn the_json_of_a_run_has_everything_that_the_tables_have() {
+    let spec = catalogue::find("election").expect("the name is known");
+    let bounds = Bounds::new(3, 0, 0, 0);
+    let runs = vec![spec.unmodified(bounds).run(LIMITS)];
+    let report = parsed(&json::runs(
+        &runs,
+        1,
+        &summary::conclusion(&runs, 1, Witnesses::Optional),
+    ));
+    assert_eq!(report["report"], "run");
+    assert_eq!(report["version"], json::VERSION);
+    assert_eq!(report["passed"], true);
+    let run = &report["runs"][0];
+    assert_eq!(run["model"], "election");
+    assert_eq!(run["bounds"], bounds.to_string());
+    assert_eq!(run["distinct"], runs[0].outcome.distinct);
+    assert_eq!(run["generated"], runs[0].outcome.generated);
+    assert_eq!(run["depth"], runs[0].outcome.depth);
+    assert_eq!(run["end"], "complete");
+    assert_eq!(run["counterexample"], Value::Null);
+    let invariant = &report["invariants"][0];
+    assert_eq!(invariant["id"], "one_leader_per_round");
+    assert_eq!(invariant["verdict"], "holds");
+    assert_eq!(invariant["witness"], "leader_supported");
+    assert_eq!(invariant["witness_found_in"], json!(["election"]));
+}
+
+#[test]
+fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
+    let (search, counterexample) = Search::run(mutants::ALL[0].named(), LIMITS, true);
+    let (name, invariant) = (search.name, search.case.invariant());
+    let steps = search.outcome.depth - 1;
+    let counterexamples: Vec<_> = counterexample.into_iter().collect();
+    let report = parsed(&json::mutants(&[&search], &counterexamples));
+    let row = &report["mutants"][0];
+    assert_eq!(
+        (&row["name"], &row["invariant"]),
+        (&json!(name), &json!(invariant))
+    );
+    assert_eq!(
+        (&row["caught"], &row["steps"]),
+        (&json!(true), &json!(steps))
+    );
+    let trace = &report["counterexamples"][0]["trace"];
+    let trace: Trace = serde_json::from_value(trace.clone()).expect("a trace");
+    assert_eq!(trace, counterexamples[0].trace);
+
+    let results: Vec<_> = bugs::all()
+        .iter()
+        .map(|bug| BugResult { bug, search: None })
+        .collect();
+    let report = parsed(&json::bugs(&results, &[], &Controls::default()));
+    let rows = report["bugs"].as_array().expect("a list");
+    assert_eq!(rows.len(), results.len());
+    for (row, bug) in rows.iter().zip(bugs::all()) {
+        assert_eq!(row["name"], bug.name);
+        assert_eq!(row["title"], bug.title);
+        assert_eq!(row["happened"], bug.happened);
+        assert_ne!(row["mutant"].is_null(), row["cannot_happen"].is_null());
+        let published = bug
+            .published
+            .as_ref()
+            .map(|published| published.states as u64);
+        assert_eq!(row["published"]["states"].as_u64(), published);
+    }
+    assert_eq!(report["reproduced"], bugs::REPRODUCED.len());
+}
+
+#[test]
+fn the_json_of_the_list_names_every_model_mutant_and_bug() {
+    let report = parsed(&json::list(&Filter::new(None)));
+    let names = |list: &str| -> Vec<String> {
+        let rows = report[list].as_array().expect("a list");
+        let name = |row: &Value| row["name"].as_str().expect("a name").to_owned();
+        rows.iter().map(name).collect()
+    };
+    let others = protocols::ALL.iter().map(|kind| kind.info.name);
+    let models = [
+        "election",
+        "zab",
+        "reconfig",
+        "ensemble",
+        "replaced",
+        "joining",
+        "bootstrap",
+        "strict",
+        "alone",
+        "links",
+        "health",
+        "progress",
+        "production",
+        "fresh",
+        "unbounded",
+        "service",
+        "replica",
+        "disk",
+        "mixed",
+    ]
+    .into_iter();
+    assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());
+    assert_eq!(
+        names("mutants"),
+        all_mutants().map(|(name, _)| name).collect::<Vec<_>>()
+    );
+    assert_eq!(
+        names("bugs"),
+        bugs::all().iter().map(|bug| &*bug.name).collect::<Vec<_>>()
+    );
+}
+
+/// Serializes a report and parses it again, as a consumer would.
+fn parsed(report: &Value) -> Value {
+    serde_json::from_str(&format!("{report:#}")).expect("a report is JSON")
+}
+
+/// Returns a shallow state and the index of one of its actions that changes nothing.
+fn idle_step<M: Checked>(model: &M) -> (M::State, usize) {
+    let mut states = model.init_states();
+    for _ in 0..6 {
+        let mut next = Vec::new();
+        for state in &states {
+            let mut actions = Vec::new();
+            model.actions(state, &mut actions);
+            for (index, action) in actions.into_iter().enumerate() {
+                match model.next_state(state, action) {
+                    None => return (state.clone(), index),
+                    Some(after) => next.push(after),
+                }
+            }
+        }
+        states = next;
+    }
+    panic!("every step changes something");
+}
+
+fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
+    let model = AnyModel::of(model);
+    let (state, index) = idle_step(&model);
+    let model = model.keep_idle_steps();
+    let action = || {
+        let mut actions = Vec::new();
+        model.actions(&state, &mut actions);
+        actions.swap_remove(index)
+    };
+    assert!(model.next_state(&state, action()) == Some(state.clone()));
+    let shown = model.format_step(&state, action()).expect("it is shown");
+    assert!(shown.contains("Nothing changes."), "{shown}");
+    for line in model.lines(None, &state) {
+        assert!(shown.contains(&format!("  {}\n", line.text)), "{shown}");
+    }
+}
+
+#[test]
+fn the_explorer_shows_the_state_after_a_step_that_changes_nothing() {
+    let zab = catalogue::find("zab").expect("the name is known");
+    assert_shows_idle_steps(zab.unmodified(zab.bounds[0]));
+    assert_shows_idle_steps(service_models::unmodified(service_models::BOUNDS[0]));
+}
+
+#[test]
+fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
+    let zab = catalogue::find("zab").expect("the name is known");
+    let model = AnyModel::of(zab.unmodified(zab.bounds[0]));
+    let start = model.init_states().remove(0);
+    let mut actions = Vec::new();
+    model.actions(&start, &mut actions);
+    let elects_server_1 = |action: &_| model.format_action(action) == "server 1 is elected leader";
+    let action = actions.into_iter().find(elects_server_1);
+    let action = action.expect("the oracle can elect server 1");
+    let shown = model.format_step(&start, action).expect("it is a step");
+    let lines: Vec<_> = shown.lines().collect();
+    assert_eq!(
+        lines[..4],
+        [
+            "- s1 LOOKING; epochs 0/0; [-]",
+            "+ s1 LEADING, discovery; epochs 0/0; [-]",
+            "  s2 LOOKING; epochs 0/0; [-]",
+            "  s3 LOOKING; epochs 0/0; [-]",
+        ],
+        "{shown}"
+    );
+}
+
+#[test]
+fn the_mutant_of_every_bug_exists() {
+    for bug in bugs::all() {
+        if let Some(mutant) = bug.mutant() {
+            assert!(find_mutant(mutant).is_some(), "{}: {mutant}", bug.name);
+        }
+    }
+}

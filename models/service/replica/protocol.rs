@@ -1,0 +1,150 @@
+//! Evaluates Zab's own safety invariants on the replicas.
+//!
+//! Those invariants need snapshots that list their transactions. Each server is therefore converted
+//! to a server of the protocol models, whose transactions are single bytes.
+//!
+//! Spec: `spec/verification/replica-model.md`, `spec/invariants.toml`.
+
+use crate::replica::Model;
+use crate::replica::actor::Transaction;
+use crate::replica::state::{Log, Server, World, intern, key, leak};
+use crate::replica::step::Step;
+use crate::replica::violation::ZAB;
+use search::intern::{Interned, Interner};
+use search::memo::Memo;
+use service::ZooKeeper;
+use std::sync::OnceLock;
+use types::ServerId;
+use verification::invariants::{self, Ensemble, Invariant, Record};
+use verification::prelude::*;
+use verification::{Mutant, Process, Writes, transaction};
+use zab::{Change, Entry, History, Payload, Snapshot, Zab};
+
+/// The invariants of Zab that are checked on states. Each step also checks `durable_before_sent`.
+/// The protocol models check the others.
+const IDS: &[&str] = &[
+    "leadership1",
+    "leadership2",
+    "prefix_consistency",
+    "integrity",
+    "local_primary_order",
+    "primary_integrity",
+    "committed_survives",
+    "history_identified",
+    "initial_history",
+    "epochs_ordered",
+    "reconfigured_by_both",
+    "activated_after_commit",
+    "reconfig_survives_leader",
+];
+
+/// The converted servers and the cached verdicts.
+#[derive(Default)]
+pub struct Cache {
+    checker: OnceLock<(Zab<Writes>, Vec<Invariant<Writes>>)>,
+    processes: Interner<Process>,
+    converted: Memo<Interned<Process>>,
+    records: Memo<Option<&'static Record<u8>>>,
+    verdicts: Memo<Option<&'static str>>,
+}
+
+impl Model {
+    /// Returns the history variables after a step, or `None` if they do not change. `log` includes
+    /// the commits of the step.
+    pub(crate) fn record_step(
+        &self,
+        record: Interned<Record<u8>>,
+        step: &Step,
+        log: Interned<Log>,
+    ) -> Option<Record<u8>> {
+        let [before, after] = [step.before, step.after].map(|server| self.convert(server, log));
+        let id = step.after.id;
+        let numbers = [
+            record.number(),
+            before.number(),
+            after.number(),
+            id.0 as u32,
+        ];
+        let changed = self.protocol.records.get(key(numbers), || {
+            let mut next = record.get().clone();
+            if let Some(after) = &after.state {
+                next.observe(id, before.state.as_ref(), after, |_| None);
+            }
+            (next != *record).then(|| leak(next))
+        });
+        changed.cloned()
+    }
+
+    /// Describes the first of Zab's invariants that `world` violates.
+    pub(crate) fn check_protocol(&self, world: &World) -> Option<&'static str> {
+        if !self.checks(ZAB) {
+            return None;
+        }
+        let (log, record) = (world.observer.log, world.observer.record);
+        let all = Vec::from_iter(world.servers.iter().map(|it| self.convert(*it, log)));
+        let numbers = all.iter().map(|process| process.number());
+        let numbers = numbers.chain([record.number()]);
+        self.protocol.verdicts.get(key(numbers), || {
+            let (zab, invariants) = self.protocol.checker.get_or_init(|| {
+                let config = self.actor(ServerId(1), 0).replica.zab().config.clone();
+                (
+                    Writes::actor(Mutant::Unmodified, config),
+                    Writes::invariants(IDS),
+                )
+            });
+            let servers = self.scenario().ids().zip(&all);
+            let servers = Vec::from_iter(servers.map(|(id, process)| invariants::Server {
+                id,
+                disk: &process.get().disk,
+                state: process.get().state.as_ref(),
+            }));
+            let ensemble = Ensemble {
+                zab,
+                servers: &servers,
+                record: record.get(),
+            };
+            let violated = invariants.iter().find(|it| !it.holds(&ensemble))?;
+            let why = violated.explain(&ensemble, None)?;
+            Some(&*format!("{why} ({})", violated.id).leak())
+        })
+    }
+
+    fn convert(&self, server: Interned<Server>, log: Interned<Log>) -> Interned<Process> {
+        let numbers = [server.number(), log.number()];
+        self.protocol.converted.get(key(numbers), || {
+            let mut process = Process::down(
+                server
+                    .disk
+                    .with_history(abridge(&server.disk.history, &log)),
+            );
+            let saves = server.unsaved.iter();
+            process.unsaved =
+                Vec::from_iter(saves.map(|it| it.with_history(abridge(&it.history, &log))));
+            let zab = server.state.as_ref().map(|state| state.zab());
+            process.state = zab.map(|it| it.with_history(abridge(&it.storage().history, &log)));
+            intern(&self.protocol.processes, process)
+        })
+    }
+}
+
+/// Converts a history. The transactions of its snapshot are taken from `log`, and the invariant
+/// `tree_matches_history` checks that the snapshot is their result.
+fn abridge(history: &History<ZooKeeper>, log: &Log) -> History<Writes> {
+    let zxid = history.snapshot().zxid;
+    let covered = log.iter().take_while(|entry| entry.zxid <= zxid);
+    let state = covered.map(to_byte).collect();
+    let entries = history.entries().iter().map(to_byte).collect();
+    History::from_parts(history.start(), entries, Snapshot { zxid, state })
+        .expect("the zxids are those of a valid history")
+}
+
+/// Encodes a transaction in one byte. Two different writes can get the same byte, but their zxids
+/// usually differ, and the trees are compared in full.
+fn to_byte(Transaction { zxid, txn }: &Transaction) -> Entry<u8> {
+    let txn = match ZooKeeper::change(txn) {
+        Some(Change::Activate) => transaction::ACTIVATE,
+        Some(Change::Propose(next)) => transaction::proposing(next.voters),
+        None => ((txn.session.0 >> 56) as u8 & 7) << 4 | txn.cxid as u8 & 15,
+    };
+    Entry { zxid: *zxid, txn }
+}

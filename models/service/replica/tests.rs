@@ -1,0 +1,54 @@
+//! Tests of the replica model's reductions and bounds.
+
+use crate::replica::catalogue::{self, PAIR, clients};
+use crate::replica::scenario::Fault::{Crash, Timeout};
+use crate::replica::scenario::{Allowance, Bounds, Scenario, kinds};
+use crate::replica::{Model, World};
+use crate::script::{Op, client};
+use search::engine::{self, End, Limits, Progress};
+use search::intern::fingerprint;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+/// Returns the number of states, and the hashes of their parts other than the network.
+fn reachable(bounds: Bounds) -> (usize, BTreeSet<u64>) {
+    let (model, found) = (
+        Model::new(bounds, None, &[crate::replica::violation::TREE]),
+        Mutex::default(),
+    );
+    let visit = |world: &World, _| {
+        let hash = fingerprint(&(&world.servers, world.observer, world.budget));
+        BTreeSet::insert(&mut found.lock().unwrap(), hash);
+    };
+    let limits = Limits::none_in_tests(1);
+    let outcome = engine::search_and_visit(&model, limits, &Progress::default(), &visit);
+    assert_eq!(outcome.end, End::Complete);
+    (outcome.distinct, found.into_inner().unwrap())
+}
+
+#[test]
+fn dropping_obsolete_messages_hides_no_state_of_servers_and_clients() {
+    const KEEPS: Scenario = Scenario {
+        workload: clients(&[client(1, 1).sends(&[Op::Set("/a", -1)])]),
+        unreliable: kinds::ALL,
+        ..PAIR
+    };
+    const DROPS: Scenario = Scenario {
+        drops_obsolete: true,
+        ..KEEPS
+    };
+    let [(all, expected), (fewer, found)] =
+        [&KEEPS, &DROPS].map(|it| reachable(Bounds::with_only(it, &[Crash, Timeout])));
+    assert!(fewer < all, "{fewer} of {all} states");
+    assert!(found == expected, "{} and {}", found.len(), expected.len());
+}
+
+#[test]
+fn flags_name_only_the_budgets_that_differ_from_the_recorded_ones() {
+    let changes = ["crashes=1", "ticks=2"].map(|text| text.parse::<Allowance>().unwrap());
+    let bounds = Bounds::of(catalogue::find("failover").unwrap(), &changes);
+    assert_eq!(bounds.flags(), "--case failover --budget ticks=2");
+    for invalid in ["crashes", "crashes=many", "floods=1"] {
+        assert!(invalid.parse::<Allowance>().is_err(), "{invalid}");
+    }
+}

@@ -1,0 +1,14 @@
+//! The models of Zab, and the checks that run on them.
+//!
+//! The models run the production Zab actor in small ensembles and search every interleaving of
+//! messages and faults. Start with [`bounded`], on which the other modules build.
+
+pub mod bounded;
+pub mod bugs;
+mod erase;
+pub mod liveness;
+pub mod mutants;
+pub mod playground;
+#[cfg(test)]
+mod tests;
+pub mod unbounded;

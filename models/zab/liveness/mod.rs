@@ -1,0 +1,23 @@
+//! Liveness checks (`check live`): does the ensemble serve clients again after the faults end?
+//!
+//! The faults can end in any state of a model. There are two ways to continue from there:
+//!
+//! * `convergence` follows a few deterministic schedules of the `scheduler` in a bounded model, and
+//!   measures the rounds until recovery. It covers all features of those models. Spec:
+//!   `spec/verification/convergence.md`.
+//! * `fair_runs` covers every fair run of the unbounded model, with fewer features. Spec:
+//!   `spec/verification/liveness.md`.
+//!
+//! Both produce an `outcome`, and `report` runs them and prints the outcomes. The searches
+//! themselves are [`search::schedule`] and [`search::fair`], which the service model and the other
+//! protocols also use.
+//!
+//! This module may depend on `bounded`, `unbounded`, `explore` and `search`.
+
+pub mod convergence;
+mod fair_runs;
+mod outcome;
+pub mod report;
+pub(crate) mod scheduler;
+#[cfg(test)]
+mod tests;

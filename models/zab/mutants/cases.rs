@@ -1,0 +1,82 @@
+//! Builds the models in which the mutants of the Zab actor are searched.
+
+use crate::bounded::bounds::Bounds;
+use crate::bounded::catalogue::{self, Spec};
+use crate::bounded::model::{Environment, Setting};
+use crate::bugs::{self, case::Case};
+use crate::liveness::convergence;
+use explore::exploration::{Exploration, MutantCase};
+use verification::Mutant;
+
+/// Returns the cases of all mutants and reproduced bugs of the Zab actor.
+pub fn all() -> impl Iterator<Item = &'static Case> {
+    super::ALL.iter().chain(bugs::REPRODUCED)
+}
+
+/// Builds a model that runs `mutant` and knows the mutant's name on the command line. `ids` are
+/// the ids of the invariants and liveness properties to check.
+pub fn environment(
+    setting: Setting,
+    bounds: Bounds,
+    mutant: Mutant,
+    ids: &[&str],
+    witnesses: bool,
+) -> Environment {
+    let matches = |case: &&Case| case.mutant == mutant && case.model == setting.name;
+    Environment {
+        mutant: all().find(matches).map(|case| case.name),
+        ..convergence::environment(setting, bounds, mutant, ids, witnesses)
+    }
+}
+
+impl Case {
+    /// Returns this case with its name and with its type erased.
+    pub fn named(&self) -> super::Named {
+        (self.name, Box::new(*self))
+    }
+
+    /// Returns this case within each of the next smaller bounds.
+    pub fn smaller(&self) -> impl Iterator<Item = Self> {
+        let with = |bounds| Self { bounds, ..*self };
+        self.bounds.smaller().into_iter().map(with)
+    }
+
+    /// Returns the model in which the mutant is searched.
+    pub fn spec(&self) -> &'static Spec {
+        catalogue::find(self.model).expect("the model of a case exists")
+    }
+
+    /// Builds the model of the mutant. It checks only the invariant of this case.
+    pub fn environment(&self) -> Environment {
+        let (setting, ids) = (self.spec().setting, [self.invariant]);
+        environment(setting, self.bounds, self.mutant, &ids, false)
+    }
+
+    /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if
+    /// this case is about liveness, and otherwise every invariant.
+    pub fn unmodified(&self) -> Environment {
+        let spec = self.spec();
+        if convergence::IDS.contains(&self.invariant) {
+            return convergence::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified).model;
+        }
+        spec.unmodified(self.bounds)
+    }
+}
+
+impl MutantCase for Case {
+    fn configuration(&self) -> String {
+        format!("{} {}", self.model, self.bounds)
+    }
+
+    fn invariant(&self) -> &'static str {
+        self.invariant
+    }
+
+    fn exploration(&self) -> Box<dyn Exploration> {
+        Box::new(self.environment())
+    }
+
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
+        self.smaller().map(|case| case.named().1).collect()
+    }
+}

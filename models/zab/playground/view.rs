@@ -1,0 +1,270 @@
+//! Describes a run as JSON for the page, so that the page needs no knowledge of the protocol.
+//!
+//! The format is that of the explorer, with additional fields for the picture of the ensemble.
+
+use super::run::{Delivery, Frame, Packet, Run};
+use super::step::Step;
+use crate::bounded::diagram;
+use crate::bounded::model::Action;
+use crate::bounded::state::{Envelope, Process, Writes};
+use explore::checked::Checked as _;
+use explore::display::messages::short;
+use explore::display::svg::{Diagram, LaneRole, LaneState, Sent};
+use explore::explorer;
+use serde_json::{Value, json};
+
+use std::iter;
+use types::{ServerId, Zxid};
+use zab::{Message, Payload as _, PeerState, State};
+
+/// Describes all steps of `run`, and the ensemble after the first `position` of them.
+pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
+    let position = position.min(run.frames.len() - 1);
+    let frame = &run.frames[position];
+    let before = position.checked_sub(1).map(|before| &run.frames[before]);
+    let predecessors = iter::once(None).chain(run.frames.iter().map(Some));
+    let steps = predecessors.zip(&run.frames);
+    let disconnected = frame.disconnected.iter();
+    json!({
+        "steps": Value::from_iter(steps.map(|(before, frame)| step(run, before, frame))),
+        "next": next_steps(run, frame),
+        "diagram": explorer::step::diagram_to_json(&sequence_diagram(run)),
+        "properties": properties(run, invariants),
+        "servers": Value::from_iter(frame.world.ids().map(|id| server(frame, before, id))),
+        "messages": messages(run, frame),
+        "disconnected": Value::from_iter(disconnected.map(|(one, other)| [one.0, other.0])),
+    })
+}
+
+/// Builds the sequence diagram of a run.
+fn sequence_diagram(run: &Run) -> Diagram {
+    let transitions = run.frames[1..]
+        .iter()
+        .map(|frame| frame.transition.as_ref());
+    let actions = transitions.map(|transition| transition?.action);
+    let worlds = run.frames.iter().map(|frame| frame.world.clone());
+    let path = Vec::from_iter(worlds.zip(actions.chain([None])));
+    let lost = run.frames.iter().enumerate().filter_map(|(row, frame)| {
+        let Step::Lose(number) = frame.transition.as_ref()?.step else {
+            return None;
+        };
+        let Envelope { src, dst, message } = frame.packet(number).ok()?.envelope.get();
+        Some(Sent {
+            since: row,
+            from: diagram::lane(*src),
+            to: diagram::lane(*dst),
+            label: short(&message.to_string()),
+        })
+    });
+    let mut diagram = diagram::of_path(&run.model, &path);
+    // A message that has not arrived may still be in flight. Show it as lost only in a
+    // counterexample, which it often explains.
+    if run.last().violated.is_empty() {
+        diagram.undelivered.clear();
+    }
+    diagram.undelivered.extend(lost);
+    diagram
+}
+
+/// Returns whether a step sends a message again that is not in flight and would have an effect. The
+/// model's state does not show this, because its network keeps every message.
+fn retransmits(run: &Run, before: &Frame, frame: &Frame) -> bool {
+    let mut packets = before.packets.iter().zip(&frame.packets);
+    packets.any(|(old, new)| {
+        old.delivery != Delivery::InFlight
+            && new.delivery == Delivery::InFlight
+            && frame.is_up(new.envelope.dst)
+            && run.has_effect(frame, Action::Deliver(new.envelope))
+    })
+}
+
+/// Describes the step from `before` to `frame`, or the initial state if `before` is `None`.
+fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
+    let transition = frame.transition.as_ref();
+    let action = transition.and_then(|transition| transition.action);
+    let retransmits = before.is_some_and(|before| retransmits(run, before, frame));
+    let before = before.map(|before| &before.world);
+    let (model, after) = (&run.model, &frame.world);
+    let mut json = explorer::step::to_json(model, before, action.as_ref(), after, &frame.violated);
+    if retransmits {
+        json["idle"] = false.into();
+    }
+    if let Some(transition) = transition {
+        json["step"] = transition.step.to_string().into();
+        json["description"] = transition.description.as_str().into();
+    }
+    if let Some(action) = action {
+        json["server"] = action.server().0.into();
+    }
+    if let Some(Action::Deliver(envelope)) = action {
+        json["about"] = name(&envelope.get().message).1.into();
+    }
+    json
+}
+
+/// Describes each enabled local action, and each delivery that has an effect.
+fn next_steps(run: &Run, frame: &Frame) -> Vec<Value> {
+    let local = run.local_actions(frame).into_iter().map(Step::Local);
+    let deliveries = run.deliveries(frame).filter(|(.., has_effect)| *has_effect);
+    let deliveries = deliveries.map(|(number, ..)| Step::Deliver(number));
+    let describe = |next| Some(step(run, Some(frame), &run.apply(frame, next).ok()?));
+    deliveries.chain(local).filter_map(describe).collect()
+}
+
+/// Describes the role and the history of a server.
+fn server(frame: &Frame, before: Option<&Frame>, id: ServerId) -> Value {
+    let server = frame.world.server(id);
+    let process = &server.get().process;
+    let LaneState { kind, label } = diagram::role_label(process.state.as_ref().map(State::role));
+    let role = match kind {
+        LaneRole::Down => "down",
+        LaneRole::Idle => "looking",
+        LaneRole::Follows => "following",
+        LaneRole::Leads => "leading",
+    };
+    json!({
+        "id": id.0,
+        "role": role,
+        "label": label,
+        "history": history(process),
+        "changed": before.is_some_and(|before| before.world.server(id) != server),
+    })
+}
+
+/// Describes the transactions of a server, starting with those in its snapshot.
+fn history(process: &Process) -> Value {
+    let state = process.state.as_ref();
+    let storage = state.map_or(&process.disk, State::storage);
+    let committed = state.map_or(Zxid::ZERO, State::committed);
+    let on_disk = &process.disk.history;
+    let snapshot = storage.history.snapshot();
+    let of_snapshot = snapshot.state.iter();
+    let after = storage.history.after(snapshot.zxid);
+    let entry = |entry: &zab::Entry<u8>| {
+        json!({
+            "zxid": entry.zxid.to_string(),
+            "name": Writes::describe(&entry.txn),
+            "committed": entry.zxid <= committed,
+            "durable": entry.zxid <= on_disk.last_zxid(),
+        })
+    };
+    of_snapshot.chain(after).map(entry).collect()
+}
+
+/// Describes the messages that can still arrive.
+fn messages(run: &Run, frame: &Frame) -> Value {
+    let describe = |(number, packet, has_effect): (usize, Packet, bool)| {
+        let Envelope { src, dst, message } = packet.envelope.get();
+        let (name, about) = name(message);
+        let delivery = Action::Deliver(packet.envelope);
+        json!({
+            "reason": if has_effect { None } else { run.model.reason(&frame.world, &delivery) },
+            "number": number,
+            "from": src.0,
+            "to": dst.0,
+            "name": name,
+            "about": about,
+            "text": message.to_string(),
+            "status": packet.delivery,
+            "idle": !has_effect,
+            "blocked": frame.is_disconnected(*src, *dst) || !frame.is_up(*dst),
+        })
+    };
+    run.deliveries(frame).map(describe).collect()
+}
+
+/// Returns a short label for a message, and a sentence that explains its purpose.
+fn name(message: &Message<Writes>) -> (String, &'static str) {
+    match message {
+        Message::Notification(notification) => match notification.peer_state {
+            PeerState::Looking(vote) => (
+                format!("Vote {}", vote.leader),
+                "The sender votes for this server in a leader election.",
+            ),
+            PeerState::Asking => (
+                "Leader?".to_owned(),
+                "A non-voting server asks which server is the leader.",
+            ),
+            PeerState::Following(leader) => (
+                format!("Follows {leader}"),
+                "The sender reports the leader that it already follows.",
+            ),
+            PeerState::Leading { .. } => (
+                "Leads".to_owned(),
+                "The sender is the leader or the prospective leader.",
+            ),
+        },
+        Message::FollowerInfo(_) => (
+            "FollowerInfo".to_owned(),
+            "A follower reports the highest epoch that it has accepted.",
+        ),
+        Message::NewEpoch(zab::NewEpoch { epoch, .. }) => (
+            format!("NewEpoch {epoch}"),
+            "The leader proposes this epoch. A server that accepts it ignores earlier epochs.",
+        ),
+        Message::AckEpoch(zab::AckEpoch { epoch, .. }) => (
+            format!("AckEpoch {epoch}"),
+            "A follower accepts the epoch and reports how recent its history is.",
+        ),
+        Message::Notice(_) => (
+            "Notice".to_owned(),
+            "The sender reports its role, so that the receiver need not wait for a timeout.",
+        ),
+        Message::Reject(_) => (
+            "Reject".to_owned(),
+            "The histories of the two servers have diverged.",
+        ),
+        Message::Sync(_) => (
+            "Sync".to_owned(),
+            "The leader synchronizes the follower's history with its own.",
+        ),
+        Message::NewLeader(zab::NewLeader { epoch, .. }) => (
+            format!("NewLeader {epoch}"),
+            "The leader has sent the complete initial history of this epoch.",
+        ),
+        Message::Propose(zab::Proposal { batch, .. }) => (
+            format!("Propose {}", describe_batch(batch)),
+            "The leader asks the follower to append this transaction to its log.",
+        ),
+        Message::Ack(zab::Ack { zxid, .. }) => (
+            format!("Ack {zxid}"),
+            "The follower has saved all transactions up to this zxid on its disk.",
+        ),
+        Message::Commit(zab::Commit { zxid, .. }) => (
+            format!("Commit {zxid}"),
+            "A quorum has saved all transactions up to this zxid, so they are committed.",
+        ),
+        Message::Fetch(zab::Fetch { after, .. }) => (
+            format!("Fetch after {after}"),
+            "A learner asks the leader for transactions that it lacks.",
+        ),
+        Message::Inform(zab::Proposal { batch, .. }) => (
+            format!("Inform {}", describe_batch(batch)),
+            "The leader sends a committed transaction to a non-voting server.",
+        ),
+    }
+}
+
+fn describe_batch(batch: &zab::Batch<u8>) -> String {
+    Vec::from_iter(batch.iter().map(|entry| Writes::describe(&entry.txn))).join(" ")
+}
+
+/// Describes each invariant of the model, with its text from `spec/invariants.toml`.
+fn properties(run: &Run, spec: &toml::Table) -> Value {
+    let field = |id: &str, key: &str| {
+        let entries = spec.get("invariant")?.as_array()?;
+        let has_id =
+            |entry: &&toml::Value| entry.get("id").and_then(toml::Value::as_str) == Some(id);
+        entries.iter().find(has_id)?.get(key)?.as_str()
+    };
+    let ids = run.model.properties.iter().map(|property| property.name);
+    ids.map(|id| {
+        json!({
+            "id": id,
+            "invariant": true,
+            "title": field(id, "title"),
+            "prose": field(id, "prose"),
+        })
+    })
+    .collect()
+}
