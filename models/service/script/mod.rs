@@ -10,12 +10,11 @@ mod families;
 mod kinds;
 mod op;
 
-pub(super) use edges::LONG_LISTING;
+pub(super) use families::LONG_LISTING;
 pub(super) use kinds::privileged_id;
 pub use kinds::{Access, ExpiringKind, Feature, Sessions, WatchKind};
 pub use op::{MembershipChange, Op};
 
-use families::edges;
 use jute::CreateMode;
 use promises::reference::{Caller, Features};
 use std::collections::BTreeMap;
@@ -511,43 +510,43 @@ pub const ALL: &[Scenario] = &[
         "crowds",
         "two sessions with each pair of timeouts, one of which starts later",
         2,
-        edges::crowds,
+        families::crowds,
     ),
     family(
         "superuser",
         "each request of the superuser, on znodes that deny access",
         1,
-        edges::superuser,
+        families::superuser,
     ),
     family(
         "closings",
         "each request before and after closeSession",
         1,
-        edges::closings,
+        families::closings,
     ),
     family(
         "sizes",
         "writes and listings beyond the limits on their sizes",
         2,
-        edges::sizes,
+        families::sizes,
     ),
     family(
         "skips",
         "each kind of watch, with changes that a snapshot skips",
         2,
-        edges::skips,
+        families::skips,
     ),
     family(
         "holds",
         "requests of each kind of session on a held connection",
         1,
-        edges::holds,
+        families::holds,
     ),
     family(
         "detours",
         "two held connections of one server, with requests before and after the hold",
         2,
-        edges::detours,
+        families::detours,
     ),
 ];
 
