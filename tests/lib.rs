@@ -1,6 +1,7 @@
-//! Helpers for tests of whole programs: free ports, and the paths of the binaries.
+//! Helpers for tests of several crates: free ports, the paths of the binaries, and seeds.
 
 pub mod reference;
+pub mod seeds;
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};

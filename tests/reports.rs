@@ -52,11 +52,7 @@ fn report_lists_the_differences_from_a_real_server() {
 
 #[test]
 fn a_sample_is_not_reported_as_exhaustive() {
-    for (case, is_sampled) in [
-        ("generated", true),
-        ("walk_roles", true),
-        ("closing", false),
-    ] {
+    for (case, is_sampled) in [("walk_roles", true), ("closing", false)] {
         let (text, code) = check(&format!("run replica --case {case}"));
         assert_eq!(code, Some(0), "{text}");
         assert_eq!(text.contains("  sampled"), is_sampled, "{text}");

@@ -6,7 +6,6 @@ use crate::invariants::{self, Findings};
 use crate::model::{Model, RETAINED_SNAPSHOTS, SMALL_LIMITS, file_name};
 use crate::mutants::Bug;
 use crate::payload::{Format, Storage};
-use crate::samples;
 use crate::starts::script;
 use crate::state::{Action, Budget, Expected, Phase, Server, State, Task};
 use explore::erased::AnyModel;
@@ -165,7 +164,6 @@ impl stateright::Model for Model {
             return actions.push(action.clone());
         }
         match &state.phase {
-            _ if self.bounds.options.start == Start::Sampled => {}
             Phase::Down => {
                 actions.push(Action::Run(Task::Start));
                 // Before the first startup, the directories record nothing about their content.
@@ -238,7 +236,6 @@ impl stateright::Model for Model {
                 self.run_zookeeper(&mut state.files, &mut expected.allowed[0]);
                 expected.marked = None;
             }
-            (Action::Sample(generator), _) => state.findings = samples::check(*generator),
             // An error has stopped the server in the middle of the script.
             _ => return None,
         }

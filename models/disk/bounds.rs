@@ -27,8 +27,6 @@ pub enum Start {
     Skipped,
     /// The files of a member, after ZooKeeper has used them and has truncated the log
     Returned,
-    /// A fixed sample of generated directories and long runs
-    Sampled,
 }
 
 /// The kinds of corruption of which one can occur while the server is down.

@@ -28,6 +28,7 @@ pub enum Change {
     ReplaceWithOlder,
     /// Replaces the history with a snapshot that lacks this number of its transactions, as a
     /// ZooKeeper leader can. Only random walks make this change.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the walks take this step"))]
     Discard(usize),
     /// Takes a snapshot that omits this number of transactions.
     Compact(usize),

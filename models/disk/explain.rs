@@ -61,7 +61,6 @@ impl Model {
             Action::Corruption(corruption) => {
                 format!("corruption: {}", describe_corruption(corruption))
             }
-            Action::Sample(generator) => format!("sample the {generator:?}").to_lowercase(),
             Action::RunZooKeeper => "ZooKeeper accepts an epoch and truncates the log".to_owned(),
         }
     }
@@ -163,7 +162,6 @@ impl Checked for Model {
         let invariants = self.invariants.iter().map(|index| invariants::ALL[*index]);
         ModelInfo::unmodified(crate::NAME, self.bounds.to_string(), self.bounds.flags())
             .with_invariants(invariants)
-            .with_sampling(self.bounds.options.start == crate::bounds::Start::Sampled)
             .with_optional_mutant(self.mutant.map(|case| case.name))
     }
 

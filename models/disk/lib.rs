@@ -17,10 +17,11 @@ pub mod invariants;
 mod model;
 pub mod mutants;
 mod payload;
-mod samples;
 mod starts;
 mod state;
 mod tasks;
+#[cfg(test)]
+mod tests;
 
 pub use actions::open;
 use bounds::{Bounds, Corruptions, Start};
@@ -66,7 +67,6 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Member, 1, 2, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Zookeeper, 1, 0, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Skipped, 1, 1, 1),
-    Bounds::new(Start::Sampled, 1, 0, 0),
 ];
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.

@@ -4,7 +4,7 @@ use crate::bounds::Start;
 use crate::changes::{Change, snapshot};
 use crate::model::Model;
 use crate::payload::{Entry, FAILED_REQUEST, RECORD_BYTES, Storage, entry_after};
-use crate::state::{Action, Generator, Task, View};
+use crate::state::{Action, Task, View};
 use storage::Codec;
 use storage::testing::{FileSystem, log_file, wiped_lineage};
 use types::{Epoch, Zxid};
@@ -27,12 +27,6 @@ pub fn script(start: Start) -> Vec<Action> {
     let rest = match start {
         Start::Empty | Start::Wiped | Start::Zookeeper | Start::Standalone | Start::Skipped => {
             return Vec::new();
-        }
-        Start::Sampled => {
-            use Generator::{Directories, Threads, Tools, Trees, Walks};
-            return [Directories, Walks, Trees, Threads, Tools]
-                .map(Action::Sample)
-                .into();
         }
         Start::Member => vec![],
         Start::Learner => vec![

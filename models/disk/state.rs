@@ -152,18 +152,6 @@ pub enum Action {
     Corruption(Corruption),
     /// Lets ZooKeeper use the directories.
     RunZooKeeper,
-    /// Checks the generated inputs of one generator.
-    Sample(Generator),
-}
-
-/// A generator of inputs, together with their specification.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Generator {
-    Directories,
-    Walks,
-    Trees,
-    Threads,
-    Tools,
 }
 
 impl Hash for State {

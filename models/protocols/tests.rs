@@ -1,140 +1,20 @@
-//! Tests the invariants and known weaknesses of the protocols, and that these checks can fail.
+//! Tests of private parts of the protocols. The other tests are in `tests/models/protocols.rs`.
 
-use super::ALL;
 use super::acceptor::{Acceptor, Ballot, Value, Vote};
 use super::bounds::Bounds;
-use super::claims::{self, Claimed};
-use super::cost::Cost;
 use super::environment::{Action, Ensemble, World};
 use super::multi_paxos::MultiPaxos;
 use super::paxos::Paxos;
-
 use super::protocol::Protocol;
 use super::raft::Raft;
-
 use super::two_phase::TwoPhase;
-use explore::run::Run;
-use explore::summary::{self, Witnesses};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
-use search::engine::{self, End, Limits, Progress};
+use search::engine::{self, Limits, Progress};
 use stateright::actor::Id;
 use stateright::{Checker, Model};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
-
-/// Paxos and Multi-Paxos take half a minute, so only `check --all` searches them. CI runs it and
-/// compares its counts with the record.
-#[test]
-fn small_protocols_are_safe_with_every_witness_and_have_the_recorded_counts() {
-    let record = include_str!("../../spec/checked.txt");
-    let mut unknown = Vec::new();
-    for kind in ALL.iter().filter(|kind| !kind.info.name.ends_with("paxos")) {
-        let name = kind.info.name;
-        let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
-        let verdicts = summary::invariant_table(&runs);
-        assert!(
-            summary::conclusion(&runs, runs.len(), Witnesses::Required).is_passed(),
-            "{name}:\n{verdicts}"
-        );
-        for Run {
-            bounds, outcome, ..
-        } in &runs
-        {
-            let (distinct, depth) = (outcome.distinct, outcome.depth);
-            let row = format!("{name} | {bounds} | {distinct} | {depth}");
-            unknown.extend((!record.lines().any(|line| line == row)).then_some(row));
-        }
-    }
-    assert!(unknown.is_empty(), "not in the record: {unknown:#?}");
-}
-
-#[test]
-fn every_known_weakness_is_found() {
-    for kind in ALL.iter() {
-        let claims = kind.claims(None);
-        for found in claims::try_all(&claims, LIMITS) {
-            assert!(found.as_claimed(), "{}", found.claimed.property.id);
-        }
-    }
-}
-
-/// `models/frontends/cli/tests/traces.rs` tests that each mutant violates its invariant.
-#[test]
-fn every_invariant_has_a_mutant() {
-    for kind in ALL.iter() {
-        let mutants = kind.mutants();
-        for invariant in &kind.invariants {
-            let name = kind.info.name;
-            let mut cases = mutants.iter().map(|(_, case)| case.invariant());
-            let id = invariant.id;
-            assert!(cases.any(|broken| broken == id), "{name}: none for {id}");
-        }
-    }
-}
-
-/// Returns whether the search finds a claim in a mutant.
-fn is_found(protocol: &str, claim: &str, mutant: &str, bounds: Option<Bounds>) -> bool {
-    let kind = super::find(protocol).expect("it is there");
-    let model = kind
-        .open(bounds, Some(mutant), Some(claim))
-        .expect("both exist");
-    model.find_violation(claim, LIMITS, false).0.end == End::Violation
-}
-
-#[test]
-fn a_claim_that_is_not_true_is_not_found() {
-    // Disabling the rule that causes a weakness must remove that weakness.
-    assert!(is_found(
-        "primary_backup",
-        "one_backup_blocks",
-        "pb_gap",
-        None
-    ));
-    assert!(!is_found(
-        "primary_backup",
-        "one_backup_blocks",
-        "pb_done_early",
-        None
-    ));
-    assert!(!is_found(
-        "scheme_one",
-        "dead_holder_deadlocks",
-        "lock_for_all",
-        None
-    ));
-    let impatient = Some(Bounds::servers(3).crashes(1).timeouts(1));
-    assert!(!is_found(
-        "two_phase",
-        "coordinator_blocks",
-        "tpc_aborts_after_vote",
-        impatient
-    ));
-}
-
-#[test]
-fn one_backup_blocks_any_number_of_servers() {
-    let kind = super::find("primary_backup").expect("it is there");
-    for servers in 2..=4 {
-        let claims = kind.claims(Some(Bounds::servers(servers).crashes(1)));
-        assert!(
-            claims::try_all(&claims, LIMITS)[0].as_claimed(),
-            "{servers}"
-        );
-    }
-}
-
-#[test]
-fn a_claim_that_is_not_found_fails_the_run() {
-    let kind = super::find("paxos").expect("it is there");
-    // A single proposer cannot duel, and without crashes no majority is down.
-    let claims: Vec<Claimed> = kind.claims(Some(Bounds::roles(1, 3)));
-    let found = claims::try_all(&claims, LIMITS);
-    assert!(found.iter().all(|found| !found.as_claimed()));
-    let conclusion = claims::conclusion(&found, claims.len()).to_string();
-    assert!(conclusion.starts_with("FAILED"), "{conclusion}");
-    assert!(claims::table(&found).contains("NOT FOUND"));
-}
 
 #[test]
 fn acceptor_promises_only_newer_ballots() {
@@ -221,34 +101,4 @@ fn the_engine_counts_what_stateright_counts() {
     let theirs = model().checker().spawn_bfs().join();
     assert_eq!(ours.distinct, theirs.unique_state_count());
     assert_eq!(ours.generated, theirs.state_count());
-}
-
-#[test]
-fn the_costs_are_those_of_the_textbooks() {
-    let cost_of = |name| (super::find(name).expect("it is there").cost)();
-    let cost = |messages, delays, saves| Cost {
-        messages,
-        delays,
-        saves,
-    };
-    // Replicate and Stored, for each of two backups.
-    let write = cost(4, 2, 3);
-    assert_eq!(cost_of("primary_backup"), (write, Some(write)));
-    // Prepare, Vote and Decide for each of two participants. The response is sent with Decide.
-    assert_eq!(cost_of("two_phase"), (cost(6, 2, 6), None));
-    // CanCommit, Vote, PreCommit, Ack, Decide.
-    assert_eq!(cost_of("three_phase"), (cost(10, 4, 8), None));
-    // Prepare, Granted, Accept, Accepted.
-    assert_eq!(cost_of("scheme_one"), (cost(4, 4, 2), None));
-    assert_eq!(cost_of("scheme_two"), (cost(4, 4, 3), None));
-    // The same messages for each of three acceptors.
-    assert_eq!(cost_of("paxos"), (cost(12, 4, 7), None));
-    // Accept, Accepted, Chosen; before the first command Prepare and Promise, once for the leader.
-    assert_eq!(
-        cost_of("multi_paxos"),
-        (cost(10, 2, 6), Some(cost(6, 2, 3)))
-    );
-    // Append, Appended, Committed; before the first command RequestVote, Vote and the first
-    // Committed.
-    assert_eq!(cost_of("raft"), (cost(12, 2, 6), Some(cost(6, 2, 3))));
 }

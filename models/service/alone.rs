@@ -5,20 +5,18 @@
 
 use super::client::ADDRESS;
 use super::oracle::{BelievedRole, Copy, Oracle};
-use super::script::Op;
 use super::state::Server;
 use jute::{ConnectRequest, ConnectResponse, Request};
 use service::clock::Time;
 use service::replication::settle;
 use service::{ClientInput, ClientOutput, Config, Effect, Env, Service};
 use stateright::actor::Id;
-use std::sync::Arc;
 use types::{Epoch, Zxid};
 use zab::{History, Snapshot};
 use znode::{AuthId, SessionId, Txn, TxnBody};
 
 /// The first id of the connections of a run. No scripted client has such an id.
-const CONNECTIONS: usize = 1 << 16;
+pub const CONNECTIONS: usize = 1 << 16;
 
 /// The number of rounds of commits after which a server counts as never coming to rest.
 const MAX_ROUNDS: usize = 100;
@@ -154,17 +152,6 @@ impl Alone {
         effects
     }
 
-    /// Appends a transaction of another leader to the log, and returns its zxid.
-    pub fn append(&mut self, txn: Txn) -> Zxid {
-        let last = self
-            .copy
-            .history
-            .last_zxid()
-            .max(Zxid::new(self.copy.epoch, 0));
-        self.copy.history.append(Zxid(last.0 + 1), Arc::new(txn));
-        self.copy.history.last_zxid()
-    }
-
     /// Commits the whole log and replaces it by a snapshot, without a step of the service.
     pub fn compact(&mut self) {
         let (zxid, mut state) = (self.copy.history.last_zxid(), self.service.tree().clone());
@@ -173,50 +160,6 @@ impl Alone {
         }
         (self.copy.history, self.copy.committed) =
             (History::from_snapshot(Snapshot { zxid, state }), zxid);
-    }
-
-    /// Commits the writes of a temporary local session, which causes no other transaction.
-    pub fn commit(&mut self, ops: &[Op]) -> Result<(), String> {
-        let before = std::mem::replace(&mut self.config.local_sessions, true);
-        self.open(CONNECTIONS, &new_session())?;
-        self.config.local_sessions = before;
-        for op in ops.iter().chain([&Op::Close]) {
-            self.send(CONNECTIONS, &op.request(0));
-        }
-        self.outputs.clear();
-        Ok(())
-    }
-
-    /// Lets the server step down and receive a snapshot that includes these writes.
-    pub fn skip(&mut self, ops: &[Op]) -> Result<Vec<Effect>, String> {
-        let mut leader = self.clone();
-        leader.commit(ops)?;
-        leader.compact();
-        self.copy = Copy {
-            role: BelievedRole::Looking,
-            ..leader.copy
-        };
-        Ok(self.step(&|_, _| {}))
-    }
-
-    /// Like [`Self::connect`], but the handshake must succeed.
-    pub fn open(
-        &mut self,
-        number: usize,
-        request: &ConnectRequest,
-    ) -> Result<ConnectResponse, String> {
-        let response = self.connect(number, request).filter(|it| it.timeout_ms > 0);
-        response.ok_or_else(|| "rejects a valid handshake".to_owned())
-    }
-
-    /// Opens a session on the connection `number` for a client to whom ACLs apply.
-    pub fn open_unprivileged(&mut self, number: usize) {
-        let input = || ClientInput::Connect {
-            request: new_session(),
-            from: ADDRESS,
-            auth_ids: Vec::new(),
-        };
-        self.run(&|service, env| service.on_client(env, connection(number), input()));
     }
 
     /// Sends a handshake on the connection `number`, and returns the response.

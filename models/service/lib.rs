@@ -35,7 +35,6 @@ mod state;
 mod steps;
 mod successors;
 mod sweeps;
-mod tables;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -136,7 +135,6 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::of("holds", &[Expiration, Snapshot, Snapshot]).on(2),
     Bounds::of("detours", &[Snapshot]).on(2),
     Bounds::of("detours", &[Election]).on(2),
-    Bounds::of("tables", &[]).on(1),
 ];
 
 /// Returns the model of the unmodified service, with all invariants and witnesses.

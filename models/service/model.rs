@@ -171,8 +171,7 @@ impl From<Model> for Box<dyn Exploration> {
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
         let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
-            .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)))
-            .with_sampling(self.bounds.scenario.tests_tables);
+            .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)));
         // A mutant can have several rows, which all have the same name.
         match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
             Some(case) => about.with_mutant(case.name, format!("{:?}", self.mutant)),

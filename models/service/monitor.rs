@@ -11,7 +11,7 @@ use super::oracle::Transaction;
 use super::script::Op;
 use super::state::{Envelope, LocalStep, Server, Violations, World};
 use super::steps::Input;
-use super::{Model, SWEEP_MS, startup, sweeps, tables};
+use super::{Model, SWEEP_MS, startup, sweeps};
 use search::intern::Interned;
 use service::leader::NO_CXID;
 use service::{ClientInput, ClientOutput, PeerMsg, Service};
@@ -217,14 +217,6 @@ impl Model {
                     })
                     .collect()
             });
-        }
-        let closes = |(_, output): &(Id, Interned<ClientOutput>)| **output == ClientOutput::Close;
-        if world.scenario.tests_tables && step.to_clients.iter().any(closes) {
-            let server = step.after.get();
-            neglected = server
-                .cache
-                .neglected
-                .get_or_init(|| tables::check(server, &self.config(server)));
         }
         for (invariant, how) in step.violations.iter().chain(neglected) {
             self.violate(world, invariant, how.clone());

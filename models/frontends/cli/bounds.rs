@@ -130,20 +130,6 @@ impl AllBounds {
             .map(|scenario| scenario.name);
         let scenario = service_models::script::find(&options.scenario)
             .ok_or_else(|| Error::unknown("scenario", &options.scenario, known))?;
-        let faults = [
-            shared.crashes,
-            shared.snapshots,
-            options.elections,
-            options.reconnects,
-            options.expirations,
-            options.sweeps,
-        ];
-        if scenario.tests_tables && faults.iter().any(|budget| *budget > 0) {
-            return Err(Error::usage(format!(
-                "the scenario {} injects its own faults; omit the fault budgets",
-                scenario.name
-            )));
-        }
         Ok(Some(service_models::bounds::Bounds {
             servers: shared.servers,
             crashes: shared.crashes,
@@ -204,17 +190,6 @@ impl AllBounds {
             ));
         }
         let options = self.disk.unwrap_or(disk::bounds::Options::DEFAULT);
-        if options.start == disk::bounds::Start::Sampled {
-            let fixed = disk::bounds::Bounds::new(options.start, 1, 0, 0);
-            let has_writes = ![fixed.writes, DEFAULT.writes].contains(&shared.writes);
-            if options != fixed.options || has_writes || shared.crashes.max(shared.disk_errors) > 0
-            {
-                return Err(Error::usage(
-                    "--start sampled injects its own faults; omit the other bounds",
-                ));
-            }
-            return Ok(Some(fixed));
-        }
         Ok(Some(disk::bounds::Bounds {
             options,
             writes: shared.writes,

@@ -15,7 +15,7 @@ use explore::run::interrupted;
 use explore::trace::TraceReport;
 use search::engine::End;
 use serde_json::Value;
-use zab_models::mutants::{self, Named, unbounded};
+use zab_models::mutants::{Named, unbounded};
 
 /// The options of `check mutants`.
 #[derive(Args)]

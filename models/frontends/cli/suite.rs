@@ -51,7 +51,6 @@ const OMITTED_SERVICE_SCENARIOS: &[&str] = &[
     "skips",
     "holds",
     "detours",
-    "tables",
 ];
 
 /// The scenarios of the replica model in the quick suite. Together they reach every witness.

@@ -11,7 +11,7 @@ use types::ServerId;
 use zab::{Entry, Storage};
 use znode::{AuthId, Txn};
 
-/// The first reading of the clocks. Only the scenarios with [real time](crate::replica::time) have others.
+/// The first reading of the clocks. Only the scenarios with real time have others.
 pub const NOW: Time = Time {
     stamp_ms: 1000,
     elapsed_ms: 0,
@@ -22,10 +22,15 @@ pub type Transaction = Entry<Arc<Txn>>;
 /// A command of the replica to its runtime.
 #[derive(Debug, PartialEq)]
 pub enum Output {
+    /// Sends a message to a server.
     Peer(ServerId, PeerMsg),
+    /// Sends a message to a client.
     Client(Id, ClientOutput),
+    /// Starts a timer.
     SetTimer(Timer, Range<Duration>),
+    /// Stops a timer.
     CancelTimer(Timer),
+    /// Requests a save.
     Save(Storage<ZooKeeper>),
 }
 

@@ -35,6 +35,8 @@ const WATCH: Op = Get("/a", true);
 
 const TWO: &str = "server.1=a:1:2;9,server.2=b:1:2;9";
 const THREE: &str = "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9";
+pub(super) const FIVE: &str =
+    "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9,server.4=d:1:2;9,server.5=e:1:2;9";
 const WITH_OBSERVER: &str = "server.1=a:1:2:observer;9,server.2=b:1:2;9,server.3=c:1:2;9";
 /// A member list whose only quorum consists of all three servers.
 const UNANIMOUS: &str = "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9,group.1=1,group.2=2:3";
@@ -92,7 +94,7 @@ const fn move_to(id: u8) -> Op {
 }
 
 /// The default field values: three voters, a timely network, and no faults.
-const BASE: Scenario = Scenario {
+pub(super) const BASE: Scenario = Scenario {
     name: "",
     about: "",
     servers: 3,
@@ -116,7 +118,6 @@ const BASE: Scenario = Scenario {
     ticking: &[],
     reports: Vec::new,
     goal: |_| None,
-    generated: None,
     walks: 0,
     faults: &[],
 };
@@ -673,7 +674,6 @@ pub const ALL: &[Scenario] = &[
     operators::LISTENING,
     operators::MOVE_AGAIN,
     operators::CLIENT_PORTS,
-    sampled::GENERATED,
     sampled::CLIENTS,
     sampled::OPTIONS,
     sampled::ROLES,

@@ -13,7 +13,7 @@
 //! | `observer` | the committed history and the clients, which check each response |
 //! | `protocol` | Zab's own invariants |
 //! | `time` | real time, for the bound on holding a connection |
-//! | `generated`, `walk`, `random` | samples of generated inputs and of long runs |
+//! | `walk` | samples of long runs |
 //! | `suffix` | the fault-free run that must lead to a working ensemble |
 //! | [`invariants`], [`mutants`] | the list of invariants, and the bugs that they must detect |
 //!
@@ -23,20 +23,17 @@ mod actions;
 mod actor;
 pub mod catalogue;
 mod explain;
-mod generated;
+pub mod fixtures;
 pub mod invariants;
 mod model;
 mod monitor;
 pub mod mutants;
 mod observer;
 mod protocol;
-mod random;
 pub mod scenario;
 mod state;
 mod step;
 mod suffix;
-#[cfg(test)]
-mod tests;
 mod time;
 mod violation;
 mod walk;

@@ -157,7 +157,7 @@ impl Checked for Model {
         ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
             .with_optional_mutant(self.mutant.map(|mutant| mutant.name()))
             .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)))
-            .with_sampling(scenario.walks > 0 || scenario.generated.is_some())
+            .with_sampling(scenario.walks > 0)
     }
 
     fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {

@@ -2,13 +2,11 @@
 //!
 //! Spec: `spec/verification/replica-model.md`.
 
-use crate::replica::actor::{Actor, SYNC_LIMIT_TICKS};
+use crate::replica::actor::SYNC_LIMIT_TICKS;
 use crate::replica::state::World;
-use crate::replica::violation::Violation;
 use crate::script;
 use clap::Args;
 use members::Members;
-use service::replica::State;
 use service::{Input, PeerMsg};
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
@@ -65,15 +63,11 @@ pub struct Scenario {
     pub(crate) reports: fn() -> Vec<Input>,
     /// Describes what a fault-free run has not achieved yet, in addition to the general goal.
     pub(crate) goal: fn(&World) -> Option<String>,
-    /// Checks generated inputs on the servers of the initial state.
-    pub(crate) generated: Option<Check>,
     /// The number of [random walks](crate::replica::walk), or zero for an exhaustive search.
     pub(crate) walks: u16,
     /// The recorded budgets.
     pub(crate) faults: &'static [(Fault, u8)],
 }
-
-type Check = fn(&[(&Actor, &State)]) -> Result<(), Violation>;
 
 /// The state in which a search starts.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -45,8 +45,6 @@ pub struct Failure {
 #[derive(Default)]
 pub struct Cache {
     results: [Memo<Option<&'static Failure>>; 3],
-    /// The result for the generated inputs, which are checked only once.
-    generated: OnceLock<Result<(), Violation>>,
     /// For each server, the timeouts of Zab that fire in every round.
     periodic: OnceLock<Vec<[Interned<Envelope>; 3]>>,
 }
@@ -76,19 +74,6 @@ impl Model {
         }
         if network == Network::Timely {
             self.set_up(&mut world);
-        }
-        if world.violation.is_none() {
-            let servers = world
-                .running()
-                .map(|(id, state)| (self.actor(id, 1), state));
-            let check = || {
-                scenario
-                    .generated
-                    .map_or(Ok(()), |check| check(&Vec::from_iter(servers)))
-            };
-            if let Err(violation) = self.suffixes.generated.get_or_init(check) {
-                self.report(&mut world, violation);
-            }
         }
         world
     }

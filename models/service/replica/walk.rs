@@ -8,9 +8,9 @@
 use crate::replica::Model;
 use crate::replica::actions::Action;
 use crate::replica::observer::Request;
-use crate::replica::random::Random;
 use crate::replica::scenario::Fault;
 use crate::replica::state::{Event, World};
+use explore::random::Random;
 use service::Input;
 
 /// The largest number of actions in a walk, without the timely inputs.

@@ -10,6 +10,7 @@ mod families;
 mod kinds;
 mod op;
 
+#[cfg(test)]
 pub(super) use families::LONG_LISTING;
 pub(super) use kinds::privileged_id;
 pub use kinds::{Access, ExpiringKind, Feature, Sessions, WatchKind};
@@ -119,8 +120,6 @@ pub struct Scenario {
     pub tests_handshakes: bool,
     /// Whether each state of a server is tested with the runs of `sweeps` and `startup`.
     pub tests_duties: bool,
-    /// Whether a server is tested with the checks of `tables` when it has closed a connection.
-    pub tests_tables: bool,
     /// For a family, the function that generates its variants. They all have as many clients as the
     /// family.
     pub generator: Option<fn() -> Vec<Self>>,
@@ -228,7 +227,6 @@ pub const EMPTY: Scenario = Scenario {
     has_ticks: false,
     tests_handshakes: false,
     tests_duties: false,
-    tests_tables: false,
     generator: None,
 };
 
@@ -407,13 +405,6 @@ pub const ALL: &[Scenario] = &[
         ])],
         expiring: &[("/t", ExpiringKind::Ttl)],
         tests_duties: true,
-        ..EMPTY
-    },
-    Scenario {
-        name: "tables",
-        about: "one server is tested with many connections, wrong clocks and rare options",
-        clients: &[without_reconnect(1, 1).sends(&[Close])],
-        tests_tables: true,
         ..EMPTY
     },
     family(

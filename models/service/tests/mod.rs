@@ -1,15 +1,59 @@
 //! Tests of the service model: its mutants, its state counts and its reductions.
+//!
+//! [`tables`] and [`walks`] use parts of the model to test the service without a search.
 
+/// Returns an error with the formatted message unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
+        if !$condition {
+            return Err(format!($($message)+));
+        }
+    };
+}
+
+mod alone;
 mod reductions;
+mod tables;
+mod walks;
 
+use crate::alone::Alone;
 use crate::bounds::Bounds;
+use crate::script::{EMPTY, Op, Scenario, without_reconnect};
 use crate::{BOUNDS, Model, NAME, diagnosis, invariants, mutants, record, unmodified};
 use search::engine::{self, End, Limits, Outcome, Progress};
+use service::Config;
 use stateright::Model as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Set once a read view has served a request and was compared with the service.
 pub(super) static VIEWED: AtomicBool = AtomicBool::new(false);
+
+/// The result of a check. An error describes what the server does wrong.
+type Verdict = Result<(), String>;
+
+/// Returns a server that leads alone, and whose only session has been closed.
+fn lone_server() -> Alone {
+    const CLOSES: Scenario = Scenario {
+        clients: &[without_reconnect(1, 1).sends(&[Op::Close])],
+        ..EMPTY
+    };
+    let model = unmodified(Bounds::new(&CLOSES).on(1));
+    let mut world = model.init_states().remove(0);
+    while let Some(next) = model
+        .next_states(&world)
+        .into_iter()
+        .find(|it| *it != world)
+    {
+        world = next;
+    }
+    let server = world.server(crate::FIRST_LEADER);
+    let config = Config {
+        hold_connections: true,
+        extended_types: true,
+        ..model.config(&server)
+    };
+    Alone::new(&server, &config, 0).expect("the server has applied a transaction")
+}
 
 fn explore(model: &Model, threads: usize) -> Outcome {
     let limits = Limits {

@@ -9,7 +9,7 @@ use std::path::Path;
 
 const HEADER: &str = "\
 # The configurations that `check --all` searches. Every invariant holds and every witness is found.
-# The scenarios generated, sampled, tables and walk_... use random samples. All others are exhaustive.
+# The scenarios walk_... use random samples. All others are exhaustive.
 # Models with symmetry reduction count states up to a renaming of the servers. Written by
 #   cargo run --release --bin check -- --all --record spec/checked.txt
 #

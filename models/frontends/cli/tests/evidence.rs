@@ -116,8 +116,8 @@ This page lists the evidence for each guarantee. There are three levels.
   invariant `refinement` ties it to the specification, but only in the steps of the listed models,
   of the simulation and of replayed journals.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
-  the [recorded bounds](#recorded-bounds) of the listed models. The scenarios *generated*, *sampled*
-  and *walk_...*, and a part of *tables*, are random samples with fixed seeds instead.
+  the [recorded bounds](#recorded-bounds) of the listed models. The scenarios *walk_...* are random
+  samples with fixed seeds instead.
 * **Only simulated or tested.** No row below covers the peer transport, TLS, authentication, the
   client port or the event loop. The [simulation](../spec/verification/simulation.md) and the tests cover
   them, and they also run larger ensembles and longer histories.

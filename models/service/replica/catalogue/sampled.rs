@@ -1,12 +1,11 @@
-//! The scenarios that check generated inputs, and those that random walks sample.
+//! The scenarios that random walks sample.
 //!
 //! Spec: `spec/verification/replica-model.md`.
 
 use super::{
-    ADD_3, BASE, PROMOTE_1, READ, REMOVE_3, WATCH, WITH_OBSERVER, WRITE, change, clients, move_to,
-    operator,
+    ADD_3, BASE, FIVE, PROMOTE_1, READ, REMOVE_3, WATCH, WITH_OBSERVER, WRITE, change, clients,
+    move_to, operator,
 };
-use crate::replica::generated;
 use crate::replica::scenario::Fault::{
     Crash, Partition, Reconnect, Report, Retransmit, Tick, Timeout,
 };
@@ -16,19 +15,6 @@ use crate::script::Op::{MoveLeader, Reconfigure, Sync};
 use crate::script::{self, client};
 use service::Input;
 use zab::FlowControl;
-
-const FIVE: &str =
-    "server.1=a:1:2;9,server.2=b:1:2;9,server.3=c:1:2;9,server.4=d:1:2;9,server.5=e:1:2;9";
-
-pub const GENERATED: Scenario = Scenario {
-    name: "generated",
-    about: "samples of generated lists, requests, histories and messages meet their specifications",
-    servers: 5,
-    members: |_| Some(FIVE),
-    workload: clients(&[client(1, 1)]),
-    generated: Some(generated::check),
-    ..BASE
-};
 
 pub const CLIENTS: Scenario = Scenario {
     name: "walk_clients",

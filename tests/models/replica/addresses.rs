@@ -1,10 +1,10 @@
 //! The specification of address changes: which ones a server keeps, uses, reports and stores.
 
 use super::bench::{Bench, ME, Outcome, set_data};
-use crate::replica::actor::run;
-use crate::replica::random::Random;
+use super::random::Random;
 use members::{Address, Members, Move};
 use service::{Input, PeerMsg, Replica, Service};
+use service_models::replica::fixtures::run;
 use std::collections::BTreeMap;
 use types::ServerId;
 use znode::CONFIG;

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, ME, Outcome, set_data};
 use super::grammar::List;
-use crate::replica::random::{Random, some_servers};
+use super::random::{Random, some_servers};
 use service::replica::State;
 use service::replication::skip_to_recovered;
 use service::{Env, PeerMsg, Service, ZooKeeper, reconfig};
@@ -172,7 +172,7 @@ pub fn check_digests(random: &mut Random) -> Outcome {
 }
 
 /// Checks that a server keeps the digests of the last 1,024 multiples of 128.
-pub fn check_digest_log(_: &mut Random) -> Outcome {
+pub fn check_digest_log() -> Outcome {
     let mut bench = Bench::new("");
     let digest = bench.service.tree().digest();
     let all = (0..128 * 1026).map(|_| (bench.log.append(NOOP, Some(digest)), digest));

@@ -2,7 +2,7 @@
 
 use crate::committed::CommittedTxn;
 use crate::script::WatchKind;
-use crate::tables::Verdict;
+use crate::tests::Verdict;
 use jute::{ConnectRequest, EventType, Reply, Request, Response, SetWatches, WatchEvent};
 use promises::reference::{Caller, Watch};
 use service::watches::NO_ZXID;

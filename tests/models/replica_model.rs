@@ -1,23 +1,16 @@
 //! Tests of the replica model's reductions and bounds.
 
-use crate::replica::catalogue::{self, PAIR, clients};
-use crate::replica::scenario::Fault::{Crash, Timeout};
-use crate::replica::scenario::{Allowance, Bounds, Scenario, kinds};
-use crate::replica::{Model, World};
-use crate::script::{Op, client};
 use search::engine::{self, End, Limits, Progress};
-use search::intern::fingerprint;
+use service_models::replica::scenario::{Allowance, Bounds};
+use service_models::replica::{Model, World, catalogue, fixtures};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 /// Returns the number of states, and the hashes of their parts other than the network.
-fn reachable(bounds: Bounds) -> (usize, BTreeSet<u64>) {
-    let (model, found) = (
-        Model::new(bounds, None, &[crate::replica::violation::TREE]),
-        Mutex::default(),
-    );
+fn reachable(model: Model) -> (usize, BTreeSet<u64>) {
+    let found = Mutex::default();
     let visit = |world: &World, _| {
-        let hash = fingerprint(&(&world.servers, world.observer, world.budget));
+        let hash = fixtures::hash_without_network(world);
         BTreeSet::insert(&mut found.lock().unwrap(), hash);
     };
     let limits = Limits::none_in_tests(1);
@@ -28,17 +21,7 @@ fn reachable(bounds: Bounds) -> (usize, BTreeSet<u64>) {
 
 #[test]
 fn dropping_obsolete_messages_hides_no_state_of_servers_and_clients() {
-    const KEEPS: Scenario = Scenario {
-        workload: clients(&[client(1, 1).sends(&[Op::Set("/a", -1)])]),
-        unreliable: kinds::ALL,
-        ..PAIR
-    };
-    const DROPS: Scenario = Scenario {
-        drops_obsolete: true,
-        ..KEEPS
-    };
-    let [(all, expected), (fewer, found)] =
-        [&KEEPS, &DROPS].map(|it| reachable(Bounds::with_only(it, &[Crash, Timeout])));
+    let [(all, expected), (fewer, found)] = fixtures::unreduced_and_reduced().map(reachable);
     assert!(fewer < all, "{fewer} of {all} states");
     assert!(found == expected, "{} and {}", found.len(), expected.len());
 }

@@ -6,7 +6,7 @@ use super::requests::{Generator, may_end_local_session};
 use crate::alone::{connection, new_session, resumption};
 use crate::client::ADDRESS;
 use crate::script::privileged_id;
-use crate::tables::Verdict;
+use crate::tests::Verdict;
 use jute::{Request, Response};
 use promises::reference::Caller;
 use service::{ClientInput, Effect};

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, ME, Outcome};
 use super::grammar::{self, Flaw, List};
-use crate::replica::random::{Random, some_servers};
+use super::random::{Random, some_servers};
 use jute::{Request, Response};
 use members::{Draft, Members};
 use service::{PeerMsg, Service};

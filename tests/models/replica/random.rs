@@ -1,4 +1,4 @@
-//! The random choices of generated inputs and of long runs.
+//! The random choices of generated inputs.
 
 pub use explore::random::Random;
 use types::ServerId;

@@ -1,14 +1,14 @@
 //! The specification of how one of five voters responds to sequences of messages and delays.
 
 use super::bench::{Log, Outcome};
-use crate::replica::actor::{Actor, NOW, Output, run};
-use crate::replica::random::{Random, some_servers};
-use crate::script::Op;
+use super::random::{Random, some_servers};
 use service::clock::Time;
 use service::quorum::Migration;
 use service::replica::read_index::{RoundId, RoundStep};
 use service::replica::{Restriction, State, Timer};
 use service::{ClientInput, Input, PeerMsg, Replica, ZooKeeper};
+use service_models::replica::fixtures::{Actor, NOW, Output, run};
+use service_models::script::Op;
 use stateright::actor::Out;
 use std::borrow::Cow;
 use std::collections::BTreeMap;

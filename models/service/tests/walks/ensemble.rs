@@ -6,7 +6,7 @@ use crate::alone::{Alone, connection};
 use crate::committed::CommittedTxn;
 use crate::oracle::{BelievedRole, Transaction};
 use crate::script::Settings;
-use crate::tables::Verdict;
+use crate::tests::Verdict;
 use explore::rng::Rng;
 use jute::{ConnectResponse, Reply};
 use service::{ClientOutput, Effect, Env, PeerMsg, Service};

@@ -5,7 +5,7 @@ use super::connection::{Closing, Kind, Stage};
 use super::ensemble::{Ensemble, HANDSHAKE_TICKS, Process, TICK_MS};
 use crate::committed::CommittedTxn;
 use crate::oracle::{BelievedRole, Transaction};
-use crate::tables::Verdict;
+use crate::tests::Verdict;
 use promises::reference::Caller;
 use service::leader::NO_CXID;
 use service::{PeerMsg, Service};

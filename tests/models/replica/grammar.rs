@@ -1,7 +1,7 @@
 //! A grammar of member lists. It generates each text together with its meaning, so the
 //! specification needs no parser.
 
-use crate::replica::random::{Random, some_servers};
+use super::random::{Random, some_servers};
 use jute::Reconfiguration;
 use std::collections::{BTreeMap, BTreeSet};
 use types::ServerId;

@@ -12,8 +12,9 @@ mod ensemble;
 mod requests;
 mod servers;
 
-use super::Verdict;
+use super::{Verdict, lone_server};
 use crate::alone::Alone;
+use crate::mutants;
 use crate::script::{Feature, Sessions, Settings};
 use connection::Stage;
 use ensemble::{Ensemble, Server, TICK_MS};
@@ -24,7 +25,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use types::ServerId;
 
-const WALKS: u64 = 3000;
+const WALKS: u32 = 3000;
 
 /// Seeds beyond [`WALKS`] that have found a bug. A change to the generators invalidates them.
 const REGRESSIONS: [u64; 2] = [
@@ -90,11 +91,32 @@ const ACTIONS: [(Action, u64); 19] = [
     (Action::Settle, 4),
 ];
 
-/// Runs all walks with the mutant of `alone`, if it has one.
-pub fn check(alone: Alone) -> Verdict {
-    (0..WALKS)
-        .chain(REGRESSIONS)
-        .try_for_each(|seed| walk(&alone.config, seed))
+#[test]
+fn walks_meet_the_specification() {
+    let config = lone_server().config;
+    for seed in REGRESSIONS {
+        assert_eq!(walk(&config, seed), Ok(()));
+    }
+    support::seeds::check(WALKS, &|seed| walk(&config, seed));
+}
+
+/// Each mutant has a scenario that was written for it. The walks were not.
+#[test]
+fn walks_catch_the_mutants_of_the_service() {
+    let mut config = Config::new(ServerId(1), 1, Duration::from_secs(1));
+    // The first changes the model's restarts, and the second affects only the format of an id.
+    let others = ["incarnation_repeats", "session_id_looks_like_ttl"];
+    for case in mutants::ALL
+        .iter()
+        .filter(|case| !others.contains(&case.name))
+    {
+        config.hooks = mutants::hooks(case.mutant);
+        assert!(
+            (0..WALKS).any(|seed| walk(&config, seed.into()).is_err()),
+            "{}",
+            case.name
+        );
+    }
 }
 
 fn walk(config: &Config, seed: u64) -> Verdict {
@@ -380,30 +402,5 @@ impl Ensemble {
             );
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::mutants;
-
-    /// Each mutant has a scenario that was written for it. The walks were not.
-    #[test]
-    fn walks_catch_the_mutants_of_the_service() {
-        let mut config = Config::new(ServerId(1), 1, Duration::from_secs(1));
-        // The first changes the model's restarts, and the second affects only the format of an id.
-        let others = ["incarnation_repeats", "session_id_looks_like_ttl"];
-        for case in mutants::ALL
-            .iter()
-            .filter(|case| !others.contains(&case.name))
-        {
-            config.hooks = mutants::hooks(case.mutant);
-            assert!(
-                (0..WALKS).any(|seed| walk(&config, seed).is_err()),
-                "{}",
-                case.name
-            );
-        }
     }
 }
