@@ -3,7 +3,8 @@
 //! A check that has never failed proves little. The model checker therefore runs *mutants* of the
 //! protocol, each with one wrong decision, and verifies that an invariant detects each of them.
 //! This crate only declares the places where a mutant may interfere. The mutants themselves are in
-//! `models/properties/verification`, on which no server depends, so a server contains none of their code.
+//! `models/properties/verification`, on which no server depends, so a server contains none of their
+//! code.
 //!
 //! You do not need this module to understand the protocol.
 

@@ -11,7 +11,8 @@
 //! The reductions make assumptions about the handlers. The model checks them while it searches
 //! (`assumptions.rs`).
 //!
-//! Spec: `spec/verification/unbounded-model.md`. This module may depend on `bounded`, `explore` and `search`.
+//! Spec: `spec/verification/unbounded-model.md`. This module may depend on `bounded`, `explore` and
+//! `search`.
 
 #![expect(
     clippy::needless_range_loop,

@@ -10,7 +10,8 @@
 //   keys           (optional) additional keyboard shortcuts
 //
 // A view has `steps` (the initial state, then each step), `next` (the steps that are enabled at the
-// run's position), `diagram` and `properties`. models/engines/explore/explorer/step.rs defines the formats.
+// run's position), `diagram` and `properties`. models/engines/explore/explorer/step.rs defines the
+// formats.
 
 const $ = id => document.getElementById(id)
 
