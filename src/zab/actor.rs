@@ -3,8 +3,8 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::config::Config;
+use crate::history::Payload;
 use crate::hooks::Hooks;
-use history::Payload;
 use serde::{Deserialize, Serialize};
 use types::ServerId;
 

@@ -21,13 +21,13 @@
 //! Spec: `spec/protocol/broadcast.md`.
 
 use crate::actor::Timer;
+use crate::history::{Batch, Entry, Payload};
 use crate::message::{Ack, Commit, Message, Msg, Proposal};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::retransmission::Window;
 use crate::state::Broadcast;
 use crate::step::Step;
-use history::{Batch, Entry, Payload};
 use types::{Epoch, ServerId, Zxid};
 
 /// The leader's side of broadcast.

@@ -20,12 +20,12 @@
 
 use crate::actor::{Timer, Zab};
 use crate::config::FlowControl;
+use crate::history::{Entry, Payload};
 use crate::inflow::Gap;
 use crate::message::{Commit, Message};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use history::{Entry, Payload};
 use std::collections::BTreeMap;
 use types::Zxid;
 

@@ -59,7 +59,7 @@ pub struct Config {
     /// The maximum number of transactions that a leader resends to one learner per heartbeat. It
     /// also limits the early messages that a learner handles in one step.
     pub repeat_window: usize,
-    /// The size in bytes at which a leader ends a [`Batch`](history::Batch). A follower can log a
+    /// The size in bytes at which a leader ends a [`Batch`](crate::Batch). A follower can log a
     /// batch only when all of it has arrived. With 1, each message has one transaction, as in the
     /// paper.
     pub max_batch_bytes: usize,
@@ -189,7 +189,7 @@ impl Settings {
 
 /// The timeouts and limits with which a leader adapts to the [`progress`](crate::progress) of each
 /// learner, and with which a learner [catches up](crate::catch_up). Sizes are sums of
-/// [`Payload::weight`](history::Payload::weight).
+/// [`Payload::weight`](crate::Payload::weight).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct FlowControl {
     /// The time for which a learner may lack transactions without acknowledging any. After this

@@ -18,12 +18,12 @@
 //! Spec: `spec/protocol/discovery.md`.
 
 use crate::actor::Timer;
+use crate::history::{Difference, History, Lineage, Payload, StateSummary};
 use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Follower, Leader, Report, Role, Stage};
 use crate::step::Step;
-use history::{Difference, History, Lineage, Payload, StateSummary};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};

@@ -4,13 +4,13 @@
 //! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 
 use crate::actor::{Out, Timer, Zab};
+use crate::history::{Payload, StateSummary, Storage};
 use crate::message::{Message, Msg};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
 use crate::vote::{Election, Vote};
-use history::{Payload, StateSummary, Storage};
 use stateright::actor::{Actor, Id};
 use std::borrow::Cow;
 use types::{Round, ServerId, Zxid};

@@ -18,13 +18,13 @@
 
 use crate::actor::{Timer, Zab};
 use crate::config::Elections;
+use crate::history::{Payload, StateSummary};
 use crate::message::{DiskHealth, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
 use crate::vote::{Election, Notification, PeerState, Penalty, Vote};
-use history::{Payload, StateSummary};
 use std::cmp::Ordering;
 use types::{Round, ServerId};
 

@@ -8,15 +8,15 @@
 //! You do not need this module to understand the protocol.
 
 use crate::actor::Timer;
+use crate::history::{
+    Difference, DiskState, Divergence, DurableMark, History, Lineage, Payload, StateSummary,
+    Storage, VoterConfig,
+};
 use crate::message::Proposal;
 use crate::outcome::StepOutcome;
 use crate::state::{Broadcast, State};
 use crate::step::Step;
 use crate::vote::Vote;
-use history::{
-    Difference, DiskState, Divergence, DurableMark, History, Lineage, Payload, StateSummary,
-    Storage, VoterConfig,
-};
 use std::any::Any;
 use std::fmt::Debug;
 use types::quorum::{Membership, ServerSet};

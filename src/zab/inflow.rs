@@ -4,8 +4,8 @@
 //! Spec: `spec/protocol/broadcast.md`.
 
 use crate::config::FlowControl;
+use crate::history::Payload;
 use crate::message::{Commit, Fetch, Message};
-use history::Payload;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use types::{Epoch, ServerId, Zxid};
@@ -24,7 +24,7 @@ const WINDOW_STEPS: usize = 16;
 /// A learner's record of the transactions in flight from the leader to its disk. It stays empty
 /// without [`FlowControl`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct Inflow<P: Payload> {
     /// The transactions and snapshots that are not durable yet, each with its size in bytes.
     pub(crate) unsaved: VecDeque<(Zxid, usize)>,
@@ -37,7 +37,7 @@ pub struct Inflow<P: Payload> {
 
 /// The transactions that a learner knows about but has not appended yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub(crate) struct Gap<P: Payload> {
     /// The leader and the epoch from which the transactions come.
     pub(crate) source: (ServerId, Epoch),

@@ -169,6 +169,7 @@ mod step;
 // Data types.
 mod config;
 pub mod display;
+mod history;
 mod inflow;
 mod message;
 mod outcome;
@@ -181,7 +182,11 @@ mod testing;
 pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
-pub use history::*;
+pub use history::{
+    Batch, Change, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark, EnsembleId,
+    Entry, EpochRecord, History, Lineage, Payload, Serializable, Snapshot, StateSummary, Storage,
+    VoterConfig, lineage, retained,
+};
 pub use inflow::{Early, Inflow};
 pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Message, Msg, NewEpoch,

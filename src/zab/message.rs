@@ -7,11 +7,11 @@
 //! Spec: the "Messages" sections of `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 //! Departs from ZooKeeper: D01 in `spec/deviations.toml`.
 
-use crate::vote::Notification;
-use history::{
+use crate::history::{
     Batch, Difference, DiskId, DiskState, DiskTable, Divergence, EnsembleId, Lineage, Payload,
     Snapshot, StateSummary,
 };
+use crate::vote::Notification;
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
@@ -60,7 +60,7 @@ pub enum Msg<P: Payload> {
 
 /// A message from one server to another. The declaration order defines the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub enum Message<P: Payload> {
     /// Election, between any two servers: the sender's vote or leader.
     Notification(Notification),
@@ -173,7 +173,7 @@ impl NewEpoch {
 
 /// A learner's response to [`NewEpoch`]: the paper's ACK-E and ZooKeeper's ACKEPOCH.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct AckEpoch<P: Payload> {
     /// The epoch that the leader proposed.
     pub epoch: Epoch,
@@ -200,7 +200,7 @@ pub struct AckEpoch<P: Payload> {
 
 /// One step that brings a learner's history closer to the initial history of the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct SyncStep<P: Payload> {
     /// The leader's epoch.
     pub epoch: Epoch,
@@ -226,7 +226,7 @@ pub struct NewLeader {
 /// Transactions that the leader asks a follower to log: the paper's PROPOSE and ZooKeeper's
 /// PROPOSAL. In [`Message::Inform`], which is ZooKeeper's INFORM, they are already committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct Proposal<P: Payload> {
     /// The leader's epoch.
     pub epoch: Epoch,
@@ -328,7 +328,7 @@ impl<P: Payload> Message<P> {
 pub struct Contact {
     /// The other server. It need not be a member.
     pub peer: ServerId,
-    /// Whether that server [has data](history::Storage::has_data).
+    /// Whether that server [has data](crate::Storage::has_data).
     pub has_data: bool,
 }
 

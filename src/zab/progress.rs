@@ -17,11 +17,11 @@
 
 use crate::actor::Zab;
 use crate::extensions::recovering::NOT_CAUGHT_UP;
+use crate::history::{History, Payload, Snapshot, retained};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Progress, Role, State};
 use crate::step::Step;
-use history::{History, Payload, Snapshot, retained};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};

@@ -9,12 +9,12 @@
 //! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
+use crate::history::{Batch, Payload};
 use crate::message::{Fetch, FollowerInfo, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Role, Stage};
 use crate::step::Step;
-use history::{Batch, Payload};
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 

@@ -6,13 +6,13 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::config::Bootstrap;
+use crate::history::lineage::HistoryId;
+use crate::history::{
+    Difference, DiskId, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
+};
 use crate::inflow::Inflow;
 use crate::message::{AckEpoch, DiskHealth, PeerSummary};
 use crate::vote::Election;
-use history::lineage::HistoryId;
-use history::{
-    Difference, DiskId, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
-};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use types::{Epoch, Round, ServerId, Zxid};
 /// The fields are public so that the model checker can construct and normalize states. A runtime
 /// must change the state only through the handlers of [`Zab`](crate::Zab).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct State<P: Payload> {
     /// The latest storage that the actor has asked the runtime to save. It may not be durable yet.
     pub storage: Storage<P>,
@@ -61,7 +61,7 @@ pub struct State<P: Payload> {
 
 /// The role of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub enum Role<P: Payload> {
     /// LOOKING: the server takes part in an election.
     Looking(Election),
@@ -90,7 +90,7 @@ pub struct Follower {
 
 /// The state of a prospective or established leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct Leader<P: Payload> {
     /// The election round that this server won.
     pub round: Round,
@@ -111,7 +111,7 @@ pub struct Leader<P: Payload> {
 
 /// A leader's progress through the phases.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub enum Stage<P: Payload> {
     /// First half of discovery: the leader waits for FollowerInfo from a quorum.
     Discovery {
@@ -176,7 +176,7 @@ pub struct Progress {
 
 /// The content of a learner's [`AckEpoch`], as the leader stores it during discovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "P: history::Serializable")]
+#[serde(bound = "P: crate::Serializable")]
 pub struct Report<P: Payload> {
     /// Whether the learner has promised the epoch to this leader.
     pub promised: bool,

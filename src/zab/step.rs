@@ -3,12 +3,12 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::actor::{Out, Timer, Zab};
+use crate::history::{DurableMark, Payload, Storage};
 use crate::hooks::Hooks;
 use crate::message::{Message, Msg};
 use crate::mutant;
 use crate::state::{Broadcast, Follower, Leader, Role, State};
 use crate::vote::Election;
-use history::{DurableMark, Payload, Storage};
 use std::borrow::Cow;
 use std::time::Duration;
 use types::ServerId;

@@ -19,12 +19,12 @@
 
 use crate::actor::{Timer, Zab};
 use crate::extensions::recovering::NOT_CAUGHT_UP;
+use crate::history::{Difference, DiskState, EpochRecord, History, Payload};
 use crate::message::{Message, NewLeader, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Broadcast, Stage};
 use crate::step::Step;
-use history::{Difference, DiskState, EpochRecord, History, Payload};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/protocol/election.md`.
 
-use history::StateSummary;
+use crate::history::StateSummary;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;

@@ -76,7 +76,7 @@ fn report(txns: &[u8], incarnation: u64, common: Zxid) -> Report<Numbers> {
         disk_state: DiskState::Intact,
         incarnation: 0,
         newer: difference.map(Box::new),
-        disk_id: history::DiskId::NONE,
+        disk_id: crate::history::DiskId::NONE,
     }
 }
 
@@ -293,7 +293,7 @@ fn leader_notifies_a_voter_that_only_a_reported_history_lists() {
         disk_state: DiskState::Intact,
         incarnation: 0,
         newer: Some(Box::new(newer.whole())),
-        disk_id: history::DiskId::NONE,
+        disk_id: crate::history::DiskId::NONE,
     };
     let _ = server.step().on_ack_epoch(ServerId(2), report);
     server.step().notify_rivals();

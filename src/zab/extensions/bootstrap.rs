@@ -22,13 +22,13 @@
 
 use crate::actor::Zab;
 use crate::config::Bootstrap;
+use crate::history::{DiskState, Payload};
 use crate::message::Contact;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, Search, State};
 use crate::step::Step;
 use crate::vote::PeerState;
-use history::{DiskState, Payload};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};

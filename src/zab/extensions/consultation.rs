@@ -22,11 +22,11 @@
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};
 use crate::extensions::recovering::DiskGroups;
+use crate::history::{Change, DiskId, Payload};
 use crate::message::{DiskHealth, PeerSummary};
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Consultation, State};
 use crate::step::Step;
-use history::{Change, DiskId, Payload};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};

@@ -23,12 +23,12 @@
 //! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D140 in `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
+use crate::history::Payload;
 use crate::message::DiskHealth;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use history::Payload;
 use types::ServerId;
 use types::quorum::ServerSet;
 

@@ -13,11 +13,11 @@
 //!
 //! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
+use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
 use crate::message::{Message, Notice};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 

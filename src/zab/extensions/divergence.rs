@@ -1,7 +1,7 @@
 //! Rejection of peers whose histories have diverged.
 //!
 //! Synchronization normally truncates a learner's history to match the leader's. If the
-//! [`lineage`](history::lineage) shows that this could discard acknowledged writes, the two servers
+//! [`lineage`](crate::lineage) shows that this could discard acknowledged writes, the two servers
 //! reject each other instead. Neither votes for, follows or counts the other, and both report the
 //! divergence so that an operator can decide which data to keep. A rejected peer is readmitted when
 //! its history changes.
@@ -12,14 +12,14 @@
 //! Spec: `spec/extensions/lineage.md`.
 
 use crate::config::Elections;
+use crate::history::lineage::{HistoryId, Reason};
+use crate::history::{Divergence, Lineage, Payload, StateSummary};
 use crate::message::{Contact, Message, NewEpoch, Rejection};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Diverged, Role, Stage, State};
 use crate::step::Step;
 use crate::vote::Vote;
-use history::lineage::{HistoryId, Reason};
-use history::{Divergence, Lineage, Payload, StateSummary};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
 

@@ -15,10 +15,10 @@
 //! Spec: `spec/protocol/election.md`.
 
 use crate::config::Elections;
+use crate::history::Payload;
 use crate::message::{Message, Notice};
 use crate::step::Step;
 use crate::vote::Vote;
-use history::Payload;
 use types::ServerId;
 
 impl<P: Payload> Step<'_, '_, P> {

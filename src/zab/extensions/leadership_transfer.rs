@@ -7,9 +7,9 @@
 //!
 //! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D88 in `spec/deviations.toml`.
 
+use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::step::Step;
-use history::Payload;
 use std::time::Duration;
 
 /// The factor by which the wait for a better vote is longer if the best known candidate yields. It

@@ -11,12 +11,12 @@
 //! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D97 in `spec/deviations.toml`.
 
 use crate::actor::{Out, Zab};
+use crate::history::Payload;
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, State};
 use crate::step::Step;
 use crate::vote::Penalty;
-use history::Payload;
 use std::borrow::Cow;
 use types::ServerId;
 use types::quorum::ServerSet;

@@ -29,13 +29,13 @@
 
 use crate::actor::Timer;
 use crate::config::Elections;
+use crate::history::Payload;
 use crate::message::{Ack, AckEpoch, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, Stage};
 use crate::step::Step;
 use crate::vote::{Notification, PeerState};
-use history::Payload;
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId};

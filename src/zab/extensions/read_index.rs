@@ -13,8 +13,8 @@
 //! Spec: `spec/service/service.md`. Departs from ZooKeeper: D18 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::history::Payload;
 use crate::state::State;
-use history::Payload;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 

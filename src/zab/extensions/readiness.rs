@@ -15,10 +15,10 @@
 //! ZooKeeper: D125 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::history::Payload;
 use crate::mutant;
 use crate::state::State;
 use crate::step::Step;
-use history::Payload;
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
 

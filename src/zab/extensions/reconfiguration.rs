@@ -17,11 +17,11 @@
 //! `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::history::{Change, History, Payload, VoterConfig};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use history::{Change, History, Payload, VoterConfig};
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 

@@ -16,11 +16,11 @@
 
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};
+use crate::history::{DiskState, DiskTable, History, Lineage, Payload};
 use crate::message::{AckEpoch, Message};
 use crate::mutant;
 use crate::state::{Report, Stage, State};
 use crate::step::Step;
-use history::{DiskState, DiskTable, History, Lineage, Payload};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 

@@ -8,10 +8,10 @@
 //! Spec: `spec/protocol/synchronization.md`. Departs from ZooKeeper: D99 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
+use crate::history::Payload;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::Role;
 use crate::step::Step;
-use history::Payload;
 use types::quorum::ServerSet;
 
 impl<P: Payload> Step<'_, '_, P> {

@@ -24,7 +24,7 @@ pub struct Region {
 pub type Counts = BTreeMap<String, Vec<Region>>;
 
 /// The directories whose coverage is measured.
-const MEASURED: [&str; 3] = ["src/history", "src/zab", "models/verification"];
+const MEASURED: [&str; 2] = ["src/zab", "models/verification"];
 /// The files in those directories that belong to the simulated server, which is not measured.
 const NOT_MEASURED: [&str; 3] = ["process.rs", "runtime.rs", "transaction.rs"];
 

@@ -60,14 +60,6 @@ pub const SUBJECTS: &[Subject] = &[
         suites: ZAB_SUITES,
     },
     Subject {
-        name: "history",
-        // The tests of the protocol exercise this crate.
-        package: "keepright-zab",
-        root: "src/history/lib.rs",
-        files: &["src/history/**"],
-        suites: ZAB_SUITES,
-    },
-    Subject {
         name: "verification",
         // The integration tests of the protocol exercise this crate.
         package: "keepright-zab",

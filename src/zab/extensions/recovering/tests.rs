@@ -45,7 +45,7 @@ fn report(disk_state: DiskState, epoch: u32) -> Report<Numbers> {
         disk_state,
         incarnation: 1,
         newer: None,
-        disk_id: history::DiskId::NONE,
+        disk_id: crate::history::DiskId::NONE,
     }
 }
 

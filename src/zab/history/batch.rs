@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/protocol/broadcast.md`.
 
-use crate::log::{Entry, Payload};
+use super::log::{Entry, Payload};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::ops::Deref;
 use std::sync::Arc;

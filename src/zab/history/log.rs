@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`. Departs from ZooKeeper: D08 in `spec/deviations.toml`.
 
-use crate::entries::Entries;
-use crate::membership::{Change, MembershipLog};
+use super::entries::Entries;
+use super::membership::{Change, MembershipLog};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 use std::hash::Hash;

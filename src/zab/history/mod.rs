@@ -1,8 +1,5 @@
 //! The durable state of a Zab server, as plain data structures.
 //!
-//! This crate contains no messages, roles or timers. The crate `keepright-zab` has the protocol
-//! that changes this state, and exports the same types.
-//!
 //! | type | meaning |
 //! | --- | --- |
 //! | [`Storage`] | Everything that survives a crash: the two epochs, the history and its lineage. |
@@ -14,12 +11,8 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-// The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
-
 mod batch;
 mod disks;
-pub mod display;
 mod entries;
 pub mod lineage;
 mod log;

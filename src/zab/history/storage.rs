@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::disks::DiskId;
-use crate::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
-use crate::log::{History, Payload};
+use super::disks::DiskId;
+use super::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
+use super::log::{History, Payload};
 use serde::{Deserialize, Serialize};
 use types::{Epoch, EpochId, ServerId, Zxid};
 

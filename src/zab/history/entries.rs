@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::log::Entry;
+use super::log::Entry;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};

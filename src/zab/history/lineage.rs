@@ -13,7 +13,7 @@
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
-use crate::disks::DiskTable;
+use super::disks::DiskTable;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::quorum::ServerSet;

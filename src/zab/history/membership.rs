@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/extensions/reconfiguration.md`.
 
-use crate::log::{Entry, History, Payload};
+use super::log::{Entry, History, Payload};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::quorum::{Membership, ServerSet};
