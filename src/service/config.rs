@@ -2,8 +2,8 @@
 
 use crate::hooks::Hooks;
 use crate::requests::forward;
+use crate::requests::keeper::features::Features;
 use crate::sessions::secret;
-use ::requests::keeper::features::Features;
 use members::{Members, Moves};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -33,6 +33,7 @@ pub mod replication;
 pub mod requests;
 pub mod sessions;
 pub mod stats;
+pub mod watches;
 
 mod addresses;
 mod config;
@@ -49,7 +50,6 @@ pub use payload::ZooKeeper;
 pub use replica::Replica;
 pub use state::Service;
 pub use stats::Stats;
-pub use watches;
 
 use crate::clock::Time;
 use crate::hooks::condition::Condition::OutboxIsEmpty;
@@ -59,10 +59,10 @@ use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Outbox, StreamId};
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
+use crate::watches::Watches;
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::{Epoch, ServerId, Zxid};
-use watches::Watches;
 use zab::{History, Snapshot, mutant};
 use znode::{SessionId, Tree, Txn};
 

@@ -6,11 +6,11 @@ use crate::message::ClientInput;
 use crate::requests::connection::Connection;
 use crate::requests::forward::{Outbox, StreamId};
 use crate::sessions::tracker::Expiry;
+use crate::watches::Watches;
 use members::Moves;
 use stateright::actor::Id;
 use types::persistent::{OrdMap, OrdSet, Vector};
 use types::{Epoch, ServerId, Zxid};
-use watches::Watches;
 use znode::{SessionId, Tree};
 
 /// The state of the service on one server.

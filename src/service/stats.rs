@@ -2,11 +2,11 @@
 
 use crate::leader::LeaderState;
 use crate::requests::connection::SessionStage;
+use crate::watches::Watches;
 use crate::{Service, ServingRole};
 use stateright::actor::Id;
 use std::net::IpAddr;
 use types::{ServerId, Zxid};
-use watches::Watches;
 use znode::SessionId;
 
 /// The current statistics of one server.

@@ -69,18 +69,18 @@ const FILES: &[(&str, &[&str])] = &[
     ("connections_need_service", &["service/sessions/clients"]),
     ("tree_matches_history", &["service/replication"]),
     ("snapshots_on_schedule", &["service/replication"]),
-    ("writes_exactly_once", &["requests/forward"]),
+    ("writes_exactly_once", &["service/requests/forward"]),
     ("responses_consistent", &["service/requests/commit"]),
     (
         "forwarding_exact",
-        &["requests/forward", "service/replica/resend"],
+        &["service/requests/forward", "service/replica/resend"],
     ),
     ("session_gets_full_timeout", &["service/sessions/tracker"]),
     ("reconfig_validated", &["service/leader/membership"]),
     ("transfer_as_requested", &["service/leader/transfer"]),
     (
         "results_match_reference",
-        &["service/requests/prepare", "service/requests/keeper"],
+        &["service/requests/prepare", "service/requests/keeper/writes"],
     ),
     (
         "tree_matches_reference",

@@ -16,7 +16,7 @@ use types::Zxid;
 use znode::Tree;
 
 /// The path of the hidden znode that stores the checkpoint.
-pub const PATH: &str = requests::visible::CHECKPOINT_PATH;
+pub const PATH: &str = crate::requests::visible::CHECKPOINT_PATH;
 /// The maximum number of groups in a checkpoint.
 const MAX_GROUPS: usize = 64;
 /// The idle time that a znode may lose by grouping. It doubles until the groups fit.

@@ -14,13 +14,13 @@ pub use condition::Condition;
 use crate::leader::LeaderState;
 use crate::requests::classify::{Disposition, Read, Submission};
 use crate::requests::forward::Forward;
+use crate::watches::Watches;
 use crate::{Env, PeerMsg, Service};
 use stateright::actor::Id;
 use std::fmt::Debug;
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
-use watches::Watches;
 use znode::{Applied, ErrorCode, Identities, Node, SessionId, Tree, Txn, TxnBody};
 
 /// The points at which a mutant can change the behaviour of the service.

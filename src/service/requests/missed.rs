@@ -8,10 +8,10 @@
 //! Spec: `spec/service/elections-and-clients.md`.
 
 use crate::requests::visible;
+use crate::watches::{NO_ZXID, WatchKind};
 use crate::{Env, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use types::Zxid;
-use watches::{NO_ZXID, WatchKind};
 use znode::{Tree, TreeEvent, TreeEventKind, acl, path};
 
 /// The effect of the skipped transactions on one watch.

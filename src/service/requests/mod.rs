@@ -9,13 +9,19 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+pub mod classify;
+pub mod forward;
+pub mod keeper;
+pub mod long_read;
 pub mod sync;
 pub mod view;
+pub mod visible;
 
 pub(crate) mod commit;
-mod keeper;
+pub(crate) mod connection;
 pub(crate) mod missed;
 pub(crate) mod prepare;
+pub(crate) mod response;
+pub(crate) mod size;
 
-pub use ::requests::{classify, forward, long_read, visible};
-pub(crate) use ::requests::{connection, response, size};
+mod runs;

@@ -86,7 +86,7 @@ pub fn operation(
             check(tree, requester, &path, version)?;
             Ok(TxnBody::Check { path, version })
         }
-        Operation::Keeper(requested) => keeper::operation(tree, requester, requested),
+        Operation::Keeper(requested) => keeper::writes::operation(tree, requester, requested),
     }
 }
 

@@ -12,15 +12,15 @@
 pub use crate::config::MAX_RESPONSE_BYTES;
 use crate::requests::classify::{Disposition, Read};
 use crate::requests::connection::Connection;
+use crate::requests::keeper::features::Features;
 use crate::requests::response::Reader;
 use crate::sessions::local::LocalSessions;
+use crate::watches::Watches;
 use crate::{ClientOutput, Config, Service, requests::size};
 use jute::{Reply, Request};
-use requests::keeper::features::Features;
 use stateright::actor::Id;
 use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
-use watches::Watches;
 use znode::{SessionId, Tree};
 
 /// Maximum number of operations in a multiRead that a view serves.

@@ -11,7 +11,7 @@ use sha1::{Digest, Sha1};
 use znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
 
 /// The path of the znode that stores the secret.
-pub const PATH: &str = requests::visible::SECRET_PATH;
+pub const PATH: &str = crate::requests::visible::SECRET_PATH;
 /// The length of the secret. In the znode, the ids of imported sessions follow it.
 pub const SECRET_BYTES: usize = 32;
 /// Maximum number of imported session ids, chosen to fit in a znode of 1 MB.

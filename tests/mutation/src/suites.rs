@@ -75,14 +75,6 @@ pub const SUBJECTS: &[Subject] = &[
         suites: SERVICE_SUITES,
     },
     Subject {
-        name: "requests",
-        // The tests of the service exercise this crate.
-        package: "keepright-service",
-        root: "src/requests/lib.rs",
-        files: &["src/requests/**"],
-        suites: SERVICE_SUITES,
-    },
-    Subject {
         name: "transport",
         package: "keepright-peer",
         root: "src/peer/lib.rs",
@@ -220,13 +212,6 @@ const SERVICE_SUITES: &[Suite] = &[
         description: "unit tests with many or large inputs",
         target: "lib service",
         arguments: LARGE,
-        timeout_s: 15,
-    },
-    Suite {
-        name: "requests",
-        description: "unit tests of the crate `requests`",
-        target: "lib requests",
-        arguments: &[],
         timeout_s: 15,
     },
     Suite {

@@ -7,18 +7,18 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D96 and D98 in
 //! `spec/deviations.toml`.
 
-use crate::classify::ResponseKind;
-use crate::keeper::features::Features;
-use crate::keeper::listing;
-use crate::keeper::result::KeeperResultKind;
-use crate::visible;
+use crate::requests::classify::ResponseKind;
+use crate::requests::keeper::features::Features;
+use crate::requests::keeper::listing;
+use crate::requests::keeper::result::KeeperResultKind;
+use crate::requests::visible;
+use crate::watches::{NO_ZXID, WatchKind, Watches};
 use jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Request, Response, SetWatches,
     WatchEvent, opcode,
 };
 use stateright::actor::Id;
 use types::Zxid;
-use watches::{NO_ZXID, WatchKind, Watches};
 use znode::{AuthId, ErrorCode, Identities, Outcome, Perms, SessionId, Tree};
 
 /// Maximum size of a multiRead response or of a listing with data. Clients accept less by default.

@@ -2,7 +2,7 @@
 //!
 //! An estimate costs only a few tree lookups.
 
-use crate::response;
+use crate::requests::response;
 use jute::{KeeperList, KeeperRead, MultiResult, Request, Response};
 use znode::Tree;
 

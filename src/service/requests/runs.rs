@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use crate::classify::{Submission, Write};
+use crate::requests::classify::{Submission, Write};
 use serde::{Deserialize, Deserializer, Serializer};
 use stateright::actor::Id;
 use std::sync::Arc;

@@ -5,3 +5,4 @@
 pub mod features;
 pub(crate) mod listing;
 pub mod result;
+pub(crate) mod writes;

@@ -4,8 +4,8 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use crate::response::MAX_RESPONSE_BYTES;
-use crate::visible;
+use crate::requests::response::MAX_RESPONSE_BYTES;
+use crate::requests::visible;
 use jute::{KeeperList, Kinds, Listed, Response};
 use znode::{ErrorCode, Identities, Node, Tree, path};
 

@@ -7,14 +7,14 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::keeper::features::Features;
-use crate::response::{self, Reader};
-use crate::{keeper::listing, visible};
+use crate::requests::keeper::features::Features;
+use crate::requests::response::{self, Reader};
+use crate::requests::{keeper::listing, visible};
+use crate::watches::Watches;
 use jute::{KeeperList, KeeperRead, Reply, Request};
 use serde::{Serialize, Serializer};
 use stateright::actor::Id;
 use types::Zxid;
-use watches::Watches;
 use znode::{Identities, Node, SessionId, Stat, Tree};
 
 /// A listing is a long read if its estimated size exceeds this.

@@ -4,7 +4,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use crate::classify::{Read, ResponseKind, Submission, Write};
+use crate::requests::classify::{Read, ResponseKind, Submission, Write};
 use jute::ConnectRequest;
 use stateright::actor::Id;
 use std::net::IpAddr;

@@ -6,7 +6,7 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D18 and D34 in
 //! `spec/deviations.toml`.
 
-use crate::keeper::result::KeeperResultKind;
+use crate::requests::keeper::result::KeeperResultKind;
 use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;

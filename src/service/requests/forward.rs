@@ -14,7 +14,7 @@
 //!
 //! Deviations from ZooKeeper: D20 in `spec/deviations.toml`. Spec: `spec/service/service.md`.
 
-use crate::classify::Submission;
+use crate::requests::classify::Submission;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::Epoch;
@@ -251,7 +251,7 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::classify::{Operation, Write};
+    use crate::requests::classify::{Operation, Write};
     use proptest::prelude::*;
     use stateright::actor::Id;
     use znode::SessionId;

@@ -8,8 +8,6 @@
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D98 in `spec/deviations.toml`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
-
 use jute::{EventType, WatchEvent};
 use stateright::actor::Id;
 use std::sync::Arc;
