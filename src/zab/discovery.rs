@@ -41,7 +41,16 @@ impl<P: Payload> Step<'_, '_, P> {
             serving: false,
         });
         self.set_timer(Timer::Peer(leader));
-        self.send_status();
+        self.send_follower_info();
+    }
+
+    /// Sends the accepted epoch, so that the leader can propose a later one.
+    pub(crate) fn send_follower_info(&mut self) {
+        let info = FollowerInfo {
+            accepted_epoch: self.state.storage.accepted_epoch,
+            is_voter: self.is_voter(self.me),
+        };
+        self.send(self.follower().leader, Message::FollowerInfo(info));
     }
 
     /// Step f.1.2: joins the proposed epoch, and promises it if it is above the accepted epoch. A

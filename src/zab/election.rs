@@ -18,7 +18,7 @@
 
 use crate::actor::{Timer, Zab};
 use crate::config::Elections;
-use crate::history::{Payload, StateSummary};
+use crate::history::{Payload, StateSummary, VoterConfig};
 use crate::message::{DiskHealth, Message, Notice};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
@@ -26,6 +26,7 @@ use crate::state::{Role, State};
 use crate::step::Step;
 use crate::vote::{Election, Notification, PeerState, Penalty, Vote};
 use std::cmp::Ordering;
+use types::quorum::ServerSet;
 use types::{Round, ServerId};
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -422,6 +423,28 @@ impl<P: Payload> Zab<P> {
     /// leadership.
     pub fn may_lead(&self, me: ServerId, state: &State<P>) -> bool {
         self.voter_config(state).votes(me) && !self.declines_leadership(me, state)
+    }
+}
+
+/// Quorums, which decide this phase and all later ones. Any two quorums share a server.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Returns whether `servers` are a quorum of the voters at the end of this server's history.
+    pub(crate) fn is_quorum(&self, servers: &ServerSet) -> bool {
+        self.zab.is_quorum(self.voter_config(), servers)
+    }
+
+    /// Returns whether `others` and this server together are a quorum.
+    pub(crate) fn is_quorum_with_me(&self, others: &ServerSet) -> bool {
+        self.is_quorum(&others.union(&ServerSet::of(self.me)))
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns whether `servers` are a quorum of each membership in `voters`.
+    pub fn is_quorum(&self, voters: VoterConfig<'_>, servers: &ServerSet) -> bool {
+        let is_quorum = voters.is_quorum(servers);
+        mutant!(self.hooks, is_quorum = is_quorum(voters, servers));
+        is_quorum
     }
 }
 

@@ -10,7 +10,7 @@
 
 use crate::actor::Timer;
 use crate::history::{Batch, Payload};
-use crate::message::{Fetch, FollowerInfo, Message, Msg, Proposal, SyncStep};
+use crate::message::{Fetch, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Role, Stage};
@@ -30,16 +30,11 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    pub(crate) const ALL: Self = Self::of(usize::MAX, usize::MAX);
-
-    /// Returns a window that limits only the number of transactions and their size in bytes.
-    const fn of(count: usize, bytes: usize) -> Self {
-        Self {
-            through: Zxid(u64::MAX),
-            count,
-            bytes,
-        }
-    }
+    pub(crate) const ALL: Self = Self {
+        through: Zxid(u64::MAX),
+        count: usize::MAX,
+        bytes: usize::MAX,
+    };
 }
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -99,7 +94,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// # Panics
     /// Panics if this server is not FOLLOWING.
     pub fn send_status(&mut self) {
-        let (leader, storage) = (self.follower().leader, &self.state.storage);
+        let storage = &self.state.storage;
         match self.follower().epoch {
             Some(epoch) if storage.current_epoch < epoch => self.ack_epoch(epoch),
             Some(epoch) if !self.has_promised_later_epoch(epoch) => self.acknowledge(epoch),
@@ -107,13 +102,7 @@ impl<P: Payload> Step<'_, '_, P> {
             // its promise for a later epoch and has since become a voter. In that case an Ack would
             // break the promise. Reporting the accepted epoch makes the leader step down, which
             // leads to a later epoch.
-            Some(_) | None => {
-                let info = FollowerInfo {
-                    accepted_epoch: storage.accepted_epoch,
-                    is_voter: self.is_voter(self.me),
-                };
-                self.send(leader, Message::FollowerInfo(info));
-            }
+            Some(_) | None => self.send_follower_info(),
         }
     }
 
@@ -142,7 +131,11 @@ impl<P: Payload> Step<'_, '_, P> {
         let acked = self.broadcast().acked[&peer];
         if !is_in_transit && !progress.is_stalled {
             let bytes = config.flow_control.map(|it| it.min_window_bytes);
-            let window = Window::of(config.repeat_window, bytes.unwrap_or(usize::MAX));
+            let window = Window {
+                count: config.repeat_window,
+                bytes: bytes.unwrap_or(usize::MAX),
+                ..Window::ALL
+            };
             self.send_entries(peer, acked, window);
         } else if !is_in_transit && acked >= self.state.committed {
             // The commit point cannot reveal this learner's gap, and a quorum may need the learner.
@@ -171,7 +164,11 @@ impl<P: Payload> Step<'_, '_, P> {
     /// the next transaction, unless the learner is stalled or congested.
     pub(crate) fn on_duplicate_ack(&mut self, peer: ServerId, zxid: Zxid) {
         if !self.state.progress(peer).is_stalled && !self.state.congested.contains(peer) {
-            self.send_entries(peer, zxid, Window::of(1, usize::MAX));
+            let window = Window {
+                count: 1,
+                ..Window::ALL
+            };
+            self.send_entries(peer, zxid, window);
         }
     }
 
@@ -214,7 +211,11 @@ impl<P: Payload> Step<'_, '_, P> {
             self.send_entries(peer, acked, Window::ALL);
             return;
         };
-        let sent = self.send_entries(peer, acked, Window::of(usize::MAX, flow.max_window_bytes));
+        let window = Window {
+            bytes: flow.max_window_bytes,
+            ..Window::ALL
+        };
+        let sent = self.send_entries(peer, acked, window);
         if sent < self.last_for(peer) {
             self.announce_last_proposal(peer);
         }

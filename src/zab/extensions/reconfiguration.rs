@@ -22,7 +22,6 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 
 impl<P: Payload> Zab<P> {
@@ -52,13 +51,6 @@ impl<P: Payload> Zab<P> {
         mutant!(self.hooks, zxid = deliverable(committed));
         zxid
     }
-
-    /// Returns whether `servers` are a quorum of each membership in `voters`.
-    pub fn is_quorum(&self, voters: VoterConfig<'_>, servers: &ServerSet) -> bool {
-        let is_quorum = voters.is_quorum(servers);
-        mutant!(self.hooks, is_quorum = is_quorum(voters, servers));
-        is_quorum
-    }
 }
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -69,15 +61,6 @@ impl<P: Payload> Step<'_, '_, P> {
 
     pub(crate) fn is_voter(&self, server: ServerId) -> bool {
         self.voter_config().votes(server)
-    }
-
-    pub(crate) fn is_quorum(&self, servers: &ServerSet) -> bool {
-        self.zab.is_quorum(self.voter_config(), servers)
-    }
-
-    /// Returns whether `others` and this server together are a quorum.
-    pub(crate) fn is_quorum_with_me(&self, others: &ServerSet) -> bool {
-        self.is_quorum(&others.union(&ServerSet::of(self.me)))
     }
 
     /// Returns the reason if the service must not submit `txn` now. Only one reconfiguration may be
