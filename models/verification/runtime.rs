@@ -191,6 +191,9 @@ impl Runtime<'_> {
     ) -> Step {
         let (src, mutant) = (self.id, self.zab.mutant());
         loop {
+            if self.zab.hooks.is_none() {
+                state.assert_valid();
+            }
             let mut durable = 0;
             for command in std::mem::take(&mut out) {
                 match command {

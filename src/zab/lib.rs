@@ -174,6 +174,7 @@ mod inflow;
 mod message;
 mod outcome;
 mod state;
+mod validity;
 mod vote;
 
 #[cfg(test)]

@@ -302,6 +302,9 @@ impl Cluster {
         changed: bool,
         out: Out<Numbers>,
     ) -> Effects {
+        if self.zab.hooks.is_none() {
+            after.assert_valid();
+        }
         let mut effects = Effects {
             changed,
             ..Effects::default()

@@ -181,6 +181,9 @@ impl World<'_> {
         self.outcome.steps += 1;
 
         let state = process.state.as_ref().expect("the process has started");
+        if process.replica.zab().hooks.is_none() {
+            state.zab().assert_valid();
+        }
         let unrefined = process.refinement.as_mut().and_then(|monitor| {
             let (saves, sent) = Replica::protocol_outputs(&out);
             let received = received.as_ref().map(|(from, message)| (*from, message));
