@@ -7,7 +7,9 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
 
 use bytes::Bytes;
-use sha1::{Digest, Sha1};
+use hmac::{Hmac, Mac};
+use sha2::Sha256;
+use subtle::ConstantTimeEq;
 use znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
 
 /// The path of the znode that stores the secret.
@@ -31,15 +33,9 @@ pub(crate) fn password_in(tree: &Tree, session: SessionId) -> Bytes {
     Secret::of(tree).map_or_else(|| imported_password(session), |it| it.password(session))
 }
 
-/// Returns whether `given` is the password of `session`.
+/// Returns whether `given` is the password of `session`. The comparison takes constant time.
 pub(crate) fn verify(tree: &Tree, session: SessionId, given: &[u8]) -> bool {
-    is_same(&password_in(tree, session), given)
-}
-
-/// Compares all bytes, so that the duration does not depend on where they differ.
-fn is_same(right: &[u8], given: &[u8]) -> bool {
-    let difference = right.iter().zip(given).fold(0, |sum, (a, b)| sum | (a ^ b));
-    right.len() == given.len() && difference == 0
+    password_in(tree, session).ct_eq(given).into()
 }
 
 impl<'a> Secret<'a> {
@@ -60,9 +56,9 @@ impl<'a> Secret<'a> {
         }
     }
 
-    /// Returns whether `given` is the password of `session`.
+    /// Returns whether `given` is the password of `session`. The comparison takes constant time.
     pub(crate) fn verify(&self, session: SessionId, given: &[u8]) -> bool {
-        is_same(&self.password(session), given)
+        self.password(session).ct_eq(given).into()
     }
 }
 
@@ -127,14 +123,12 @@ fn private_acl() -> [Acl; 1] {
     }]
 }
 
-/// Derives the password of a session from the secret `key`.
+/// Derives the password of a session from the secret `key`. It is the HMAC-SHA-256 of the session
+/// id, truncated to the 16 bytes that ZooKeeper's clients store.
 pub fn password(key: &[u8], session: SessionId) -> Bytes {
-    let mut hash = Sha1::new();
-    hash.update(key);
-    hash.update(session.0.to_be_bytes());
-    // Appending the key again prevents length-extension attacks.
-    hash.update(key);
-    Bytes::copy_from_slice(&hash.finalize()[..16])
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts any key length");
+    mac.update(&session.0.to_be_bytes());
+    Bytes::copy_from_slice(&mac.finalize().into_bytes()[..16])
 }
 
 /// Returns the password that keepright accepts for a session imported from a ZooKeeper data
@@ -196,6 +190,15 @@ mod tests {
         assert!(!secret.verify(SessionId(7), b""));
         assert!(!secret.verify(SessionId(7), &imported_password(SessionId(7))));
         assert!(!Secret::of(&other).unwrap().verify(SessionId(7), &password));
+    }
+
+    /// Servers of different versions must derive the same password. This is test case 1 of
+    /// RFC 4231.
+    #[test]
+    fn password_is_a_truncated_hmac() {
+        let session = SessionId(i64::from_be_bytes(*b"Hi There"));
+        let expected = 0xb034_4c61_d8db_3853_5ca8_afce_af0b_f12b_u128;
+        assert_eq!(password(&[0x0b; 20], session)[..], expected.to_be_bytes());
     }
 
     #[test]
