@@ -5,7 +5,7 @@
 //! majority, so the command survives the crash of any or all servers.
 //!
 //! ```no_run
-//! use machine::{BoxError, Node, Options, StateMachine};
+//! use keepright_machine::{BoxError, Node, Options, StateMachine};
 //!
 //! #[derive(Default)]
 //! struct Counter(u64);

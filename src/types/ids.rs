@@ -137,7 +137,7 @@ impl fmt::Debug for EpochId {
 /// so a vote from before that epoch belongs to an earlier round even after a restart.
 ///
 /// ```
-/// use types::{Epoch, Round};
+/// use keepright_types::{Epoch, Round};
 ///
 /// let first = Round::default().next(Epoch(0));
 /// assert_eq!(first.to_string(), "0.1");
@@ -184,7 +184,7 @@ impl fmt::Debug for Round {
 /// hexadecimal form instead.
 ///
 /// ```
-/// use types::{Epoch, Zxid};
+/// use keepright_types::{Epoch, Zxid};
 ///
 /// let first = Zxid::new(Epoch(2), 1);
 /// assert_eq!(first.0, 0x2_0000_0001);

@@ -16,8 +16,8 @@ use std::sync::Arc;
 /// The voters and observers of an ensemble, and the rule that defines a quorum.
 ///
 /// ```
-/// use types::quorum::{Membership, ServerSet};
-/// use types::ServerId;
+/// use keepright_types::quorum::{Membership, ServerSet};
+/// use keepright_types::ServerId;
 ///
 /// let set = |ids: &[u64]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
 /// let three = Membership::majority(set(&[1, 2, 3]));

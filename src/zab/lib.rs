@@ -88,10 +88,11 @@
 //! timer. The servers elect a leader and commit one transaction.
 //!
 //! ```
+//! # use types as keepright_types;
 //! use stateright::actor::{Actor, Command, Id};
 //! use std::{borrow::Cow, collections::VecDeque};
-//! use types::{ServerId, quorum::Membership};
-//! use zab::{Config, Msg, Out, Payload, State, Zab};
+//! use keepright_types::{ServerId, quorum::Membership};
+//! use keepright_zab::{Config, Msg, Out, Payload, State, Zab};
 //!
 //! #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 //! struct Text;

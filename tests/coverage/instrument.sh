@@ -8,7 +8,7 @@ for word; do
     before=$word
 done
 case "$crate" in
-types | history | zab | verification | search | models)
+keepright_types | keepright_zab | verification | search | models)
     exec "$@" -C instrument-coverage -C opt-level=1
     ;;
 *) exec "$@" -C instrument-coverage -C opt-level=0 ;;

@@ -9,6 +9,9 @@
 // The tests use hash sets only for lookups, and read seeds from the environment.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+// A package's own tests do not get the short name that the workspace defines.
+extern crate keepright_zab as zab;
+
 mod broadcast;
 mod cluster;
 mod codec;

@@ -133,7 +133,7 @@ const TRANSPORT_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib peer",
+        target: "lib keepright_peer",
         arguments: &[],
         timeout_s: 30,
     },
@@ -154,7 +154,7 @@ const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib storage",
+        target: "lib keepright_storage",
         arguments: &[
             "--skip", FAULTS, "--skip", STARTS[0], "--skip", STARTS[1], "--skip", STARTS[2],
             "--skip", STARTS[3], "--skip", STARTS[4], "--skip", STARTS[5], "--skip", STARTS[6],
@@ -165,14 +165,14 @@ const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "starts",
         description: "unit tests that recover a directory many times, or that wait",
-        target: "lib storage",
+        target: "lib keepright_storage",
         arguments: STARTS,
         timeout_s: 20,
     },
     Suite {
         name: "faults",
         description: "I/O errors, power loss and corruption at every position",
-        target: "lib storage",
+        target: "lib keepright_storage",
         arguments: &[FAULTS],
         timeout_s: 120,
     },
@@ -194,7 +194,7 @@ const STARTS: &[&str] = &[
 const PORT_SUITES: &[Suite] = &[Suite {
     name: "units",
     description: "unit tests",
-    target: "lib port",
+    target: "lib keepright_port",
     arguments: &[],
     timeout_s: 30,
 }];
@@ -203,14 +203,14 @@ const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib service",
+        target: "lib keepright_service",
         arguments: &["--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2]],
         timeout_s: 5,
     },
     Suite {
         name: "large",
         description: "unit tests with many or large inputs",
-        target: "lib service",
+        target: "lib keepright_service",
         arguments: LARGE,
         timeout_s: 15,
     },
@@ -236,7 +236,7 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib zab",
+        target: "lib keepright_zab",
         // Skip the tests that expect a panic, because the first panic ends the program.
         arguments: &["--skip", "_transaction_panics"],
         timeout_s: 15,
