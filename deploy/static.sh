@@ -28,7 +28,7 @@ case "$target" in
 esac
 # With an explicit target, the flags do not apply to build scripts.
 RUSTFLAGS="$flags" CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false \
-    cargo build --release --locked --target "$target" -p keepright --bin keepright
+    cargo build --release --locked --target "$target" -p keepright --features kerberos,opentelemetry
 cp "${CARGO_TARGET_DIR:-target}/$target/release/keepright" "$out/keepright"
 cd "$out"
 sha256sum keepright > keepright.sha256

@@ -81,6 +81,12 @@ impl Parser {
         let invalid = |problem: &str, hint: &str| {
             self.key_error(JAAS_FILE, &format!("{section}: {problem}"), hint)
         };
+        if !kerberos::IS_AVAILABLE {
+            return Err(invalid(
+                "Krb5LoginModule needs Kerberos, which this build does not support",
+                "use a release package, or build with `--features kerberos`",
+            ));
+        }
         let (Some(principal), Some(keytab)) = (module.principal, module.keytab) else {
             let hint = "add the options keyTab=\"FILE\" and principal=\"zookeeper/HOST@REALM\"";
             return Err(invalid(

@@ -17,7 +17,7 @@ use crate::messages::{
 use crate::messages::{aes_key, parse_time, random_number, unix_seconds};
 use crate::replay::ReplayCache;
 use crate::wrap::{Direction, NO_SECURITY_LAYER};
-use crate::{Keytab, LoginError, NameMapping, Principal};
+use crate::{Keytab, LoginError, Principal, Settings, Step};
 use kerbcore::KerberosKey;
 use kerbcore::acceptor::{ApReq, Authenticator, EncTicketPart, build_ap_rep};
 use kerbcore::acceptor::{parse_ap_req, parse_authenticator, parse_enc_ticket_part};
@@ -27,7 +27,6 @@ use kerbcore::gss::{initial_context_token, parse_initial_context_token};
 use kerbcore::messages::Ticket;
 use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -40,19 +39,6 @@ const MAX_REPLAY_ENTRIES: usize = 1_000_000;
 pub(crate) const INVALID_TICKET: u32 = 1 << 24;
 /// ZooKeeper's offer: no security layer, and a buffer size of 65,536 bytes.
 const OFFER: [u8; 4] = [NO_SECURITY_LAYER, 1, 0, 0];
-
-/// The Kerberos settings of a server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
-    /// The principal for which clients must have a ticket.
-    pub principal: Principal,
-    /// The keytab with the keys of this principal.
-    pub keytab: PathBuf,
-    /// The largest accepted difference between the clocks of a client and the server, in seconds.
-    pub clock_skew_s: u32,
-    /// The mapping of principals to user names.
-    pub names: NameMapping,
-}
 
 /// Verifies logins. All connections of a server share one acceptor.
 pub struct Acceptor {
@@ -94,17 +80,6 @@ struct Verified {
 struct Client {
     principal: Principal,
     incoming: Direction,
-}
-
-/// The result of accepting a token.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Step {
-    /// The client must respond to this token.
-    Challenge(Vec<u8>),
-    /// The login is complete, and the client has this user name.
-    Authenticated(String),
-    /// The token was empty and came after the exchange.
-    Nothing,
 }
 
 impl Acceptor {

@@ -3,6 +3,13 @@
 use crate::Principal;
 use std::path::{Path, PathBuf};
 
+/// The error of every operation in a build without Kerberos.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this build does not support Kerberos; use a release package, or build with `--features kerberos`"
+)]
+pub struct Unavailable;
+
 /// A keytab, ticket cache or `krb5.conf` that cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]

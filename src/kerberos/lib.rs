@@ -8,31 +8,61 @@
 //! reads the files of a Kerberos installation, decides whether a login is valid, and maps the
 //! principal to a ZooKeeper user name.
 //!
+//! Without the feature `logins`, the crate does not depend on `kerbcore`, and each of these
+//! operations returns [`Unavailable`].
+//!
 //! Spec: `spec/server/kerberos.md`.
 
-mod acceptor;
-mod ccache;
+// Only logins use some parts of principals and of `krb5.conf`.
+#![cfg_attr(not(feature = "logins"), allow(dead_code))]
+
 mod error;
-mod initiator;
-mod kdc;
-mod keytab;
-mod messages;
+mod interface;
 mod names;
 mod principal;
 mod profile;
 mod reader;
+
+#[cfg(feature = "logins")]
+mod acceptor;
+#[cfg(feature = "logins")]
+mod ccache;
+#[cfg(feature = "logins")]
+mod initiator;
+#[cfg(feature = "logins")]
+mod kdc;
+#[cfg(feature = "logins")]
+mod keytab;
+#[cfg(feature = "logins")]
+mod messages;
+#[cfg(feature = "logins")]
 mod replay;
+#[cfg(feature = "logins")]
 pub mod testing;
+#[cfg(feature = "logins")]
 mod wrap;
 
-pub use acceptor::{Acceptor, Exchange, Settings, Step};
-pub use ccache::TicketCache;
-pub use error::{FileError, KeytabError, LoginError};
-pub use initiator::{Initiator, InitiatorError, Login};
-pub use keytab::Keytab;
+#[cfg(not(feature = "logins"))]
+mod disabled;
+
+pub use error::{FileError, KeytabError, LoginError, Unavailable};
+pub use interface::{Settings, Step};
 pub use names::{NameMapping, RuleError, Rules};
 pub use principal::Principal;
 pub use profile::Profile;
 
-#[cfg(test)]
+#[cfg(not(feature = "logins"))]
+pub use disabled::{Acceptor, Exchange, Initiator, InitiatorError, Keytab, Login};
+#[cfg(feature = "logins")]
+pub use {
+    acceptor::{Acceptor, Exchange},
+    ccache::TicketCache,
+    initiator::{Initiator, InitiatorError, Login},
+    keytab::Keytab,
+};
+
+/// Whether this build supports Kerberos.
+pub const IS_AVAILABLE: bool = cfg!(feature = "logins");
+
+#[cfg(all(test, feature = "logins"))]
 mod tests;

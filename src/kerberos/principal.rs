@@ -1,7 +1,7 @@
 //! The names of Kerberos users and services.
 
-use kerbcore::client::NT_PRINCIPAL;
-use kerbcore::types::PrincipalName;
+#[cfg(feature = "logins")]
+use kerbcore::{client::NT_PRINCIPAL, types::PrincipalName};
 use std::fmt;
 
 /// The maximum number of characters that a principal contributes to a message.
@@ -28,6 +28,7 @@ impl Principal {
         principal.is_plain().then_some(principal)
     }
 
+    #[cfg(feature = "logins")]
     pub(crate) fn from_wire(name: &PrincipalName, realm: &str) -> Self {
         Self {
             components: name.name_string.clone(),
@@ -35,6 +36,7 @@ impl Principal {
         }
     }
 
+    #[cfg(feature = "logins")]
     pub(crate) fn wire_name(&self) -> PrincipalName {
         PrincipalName {
             name_type: NT_PRINCIPAL,

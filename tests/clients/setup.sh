@@ -5,7 +5,8 @@ CACHE="${XDG_CACHE_HOME:-$HOME/.cache}/keepright/clients"
 mkdir -p "$CACHE"
 if [ -z "${BINARY:-}" ]; then
     root="$(cd "$HERE/../.." && pwd)"
-    cargo build --release --quiet --manifest-path "$root/Cargo.toml" --bin keepright
+    cargo build --release --quiet --manifest-path "$root/Cargo.toml" \
+        -p keepright --features kerberos,opentelemetry
     BINARY="${CARGO_TARGET_DIR:-$root/target}/release/keepright"
 fi
 # Some scripts change their working directory.

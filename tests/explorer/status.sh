@@ -7,7 +7,8 @@ set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 . "$root/tests/explorer/browser.sh"
 if [ "$#" = 0 ]; then
-    cargo build --release --quiet --manifest-path "$root/Cargo.toml" --bin keepright
+    cargo build --release --quiet --manifest-path "$root/Cargo.toml" \
+        -p keepright --features kerberos,opentelemetry
     set -- "${CARGO_TARGET_DIR:-$root/target}/release/keepright"
 fi
 python3 "$root/tests/explorer/status.py" "$@"

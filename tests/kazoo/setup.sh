@@ -9,6 +9,7 @@ if ! "$PYTHON" -c 'import kazoo' 2>/dev/null; then
 fi
 if [ -z "${BINARY:-}" ]; then
     root="$(cd "$(dirname "$0")/../.." && pwd)"
-    cargo build --release --quiet --manifest-path "$root/Cargo.toml" --bin keepright
+    cargo build --release --quiet --manifest-path "$root/Cargo.toml" \
+        -p keepright --features kerberos,opentelemetry
     BINARY="${CARGO_TARGET_DIR:-$root/target}/release/keepright"
 fi

@@ -16,7 +16,8 @@ while true; do
 done
 BINARY="${1:-}"
 if [ -z "$BINARY" ]; then
-    cargo build --release --quiet --manifest-path "$here/../../Cargo.toml" --bin keepright
+    cargo build --release --quiet --manifest-path "$here/../../Cargo.toml" \
+        -p keepright --features kerberos,opentelemetry
     BINARY="${CARGO_TARGET_DIR:-$here/../../target}/release/keepright"
 fi
 unshare --net --mount --propagation private python3 "$here/names.py" "$BINARY"
