@@ -1,5 +1,6 @@
 //! The configuration of the service.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::Hooks;
 use crate::requests::forward;
 use crate::requests::keeper::features::Features;
@@ -100,6 +101,7 @@ pub struct Config {
     /// The mutant that the model checker has injected. It is `None` in a server, and is not
     /// serialized.
     #[serde(skip)]
+    #[cfg(feature = "mutants")]
     pub hooks: Option<&'static dyn Hooks>,
 }
 
@@ -158,6 +160,7 @@ impl Config {
             max_queued_response_bytes: MAX_RESPONSE_BYTES,
             share_interval: 1024,
             forwarding: forward::Limits::default(),
+            #[cfg(feature = "mutants")]
             hooks: None,
         }
     }

@@ -19,10 +19,17 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
+// This lint keeps the crate deterministic.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
+// Only `mutant!` statements read some variables. The build with the feature checks these lints.
+#![cfg_attr(
+    not(feature = "mutants"),
+    allow(unused_variables, unused_mut, clippy::let_and_return)
+)]
 
 pub mod clock;
 pub mod digest;
+#[cfg(feature = "mutants")]
 pub mod hooks;
 pub mod leader;
 pub mod message;
@@ -52,6 +59,7 @@ pub use state::Service;
 pub use stats::Stats;
 
 use crate::clock::Time;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
 use crate::message::{RenewalId, Touch};

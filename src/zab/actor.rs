@@ -4,8 +4,10 @@
 
 use crate::config::Config;
 use crate::history::Payload;
+#[cfg(feature = "mutants")]
 use crate::hooks::Hooks;
 use serde::{Deserialize, Serialize};
+use std::marker::PhantomData;
 use types::ServerId;
 
 /// The commands that one step of [`Zab`] gives to its runtime: messages, timers and saves.
@@ -19,15 +21,21 @@ pub type Out<P> = stateright::actor::Out<Zab<P>>;
 pub struct Zab<P: Payload> {
     /// The membership, timeouts and limits.
     pub config: Config,
-    /// Deliberate bugs for the model checker. Always `None` in a server.
+    /// Deliberate bugs for the model checker. With `None`, the protocol is unmodified.
+    #[cfg(feature = "mutants")]
     pub hooks: Option<&'static dyn Hooks<P>>,
+    payload: PhantomData<fn() -> P>,
 }
 
 impl<P: Payload> Zab<P> {
     /// Creates an actor that runs the unmodified protocol.
     pub fn new(config: Config) -> Self {
-        let hooks = None;
-        Self { config, hooks }
+        Self {
+            config,
+            #[cfg(feature = "mutants")]
+            hooks: None,
+            payload: PhantomData,
+        }
     }
 }
 

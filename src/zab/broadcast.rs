@@ -284,6 +284,7 @@ impl<P: Payload> Step<'_, '_, P> {
             return self.postpone(Message::Propose(proposal));
         }
         self.adopt_disks(proposal.disks.clone());
+        #[cfg(feature = "mutants")]
         let hooks = self.hooks;
         self.log(new.iter().cloned().map(|Entry { zxid, txn }| {
             mutant!(hooks, zxid = logged_zxid(last));

@@ -3,7 +3,7 @@
 //! A check that has never failed proves little. The model checker therefore runs *mutants* of the
 //! protocol, each with one wrong decision, and verifies that an invariant detects each of them.
 //! This crate only declares the places where a mutant may interfere. The mutants themselves are in
-//! `models/verification`, on which no server depends, so a server contains none of their code.
+//! `models/verification`. A server is built without the feature `mutants`, and so contains neither.
 //!
 //! You do not need this module to understand the protocol.
 

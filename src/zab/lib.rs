@@ -79,8 +79,8 @@
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
 //!
-//! The handlers contain short [`mutant!`] statements. They do nothing in a server; see
-//! [`hooks`].
+//! The handlers contain short [`mutant!`] statements. They are compiled only with the feature
+//! `mutants`, which the model checker enables. The module `hooks` explains them.
 //!
 //! # Example
 //!
@@ -148,6 +148,11 @@
 
 // The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
+// Only `mutant!` statements read some variables. The build with the feature checks these lints.
+#![cfg_attr(
+    not(feature = "mutants"),
+    allow(unused_variables, unused_mut, clippy::let_and_return)
+)]
 
 // The four phases.
 pub mod broadcast;
@@ -163,6 +168,7 @@ pub mod progress;
 // The actor and the code that all phases share.
 mod actor;
 mod dispatch;
+#[cfg(feature = "mutants")]
 pub mod hooks;
 mod retransmission;
 mod step;

@@ -4,6 +4,7 @@
 
 use crate::actor::{Out, Timer, Zab};
 use crate::history::{DurableMark, Payload, Storage};
+#[cfg(feature = "mutants")]
 use crate::hooks::Hooks;
 use crate::message::{Message, Msg};
 use crate::mutant;
@@ -15,7 +16,7 @@ use types::ServerId;
 
 /// One server while it handles one input. All protocol handlers are methods of this type.
 ///
-/// Only the actor creates a step. The type is public so that [`Hooks`] can act on it.
+/// Only the actor creates a step. The type is public so that the hooks of mutants can act on it.
 pub struct Step<'a, 's, P: Payload> {
     /// The actor and its configuration.
     pub zab: &'a Zab<P>,
@@ -26,6 +27,7 @@ pub struct Step<'a, 's, P: Payload> {
     pub state: &'a mut Cow<'s, State<P>>,
     /// The commands that this step has given so far.
     pub out: &'a mut Out<P>,
+    #[cfg(feature = "mutants")]
     pub(crate) hooks: Option<&'static dyn Hooks<P>>,
 }
 
@@ -36,13 +38,13 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
         state: &'a mut Cow<'s, State<P>>,
         out: &'a mut Out<P>,
     ) -> Self {
-        let hooks = zab.hooks;
         Self {
             zab,
             me,
             state,
             out,
-            hooks,
+            #[cfg(feature = "mutants")]
+            hooks: zab.hooks,
         }
     }
 

@@ -1,8 +1,8 @@
 //! Hooks through which the model checker injects deliberate bugs into the service.
 //!
 //! Handlers call them with [`zab::mutant!`] statements, which a reader can skip. This crate only
-//! declares the hooks. Their implementations are in `models/service`, so a server contains no
-//! mutant code.
+//! declares the hooks. Their implementations are in `models/service`. A server is built without
+//! the feature `mutants`, and so contains neither.
 //!
 //! A hook whose first argument is a value returns its replacement. A hook that returns an `Option`
 //! ends the calling function if the result is `Some`.

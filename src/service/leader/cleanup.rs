@@ -7,6 +7,7 @@
 use super::state::CheckpointTimes;
 use crate::Config;
 use crate::clock::Clock;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::ContainerWasUsed;
 use zab::mutant;
 use znode::{Lifetime, Tree};

@@ -18,6 +18,7 @@ pub use crate::payload::NO_CXID;
 pub use state::LeaderState;
 
 use crate::clock::Clock;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{
     ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged, StreamIsStale,
 };
@@ -125,13 +126,17 @@ impl LeaderState {
 
     /// Handles writes that the server `origin` has forwarded, and returns the response.
     pub fn on_forward(&mut self, config: &Config, origin: ServerId, message: Forward) -> PeerMsg {
-        let (stream, began, hooks) = (message.stream, self.began, config.hooks);
+        let stream = message.stream;
+        let began = self.began;
         let is_stale = message.began < self.began;
-        mutant!(hooks, is_stale = condition(StreamIsStale));
+        mutant!(config.hooks, is_stale = condition(StreamIsStale));
         if is_stale {
             return PeerMsg::StreamRejected { stream, began };
         }
-        mutant!(hooks, return forward_received(self, origin, &message));
+        mutant!(
+            config.hooks,
+            return forward_received(self, origin, &message)
+        );
         let inbox = self.inboxes.entry(origin).or_default();
         let Some(writes) = inbox.on_forward(message) else {
             return PeerMsg::StreamRejected { stream, began };

@@ -18,6 +18,7 @@
 //! Spec: `spec/service/leases.md`.
 
 use super::ActorStep;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::LeaderIsConfirmed;
 pub use crate::message::{RenewalId, RenewalStep, Touch};
 use crate::sessions::hold;

@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
@@ -58,8 +59,10 @@ impl Service {
                 self.end(env);
             }
         }
-        let hooks = env.config.hooks;
-        mutant!(hooks, return before_events(self, env, txn, &applied));
+        mutant!(
+            env.config.hooks,
+            return before_events(self, env, txn, &applied)
+        );
         self.fire_watches(env, &applied.events);
         self.complete(env, txn, applied.outcome);
         self.review_addresses_after(env, &txn.body);
@@ -167,18 +170,20 @@ impl Service {
         zxid: Zxid,
         also: Option<&AclList>,
     ) {
-        let hooks = env.config.hooks;
         let connections = &self.connections;
         let may_read = |id: Id| {
             let connection = connections.get(&id);
             let permits =
                 |acl: &AclList| connection.is_some_and(|c| acl::permits(acl, Perms::READ, &c.auth));
             let may_read = permits(&change.acl) && also.is_none_or(permits);
-            mutant!(hooks, may_read = condition(WatcherMayRead));
+            mutant!(env.config.hooks, may_read = condition(WatcherMayRead));
             may_read
         };
         for (id, event) in self.watches.on_event(change, zxid, may_read) {
-            mutant!(hooks, watch_fired(&mut self.watches, &change.path, id));
+            mutant!(
+                env.config.hooks,
+                watch_fired(&mut self.watches, &change.path, id)
+            );
             env.send_to_client(id, ClientOutput::Event(event));
         }
     }

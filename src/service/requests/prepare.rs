@@ -8,6 +8,7 @@
 //! `spec/deviations.toml`.
 
 use crate::Config;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::MayOwnEphemerals;
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;

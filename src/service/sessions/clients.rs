@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{ConnectionIsIdle, PasswordIsValid, ServerIsBehind};
 
 use crate::requests::classify::{Disposition, Read, Write};

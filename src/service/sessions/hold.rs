@@ -11,6 +11,7 @@
 //! Spec: `spec/service/elections-and-clients.md`. Deviations from ZooKeeper: D160 in
 //! `spec/deviations.toml`.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::HoldHasEnded;
 use crate::requests::connection::{Attachment, SessionStage};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};

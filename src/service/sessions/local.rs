@@ -8,6 +8,7 @@
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D35 in `spec/deviations.toml`.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::MayUpgradeSession;
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};

@@ -1,5 +1,6 @@
 //! The lease and the withheld output of each connection.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::LeaseIsValid;
 use crate::{ClientOutput, Config, Msg};
 use stateright::actor::Id;

@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::RemovalHasChildren;
 use crate::requests::prepare::{self, ANY_VERSION, Requester};
 use crate::requests::visible;
@@ -114,7 +115,6 @@ fn removal(
         Err(ErrorCode::NotEmpty) | Ok(_) => {}
         Err(error) => return Err(error),
     }
-    let hooks = requester.config.hooks;
     let mut paths = vec![path];
     let (mut looked_at, mut bytes) = (0, 0);
     while let Some(above) = paths.get(looked_at).cloned() {
@@ -122,12 +122,18 @@ fn removal(
         bytes += above.len() + DELETION_BYTES;
         let node = visible::node(tree, &above).ok_or(ErrorCode::NoNode)?;
         let has_children = node.num_children > 0;
-        mutant!(hooks, has_children = condition(RemovalHasChildren));
+        mutant!(
+            requester.config.hooks,
+            has_children = condition(RemovalHasChildren)
+        );
         if has_children {
             prepare::permit(&node, Perms::DELETE, requester)?;
         }
         if paths.len() + node.num_children as usize > limit as usize || bytes > MAX_REMOVAL_BYTES {
-            mutant!(hooks, return removal_too_large(tree, &paths));
+            mutant!(
+                requester.config.hooks,
+                return removal_too_large(tree, &paths)
+            );
             return Err(ErrorCode::NotEmpty);
         }
         let names = visible::children(tree, &above).unwrap_or_default();
