@@ -40,7 +40,6 @@ parts=(
     "mutation-zab: mutate"
     "mutation-verification: mutate --crate verification"
     "mutation-service: mutate --crate service"
-    "mutation-requests: mutate --crate requests"
     "mutation-storage: mutate --crate storage"
     "mutation-transport: mutate --crate transport"
     "mutation-port: mutate --crate port"

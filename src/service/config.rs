@@ -98,10 +98,9 @@ pub struct Config {
     /// The limits on forwarded writes. Only models change them, so they are not serialized.
     #[serde(skip)]
     pub forwarding: forward::Limits,
-    /// The mutant that the model checker has injected. It is `None` in a server, and is not
-    /// serialized.
-    #[serde(skip)]
+    /// The mutant that the model checker has injected. It is not serialized.
     #[cfg(feature = "mutants")]
+    #[serde(skip)]
     pub hooks: Option<&'static dyn Hooks>,
 }
 

@@ -151,7 +151,12 @@
 // Only `mutant!` statements read some variables. The build with the feature checks these lints.
 #![cfg_attr(
     not(feature = "mutants"),
-    allow(unused_variables, unused_mut, clippy::let_and_return)
+    allow(
+        unused_variables,
+        unused_mut,
+        clippy::let_and_return,
+        clippy::map_identity
+    )
 )]
 
 // The four phases.

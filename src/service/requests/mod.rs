@@ -10,6 +10,7 @@
 //! Spec: `spec/service/service.md`.
 
 pub mod classify;
+pub mod connection;
 pub mod forward;
 pub mod keeper;
 pub mod long_read;
@@ -18,7 +19,6 @@ pub mod view;
 pub mod visible;
 
 pub(crate) mod commit;
-pub(crate) mod connection;
 pub(crate) mod missed;
 pub(crate) mod prepare;
 pub(crate) mod response;
