@@ -1,9 +1,10 @@
 //! The configuration of the service.
 
+#[cfg(feature = "mutants")]
 use crate::hooks::Hooks;
 use crate::requests::forward;
+use crate::requests::keeper::features::Features;
 use crate::sessions::secret;
-use ::requests::keeper::features::Features;
 use members::{Members, Moves};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -97,8 +98,8 @@ pub struct Config {
     /// The limits on forwarded writes. Only models change them, so they are not serialized.
     #[serde(skip)]
     pub forwarding: forward::Limits,
-    /// The mutant that the model checker has injected. It is `None` in a server, and is not
-    /// serialized.
+    /// The mutant that the model checker has injected. It is not serialized.
+    #[cfg(feature = "mutants")]
     #[serde(skip)]
     pub hooks: Option<&'static dyn Hooks>,
 }
@@ -158,6 +159,7 @@ impl Config {
             max_queued_response_bytes: MAX_RESPONSE_BYTES,
             share_interval: 1024,
             forwarding: forward::Limits::default(),
+            #[cfg(feature = "mutants")]
             hooks: None,
         }
     }

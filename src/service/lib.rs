@@ -19,10 +19,17 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
+// This lint keeps the crate deterministic.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
+// Only `mutant!` statements read some variables. The build with the feature checks these lints.
+#![cfg_attr(
+    not(feature = "mutants"),
+    allow(unused_variables, unused_mut, clippy::let_and_return)
+)]
 
 pub mod clock;
 pub mod digest;
+#[cfg(feature = "mutants")]
 pub mod hooks;
 pub mod leader;
 pub mod message;
@@ -33,6 +40,7 @@ pub mod replication;
 pub mod requests;
 pub mod sessions;
 pub mod stats;
+pub mod watches;
 
 mod addresses;
 mod config;
@@ -49,9 +57,9 @@ pub use payload::ZooKeeper;
 pub use replica::Replica;
 pub use state::Service;
 pub use stats::Stats;
-pub use watches;
 
 use crate::clock::Time;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
 use crate::message::{RenewalId, Touch};
@@ -59,10 +67,10 @@ use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Outbox, StreamId};
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
+use crate::watches::Watches;
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::{Epoch, ServerId, Zxid};
-use watches::Watches;
 use zab::{History, Snapshot, mutant};
 use znode::{SessionId, Tree, Txn};
 

@@ -18,12 +18,12 @@
 //! Spec: `spec/protocol/discovery.md`.
 
 use crate::actor::Timer;
+use crate::history::{Difference, History, Lineage, Payload, StateSummary};
 use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Follower, Leader, Report, Role, Stage};
 use crate::step::Step;
-use history::{Difference, History, Lineage, Payload, StateSummary};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
@@ -41,7 +41,16 @@ impl<P: Payload> Step<'_, '_, P> {
             serving: false,
         });
         self.set_timer(Timer::Peer(leader));
-        self.send_status();
+        self.send_follower_info();
+    }
+
+    /// Sends the accepted epoch, so that the leader can propose a later one.
+    pub(crate) fn send_follower_info(&mut self) {
+        let info = FollowerInfo {
+            accepted_epoch: self.state.storage.accepted_epoch,
+            is_voter: self.is_voter(self.me),
+        };
+        self.send(self.follower().leader, Message::FollowerInfo(info));
     }
 
     /// Step f.1.2: joins the proposed epoch, and promises it if it is above the accepted epoch. A

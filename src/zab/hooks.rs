@@ -3,21 +3,21 @@
 //! A check that has never failed proves little. The model checker therefore runs *mutants* of the
 //! protocol, each with one wrong decision, and verifies that an invariant detects each of them.
 //! This crate only declares the places where a mutant may interfere. The mutants themselves are in
-//! `models/properties/verification`, on which no server depends, so a server contains none of their
-//! code.
+//! `models/properties/verification`. A server is built without the feature `mutants`, and so
+//! contains neither.
 //!
 //! You do not need this module to understand the protocol.
 
 use crate::actor::Timer;
+use crate::history::{
+    Difference, DiskState, Divergence, DurableMark, History, Lineage, Payload, StateSummary,
+    Storage, VoterConfig,
+};
 use crate::message::Proposal;
 use crate::outcome::StepOutcome;
 use crate::state::{Broadcast, State};
 use crate::step::Step;
 use crate::vote::Vote;
-use history::{
-    Difference, DiskState, Divergence, DurableMark, History, Lineage, Payload, StateSummary,
-    Storage, VoterConfig,
-};
 use std::any::Any;
 use std::fmt::Debug;
 use types::quorum::{Membership, ServerSet};

@@ -79,8 +79,8 @@
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
 //!
-//! The handlers contain short [`mutant!`] statements. They do nothing in a server; see
-//! [`hooks`].
+//! The handlers contain short [`mutant!`] statements. They are compiled only with the feature
+//! `mutants`, which the model checker enables. The module `hooks` explains them.
 //!
 //! # Example
 //!
@@ -88,10 +88,11 @@
 //! timer. The servers elect a leader and commit one transaction.
 //!
 //! ```
+//! # use types as keepright_types;
 //! use stateright::actor::{Actor, Command, Id};
 //! use std::{borrow::Cow, collections::VecDeque};
-//! use types::{ServerId, quorum::Membership};
-//! use zab::{Config, Msg, Out, Payload, State, Zab};
+//! use keepright_types::{ServerId, quorum::Membership};
+//! use keepright_zab::{Config, Msg, Out, Payload, State, Zab};
 //!
 //! #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 //! struct Text;
@@ -147,6 +148,16 @@
 
 // The actor must not use I/O, clocks, threads or randomness. `clippy.toml` lists them.
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
+// Only `mutant!` statements read some variables. The build with the feature checks these lints.
+#![cfg_attr(
+    not(feature = "mutants"),
+    allow(
+        unused_variables,
+        unused_mut,
+        clippy::let_and_return,
+        clippy::map_identity
+    )
+)]
 
 // The four phases.
 pub mod broadcast;
@@ -162,6 +173,7 @@ pub mod progress;
 // The actor and the code that all phases share.
 mod actor;
 mod dispatch;
+#[cfg(feature = "mutants")]
 pub mod hooks;
 mod retransmission;
 mod step;
@@ -169,10 +181,12 @@ mod step;
 // Data types.
 mod config;
 pub mod display;
+mod history;
 mod inflow;
 mod message;
 mod outcome;
 mod state;
+mod validity;
 mod vote;
 
 #[cfg(test)]
@@ -181,7 +195,11 @@ mod testing;
 pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
-pub use history::*;
+pub use history::{
+    Batch, Change, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark, EnsembleId,
+    Entry, EpochRecord, History, Lineage, Payload, Serializable, Snapshot, StateSummary, Storage,
+    VoterConfig, lineage, retained,
+};
 pub use inflow::{Early, Inflow};
 pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Message, Msg, NewEpoch,

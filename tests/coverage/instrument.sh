@@ -8,7 +8,7 @@ for word; do
     before=$word
 done
 case "${crate#keepright_}" in
-types | history | zab | verification | search | zab_models)
+types | zab | verification | search | zab_models)
     exec "$@" -C instrument-coverage -C opt-level=1
     ;;
 *) exec "$@" -C instrument-coverage -C opt-level=0 ;;

@@ -1,8 +1,8 @@
 //! Hooks through which the model checker injects deliberate bugs into the service.
 //!
 //! Handlers call them with [`zab::mutant!`] statements, which a reader can skip. This crate only
-//! declares the hooks. Their implementations are in `models/service`, so a server contains no
-//! mutant code.
+//! declares the hooks. Their implementations are in `models/service`. A server is built without
+//! the feature `mutants`, and so contains neither.
 //!
 //! A hook whose first argument is a value returns its replacement. A hook that returns an `Option`
 //! ends the calling function if the result is `Some`.
@@ -14,13 +14,13 @@ pub use condition::Condition;
 use crate::leader::LeaderState;
 use crate::requests::classify::{Disposition, Read, Submission};
 use crate::requests::forward::Forward;
+use crate::watches::Watches;
 use crate::{Env, PeerMsg, Service};
 use stateright::actor::Id;
 use std::fmt::Debug;
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
-use watches::Watches;
 use znode::{Applied, ErrorCode, Identities, Node, SessionId, Tree, Txn, TxnBody};
 
 /// The points at which a mutant can change the behaviour of the service.

@@ -8,6 +8,7 @@
 //! `spec/deviations.toml`.
 
 use crate::Config;
+#[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::MayOwnEphemerals;
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;
@@ -86,7 +87,7 @@ pub fn operation(
             check(tree, requester, &path, version)?;
             Ok(TxnBody::Check { path, version })
         }
-        Operation::Keeper(requested) => keeper::operation(tree, requester, requested),
+        Operation::Keeper(requested) => keeper::writes::operation(tree, requester, requested),
     }
 }
 

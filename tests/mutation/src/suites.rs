@@ -60,14 +60,6 @@ pub const SUBJECTS: &[Subject] = &[
         suites: ZAB_SUITES,
     },
     Subject {
-        name: "history",
-        // The tests of the protocol exercise this crate.
-        package: "keepright-zab",
-        root: "src/history/lib.rs",
-        files: &["src/history/**"],
-        suites: ZAB_SUITES,
-    },
-    Subject {
         name: "verification",
         // The integration tests of the protocol exercise this crate.
         package: "keepright-zab",
@@ -80,14 +72,6 @@ pub const SUBJECTS: &[Subject] = &[
         package: "keepright-service",
         root: "src/service/lib.rs",
         files: &["src/service/**"],
-        suites: SERVICE_SUITES,
-    },
-    Subject {
-        name: "requests",
-        // The tests of the service exercise this crate.
-        package: "keepright-service",
-        root: "src/requests/lib.rs",
-        files: &["src/requests/**"],
         suites: SERVICE_SUITES,
     },
     Subject {
@@ -152,7 +136,7 @@ const TRANSPORT_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib peer",
+        target: "lib keepright_peer",
         arguments: &[],
         timeout_s: 30,
     },
@@ -173,7 +157,7 @@ const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib storage",
+        target: "lib keepright_storage",
         arguments: &[
             "--skip", FAULTS, "--skip", STARTS[0], "--skip", STARTS[1], "--skip", STARTS[2],
             "--skip", STARTS[3], "--skip", STARTS[4], "--skip", STARTS[5], "--skip", STARTS[6],
@@ -184,14 +168,14 @@ const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "starts",
         description: "unit tests that recover a directory many times, or that wait",
-        target: "lib storage",
+        target: "lib keepright_storage",
         arguments: STARTS,
         timeout_s: 20,
     },
     Suite {
         name: "faults",
         description: "I/O errors, power loss and corruption at every position",
-        target: "lib storage",
+        target: "lib keepright_storage",
         arguments: &[FAULTS],
         timeout_s: 120,
     },
@@ -213,7 +197,7 @@ const STARTS: &[&str] = &[
 const PORT_SUITES: &[Suite] = &[Suite {
     name: "units",
     description: "unit tests",
-    target: "lib port",
+    target: "lib keepright_port",
     arguments: &[],
     timeout_s: 30,
 }];
@@ -222,22 +206,15 @@ const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib service",
+        target: "lib keepright_service",
         arguments: &["--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2]],
         timeout_s: 5,
     },
     Suite {
         name: "large",
         description: "unit tests with many or large inputs",
-        target: "lib service",
+        target: "lib keepright_service",
         arguments: LARGE,
-        timeout_s: 15,
-    },
-    Suite {
-        name: "requests",
-        description: "unit tests of the crate `requests`",
-        target: "lib requests",
-        arguments: &[],
         timeout_s: 15,
     },
     Suite {
@@ -262,7 +239,7 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib zab",
+        target: "lib keepright_zab",
         // Skip the tests that expect a panic, because the first panic ends the program.
         arguments: &["--skip", "_transaction_panics"],
         timeout_s: 15,
