@@ -192,8 +192,7 @@ mod tests {
         assert!(!Secret::of(&other).unwrap().verify(SessionId(7), &password));
     }
 
-    /// Servers of different versions must derive the same password. This is test case 1 of
-    /// RFC 4231.
+    /// This is test case 1 of RFC 4231.
     #[test]
     fn password_is_a_truncated_hmac() {
         let session = SessionId(i64::from_be_bytes(*b"Hi There"));

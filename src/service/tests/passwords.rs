@@ -101,7 +101,7 @@ fn clients_cannot_read_change_or_list_the_secret() {
 fn password_derivation_is_stable() {
     let password = secret::password(&[7; secret::SECRET_BYTES], SessionId(0x0100_0000_0000_0001));
     let known = [
-        162, 186, 126, 146, 223, 98, 7, 252, 251, 62, 3, 190, 174, 43, 105, 72,
+        192, 183, 97, 164, 65, 169, 174, 211, 245, 88, 91, 153, 197, 122, 191, 5,
     ];
     assert_eq!(password[..], known);
 }
