@@ -347,6 +347,7 @@ fn learner_does_not_repeat_its_history_on_a_congested_link() {
     };
     (follower.epoch, follower.leader_summary) = (Some(Epoch(3)), Default::default());
     state.storage.accepted_epoch = Epoch(3);
+    state.durable.accepted_epoch = Epoch(3);
     let node = sim.cluster.nodes.get_mut(&s(1)).expect("a server");
     (node.disk, node.state) = (state.storage.clone(), Some(state));
     for (congested, sent) in [(ServerSet::EMPTY, 1), (ServerSet::of(s(2)), 0)] {
