@@ -1,24 +1,34 @@
 #!/usr/bin/env python3
-"""Checks that the simulation detects each bug in faults.toml without its fix, and passes with it.
+"""Checks that the detector of each bug in faults.toml fails with the bug and passes without it.
 
 The script copies the source tree to target/regressions and never modifies the original. In the
-copy, the variable KEEPRIGHT_FAULT can disable each fix, so one build covers all bugs. Requires
+copy, the variable KEEPRIGHT_WITHOUT can disable each fix, so one build covers all bugs. Requires
 Python 3.11.
 """
 
 import argparse
+import functools
 import os
 import re
 import subprocess
 import sys
-import time
 import tomllib
+from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "regressions"
-PROGRAM = WORK / "target" / "debug" / "keepright-simulate"
-CHECKER = PROGRAM.with_name("check")
+SIMULATOR = WORK / "target" / "debug" / "keepright-simulate"
+CHECKER = SIMULATOR.with_name("check")
+DETECTORS = ["check", "cargo_test", "scenario", "kind", "promise"]
+# Each program prints such a line if it passes. A test filter that selects nothing does not pass.
+PASS_PATTERN = r"^PASSED: |^test result: ok\. [1-9]"
+# For each program, the exit code and the output of a detection. Any other failure is an error.
+DETECTIONS = {
+    CHECKER: (1, r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in "),
+    SIMULATOR: (1, r"^(seed \d+: .*)|^FAILED: (.*)"),
+    "cargo": (101, r"^test (.* FAILED)$"),
+}
 # The time in which `check simulate` must find a bug on one thread.
 EXPLORER_SECONDS = 300
 # The number of seeds in which random runs must find a bug.
@@ -27,10 +37,9 @@ SEEDS = 3000
 SWITCH_FILE = "src/types/lib.rs"
 SWITCH = """
 extern crate self as types;
-/// Returns whether one of these bugs is enabled.
-pub fn has_fault(names: &[&str]) -> bool {
-    static FAULT: std::sync::OnceLock<String> = std::sync::OnceLock::new();
-    names.contains(&FAULT.get_or_init(|| std::env::var("KEEPRIGHT_FAULT").unwrap_or_default()).as_str())
+/// Returns whether KEEPRIGHT_WITHOUT, a list that is separated by commas, contains this fix.
+pub fn is_disabled(fix: &str) -> bool {
+    std::env::var("KEEPRIGHT_WITHOUT").is_ok_and(|list| list.split(',').any(|name| name == fix))
 }
 """
 
@@ -47,15 +56,11 @@ def pattern(fix):
     return re.compile("".join(f"({group})" for group in groups))
 
 
-def is_simulated(fault):
-    """Returns whether a scenario or a random run detects a bug."""
-    return "scenario" in fault or "kind" in fault or "promise" in fault
-
-
 def problems(fixes, faults):
     """Yields the entries of the list that do not match the source tree."""
     for name, fix in fixes.items():
-        count = len(pattern(fix).findall((ROOT / fix["file"]).read_text()))
+        path = ROOT / fix["file"]
+        count = len(pattern(fix).findall(path.read_text())) if path.exists() else 0
         if count != 1:
             yield f"the text of the fix {name} occurs {count} times in {fix['file']}"
         if not any(name in fault.get("without", []) for fault in faults):
@@ -69,18 +74,26 @@ def problems(fixes, faults):
             yield f"{name}: there is no scenario {fault['scenario']}"
         if "kind" in fault and f"FaultKind::{fault['kind']}," not in kinds:
             yield f"{name}: there is no kind of fault {fault['kind']}"
-        if not is_simulated(fault):
+        if sum(other["name"] == name for other in faults) > 1:
+            yield f"{name}: another bug has the same name"
+        if sum(key in fault for key in [*DETECTORS, "missed", "outside"]) != 1:
+            yield f"{name}: exactly one of {', '.join(DETECTORS)}, missed and outside is required"
+        if "outside" not in fault and not fault.keys() & {"without", "mutant"}:
+            yield f"{name}: a patch or a mutant is required"
+        if "mutant" in fault and fault.keys() & {"check", "cargo_test", "promise"}:
+            yield f"{name}: only the simulator accepts a mutant"
+        if "outside" in fault:
             file, test = fault["test"].split("::")
             if not re.search(rf"(fn|def) {test}\(", (ROOT / file).read_text()):
                 yield f"{name}: {file} has no test {test}"
 
 
-def weave(fixes, faults):
+def weave(fixes):
     """Returns the contents of the modified files, with each fix behind the switch."""
     woven = {SWITCH_FILE: (ROOT / SWITCH_FILE).read_text() + SWITCH}
     for name, fix in fixes.items():
-        names = ", ".join(f'"{fault["name"]}"' for fault in faults if name in fault.get("without", []))
-        switch = f"(if types::has_fault(&[{names}]) {{ {fix['instead']} }} else {{ "
+        flag = f'static OFF: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| types::is_disabled("{name}"));'
+        switch = f"(if {{ {flag} *OFF }} {{ {fix['instead']} }} else {{ "
         text = woven.get(fix["file"]) or (ROOT / fix["file"]).read_text()
         woven[fix["file"]], count = pattern(fix).subn(lambda found: found[1] + switch + found[2] + " })" + found[3], text)
         if count != 1:
@@ -88,94 +101,177 @@ def weave(fixes, faults):
     return woven
 
 
-def build(woven):
-    """Copies the files that have changed, and builds the simulator and the checker in the copy."""
+def load():
+    """Returns the fixes and the bugs. A bug's own patch becomes a fix with the name of the bug."""
+    listed = tomllib.loads((Path(__file__).parent / "faults.toml").read_text())
+    fixes = listed["fix"]
+    for fault in listed["fault"]:
+        if "file" in fault:
+            if fault["name"] in fixes:
+                sys.exit(f"FAILED: two patches have the name {fault['name']}")
+            fixes[fault["name"]] = fault
+            fault.setdefault("without", []).append(fault["name"])
+    return fixes, listed["fault"]
+
+
+def copy_tree(woven):
+    """Updates the copy of the source tree. It writes only changed files, so Cargo rebuilds less."""
+    obsolete = {path for path in (WORK / "tree").rglob("*") if path.is_file()}
     for folder, folders, files in os.walk(ROOT):
         folders[:] = [name for name in folders if name != "target" and not name.startswith(".")]
         for path in (Path(folder, name) for name in files if name != ".git"):
             name = path.relative_to(ROOT).as_posix()
             content = woven[name].encode() if name in woven else path.read_bytes()
             copy = WORK / "tree" / name
+            obsolete.discard(copy)
             if not copy.exists() or copy.read_bytes() != content:
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 copy.write_bytes(content)
-    command = "cargo build --locked -p keepright-simulation -p keepright-check".split()
-    built = subprocess.run([*command, "--target-dir", WORK / "target"], cwd=WORK / "tree", capture_output=True, text=True)
-    if built.returncode != 0:
-        sys.exit(f"{built.stderr}\nFAILED: the copy does not build")
+    for path in obsolete:
+        path.unlink()
 
 
-def simulate(fault, is_on, arguments):
-    """Runs the simulator with or without a bug. Returns whether it passed, and its output lines."""
-    program = [CHECKER, "simulate"] if "promise" in fault else [PROGRAM]
-    command = [*program, *map(str, arguments)]
-    if is_on and "mutant" in fault:
-        command += ["--mutant", fault["mutant"]]
-    environment = {**os.environ, "KEEPRIGHT_FAULT": fault["name"] if is_on else ""}
-    run = subprocess.run(command, env=environment, capture_output=True, text=True)
-    return run.returncode == 0, (run.stdout or run.stderr).splitlines() or [""]
+def execute(command, without=()):
+    """Runs a command in the copy with some fixes disabled. Returns its exit code and its output."""
+    environment = {
+        **os.environ,
+        "CARGO_TARGET_DIR": str(WORK / "target"),
+        "KEEPRIGHT_WITHOUT": ",".join(without),
+        # The result for one bug must not depend on the cases that another bug has made fail.
+        "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
+        "PROPTEST_MAX_SHRINK_ITERS": "0",
+        "RUST_BACKTRACE": "0",
+    }
+    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "errors": "replace"}
+    done = subprocess.run(list(map(str, command)), cwd=WORK / "tree", env=environment, **streams)
+    return done.returncode, done.stdout
+
+
+def build(faults):
+    """Builds the simulator, the checker and the integration tests that these bugs need."""
+    tests = {name for fault in faults for name in re.findall(r"^--test (\S+)", fault.get("cargo_test", ""))}
+    if tests:
+        # `cargo test --test NAME` selects the same features, so it reuses this build.
+        targets = [f"--bin={SIMULATOR.name}", f"--bin={CHECKER.name}", *(f"--test={name}" for name in tests)]
+    else:
+        targets = ["-p", "keepright-simulation", "-p", "keepright-check"]
+    code, output = execute(["cargo", "build", "--locked", *targets])
+    if code != 0:
+        sys.exit(f"{output}\nFAILED: the copy does not build")
+
+
+class DetectorError(Exception):
+    """A detector has neither passed nor found a bug, for example because of a wrong argument."""
+
+
+@functools.cache
+def run(command, without=()):
+    """Runs a detector once. Returns the failure that it has found, or None, and its output."""
+    code, output = execute(command, without)
+    if code == 0 and re.search(PASS_PATTERN, output, re.MULTILINE):
+        return None, output
+    if code == 1 and "INCOMPLETE: no run has failed" in output:
+        return None, output  # The explorer has used all of its time.
+    failure_code, failure_pattern = DETECTIONS[command[0]]
+    if command[0] == CHECKER and code == 101:
+        failure_code, failure_pattern = code, r"(panicked at .*\n.*)"  # An assertion has failed.
+    found = re.search(failure_pattern, output, re.MULTILINE)
+    if code != failure_code or not found:
+        raise DetectorError(f"`{' '.join(map(str, command))}` exited with {code}:\n{output[-800:]}")
+    return " ".join(found[found.lastindex].split()), output
 
 
 def detect(fault):
-    """Runs a bug's scenario, or searches random seeds. Returns the arguments that replay the run,
-    and its failure, which is None if no run failed."""
+    """Runs a bug's detector with the bug. Returns the failure, or None, and the command that must
+    pass without the bug. After a random search, that command repeats the run that has failed."""
+
+    def run_with_bug(command):
+        mutant = ("--mutant", fault["mutant"]) if "mutant" in fault else ()
+        return run(command + mutant, tuple(fault.get("without", [])))
+
+    def random_runs(first, count):
+        return SIMULATOR, "--from", first, "--runs", count, "--with", fault["kind"], "--fail-fast", "--no-shrink"
+
     if "promise" in fault:
-        only = ["--only", fault["promise"]]
-        search = [*only, "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS]
-        text = " ".join(" ".join(simulate(fault, True, search)[1]).split())
-        found = re.search(r"BROKEN: (.*?) To repeat .*?--plan (\S+)", text)
-        return ["--plan", found[2] if found else "1/1", *only], found and found[1]
-    if "scenario" in fault:
-        arguments = ["--seed", fault.get("seed", 1), "--scenario", fault["scenario"]]
-        has_passed, lines = simulate(fault, True, arguments)
-        return arguments, None if has_passed else lines[-1].removeprefix("FAILED: ")
-    search = ["--from", 1, "--runs", SEEDS, "--with", fault["kind"], "--fail-fast", "--no-shrink"]
-    found = (re.fullmatch(r"seed (\d+): (.*)", line) for line in simulate(fault, True, search)[1])
-    seed, failure = min(((int(match[1]), match[2]) for match in found if match), default=(1, None))
-    return ["--seed", seed], failure
+        command = CHECKER, "simulate", "--only", fault["promise"]
+        failure, output = run_with_bug((*command, "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS))
+        plan = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
+        return failure, (*command, "--plan", plan[1] if plan else "1/1")
+    seed = fault.get("seed", 1)
+    if "kind" in fault:
+        if not run_with_bug(random_runs(seed, 1))[0]:
+            _, output = run_with_bug(random_runs(1, SEEDS))
+            seed = min(map(int, re.findall(r"^seed (\d+): ", output, re.MULTILINE)), default=seed)
+        command = random_runs(seed, 1)
+    elif "scenario" in fault:
+        command = SIMULATOR, "--seed", seed, "--scenario", fault["scenario"]
+    elif "check" in fault:
+        command = CHECKER, *fault["check"].split()
+    else:
+        command = "cargo", "test", "--locked", *fault["cargo_test"].split()
+    return run_with_bug(command)[0], command
 
 
 def verify(fault):
-    """Prints the result for one bug, and returns whether it is as expected."""
-    if not is_simulated(fault):
-        print(f"{fault['name']:34} {'':14}not simulated ({fault['outside']}): {fault['test']}")
-        return True
-    began = time.monotonic()
-    arguments, failure = detect(fault)
-    seconds = time.monotonic() - began
-    passes_with_fix, lines = simulate(fault, False, arguments)
-    if not passes_with_fix:
-        verdict, failure = "FAILS WITH ITS FIX: ", lines[-1]
-    elif failure is None:
-        verdict, failure = "NOT FOUND", ""
-    else:
-        verdict = "" if re.search(fault["expect"], failure) else "FOR ANOTHER REASON: "
-    print(f"{fault['name']:34} {str(arguments[1]).split('/')[0]:>4} {seconds:7.2f}  {verdict}{failure[:120]}", flush=True)
-    return not verdict
+    """Returns the verdict for one bug, and its details. An unexpected verdict is in upper case."""
+    if "outside" in fault:
+        return "not injected", f"{fault['test']} ({fault['outside']})"
+    if "missed" in fault:
+        return "missed", fault["missed"]
+    try:
+        failure, command = detect(fault)
+        failure_with_fix, _ = run(command)
+    except DetectorError as error:
+        return "ERROR", str(error)
+    replay = " ".join(map(str, command))
+    if failure_with_fix:
+        return "FAILS WITH ITS FIX", f"{failure_with_fix}\n    {replay}"
+    if not failure:
+        return "NOT FOUND", replay
+    if not re.search(fault.get("expect", ""), failure):
+        return "FOR ANOTHER REASON", failure
+    return "caught", failure[:120]
+
+
+def cpu_seconds():
+    """Returns the CPU time of all commands that have finished."""
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="only check that each fix, scenario and test exists; do not build")
+    parser.add_argument("--no-build", action="store_true", help="use the copy and the programs of the previous run")
+    parser.add_argument("--skip", action="append", default=[], choices=DETECTORS, help="skip the bugs with this type of detector")
     parser.add_argument("names", nargs="*", metavar="FAULT", help="run only these bugs")
     arguments = parser.parse_args()
-    listed = tomllib.loads((Path(__file__).parent / "faults.toml").read_text())
-    fixes, faults = listed["fix"], listed["fault"]
+    fixes, faults = load()
     wrong = list(problems(fixes, faults))
     wrong += [f"there is no fault {name}" for name in set(arguments.names) - {fault["name"] for fault in faults}]
     if wrong:
         sys.exit("\n".join([*wrong, "FAILED: tests/regressions/faults.toml does not match the source tree"]))
-    woven = weave(fixes, faults)
+    woven = weave(fixes)
     if arguments.check:
         return print(f"PASSED: all {len(fixes)} fixes of {len(faults)} bugs match the source tree")
-    build(woven)
-    print(f"{'bug':34} seed seconds  result")
-    faults = [fault for fault in faults if fault["name"] in arguments.names or not arguments.names]
-    missed = [fault["name"] for fault in faults if not verify(fault)]
-    if missed:
-        sys.exit(f"FAILED: {', '.join(missed)}")
-    found = sum(map(is_simulated, faults))
-    print(f"PASSED: {found} bugs were detected; {len(faults) - found} are outside the simulation")
+    if not arguments.no_build:
+        copy_tree(woven)
+        build(faults)
+    print(f"{'bug':34}   CPU s  result")
+    verdicts = {}
+    for fault in faults:
+        name = fault["name"]
+        if arguments.names and name not in arguments.names:
+            continue
+        began = cpu_seconds()
+        skipped = fault.keys() & arguments.skip
+        verdicts[name], details = ("skipped", skipped.pop()) if skipped else verify(fault)
+        print(f"{name:34} {cpu_seconds() - began:7.2f}  {verdicts[name]}: {details}", flush=True)
+    totals = ", ".join(f"{count} {verdict}" for verdict, count in Counter(verdicts.values()).most_common())
+    unexpected = [name for name, verdict in verdicts.items() if verdict.isupper()]
+    if unexpected:
+        sys.exit(f"FAILED: {totals}; see {' '.join(unexpected)}")
+    print(f"PASSED: {totals}")
 
 
 if __name__ == "__main__":
