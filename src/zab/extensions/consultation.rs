@@ -151,7 +151,25 @@ impl<P: Payload> State<P> {
 
     /// Returns whether the summaries forbid this server to vote for the peer `candidate`.
     pub(crate) fn withholds_vote_from(&self, candidate: ServerId) -> bool {
-        self.is_consulting() || self.outdated_peers().contains(candidate)
+        self.is_consulting()
+            || self.outdated_peers().contains(candidate)
+            || self.knows_successor_of(candidate)
+    }
+
+    /// Returns whether this server's more recent history records another disk for `peer`. As a
+    /// candidate, that peer would wrongly count on its own promise.
+    fn knows_successor_of(&self, peer: ServerId) -> bool {
+        self.consultation
+            .summaries
+            .get(&peer)
+            .is_some_and(|summary| {
+                summary.history < self.summary()
+                    && self
+                        .storage
+                        .lineage
+                        .disks()
+                        .is_replaced(peer, summary.disk_id)
+            })
     }
 
     /// Describes the disks of `servers` according to their summaries.

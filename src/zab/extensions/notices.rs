@@ -118,6 +118,19 @@ impl<P: Payload> Step<'_, '_, P> {
                 let now = Duration::ZERO..Duration::ZERO;
                 self.out.set_timer(Timer::Peer(peer), now);
             }
+            // The leader counts on this server, which has missed its promotion to a voter. A
+            // non-voter does not report its round, so that leader would never give way to it.
+            (Role::Looking(election), Notice::Leading { round, established })
+                if round < election.round && !self.is_voter(self.me) && !self.has_candidate() =>
+            {
+                let notification = Notification {
+                    round: election.round,
+                    peer_state: PeerState::Leading {
+                        has_quorum: established,
+                    },
+                };
+                return self.on_notification(peer, notification);
+            }
             // Two prospective leaders may have split the voters, and may have no link to each other.
             (Role::Following(follower), Notice::Leading { .. })
                 if follower.epoch.is_none()
