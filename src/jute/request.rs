@@ -91,7 +91,9 @@ pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Reque
 const EMPTY_LIST: &str = ",";
 
 /// The server id in `moveLeader` that selects any eligible server.
-const ANY_SERVER: i64 = -1;
+const ANY_SERVER: i32 = -1;
+/// The value in a MoveLeader request which means that the id follows as a `long`.
+const LONG_SERVER_ID: i32 = -2;
 
 /// The xid of every reply to a ping.
 pub const PING_XID: i32 = -2;
@@ -242,12 +244,7 @@ fn decode_body(
         opcode::WHO_AM_I => Request::WhoAmI,
         opcode::CLOSE_SESSION => Request::CloseSession,
         opcode::MOVE_LEADER => Request::MoveLeader {
-            to: match reader.i64()? {
-                ANY_SERVER => None,
-                id => Some(ServerId(
-                    u64::try_from(id).map_err(|_| reader.unknown(id, "the id of a server"))?,
-                )),
-            },
+            to: decode_successor(reader)?,
         },
         _ if is_keeper && opcode::KEEPER_WRITES.contains(&opcode) => {
             Request::KeeperWrite(KeeperWrite::decode(opcode, reader)?)
@@ -420,6 +417,16 @@ pub fn opcode_of(request: &Request) -> i32 {
     }
 }
 
+fn decode_successor(reader: &mut Reader) -> Result<Option<ServerId>, DecodeError> {
+    let id = match reader.i32()? {
+        ANY_SERVER => return Ok(None),
+        LONG_SERVER_ID => reader.i64()?,
+        id => id.into(),
+    };
+    let id = u64::try_from(id).map_err(|_| reader.unknown(id, "the id of a server"))?;
+    Ok(Some(ServerId(id)))
+}
+
 fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer {
     match request {
         Request::Create {
@@ -484,7 +491,13 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         }
         Request::KeeperWrite(write) => write.encode(writer),
         Request::KeeperRead(read) => read.encode(writer),
-        Request::MoveLeader { to } => writer.i64(to.map_or(ANY_SERVER, |ServerId(id)| id as i64)),
+        Request::MoveLeader { to } => match *to {
+            None => writer.i32(ANY_SERVER),
+            Some(ServerId(id)) => match i32::try_from(id) {
+                Ok(id) => writer.i32(id),
+                Err(_) => writer.i32(LONG_SERVER_ID).i64(id as i64),
+            },
+        },
         Request::Ping
         | Request::CloseSession
         | Request::WhoAmI
