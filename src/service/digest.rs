@@ -33,7 +33,8 @@ const MAX_LOGGED_DIGESTS: usize = 1024;
 impl Digests {
     /// Logs the digest after `zxid` if the zxid is a multiple of the logging interval.
     pub(crate) fn log(&mut self, zxid: Zxid, own: u64) {
-        if zxid.0.is_multiple_of(LOG_INTERVAL_TXNS) {
+        // During the replay after a fuzzy snapshot, the tree already has some later changes.
+        if zxid.0.is_multiple_of(LOG_INTERVAL_TXNS) && zxid >= self.recovered {
             self.logged.push_back((zxid, own));
             if self.logged.len() > MAX_LOGGED_DIGESTS {
                 self.logged.pop_front();

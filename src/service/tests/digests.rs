@@ -209,6 +209,14 @@ fn digest_log_keeps_the_latest_1024_entries() {
 }
 
 #[test]
+fn digests_are_not_logged_during_the_replay() {
+    let mut service = Service::new(Tree::default(), Zxid::ZERO);
+    service.digests.recovered = Zxid::new(Epoch(1), 129);
+    service.digests.log(Zxid::new(Epoch(1), 128), 5);
+    assert!(service.digests().is_empty());
+}
+
+#[test]
 fn recovered_transactions_are_not_compared_again() {
     let mut service = Service::new(Tree::default(), Zxid::ZERO);
     service.digests.recovered = Zxid::new(Epoch(1), 2);
