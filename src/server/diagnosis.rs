@@ -250,8 +250,8 @@ impl Obstacle {
                     lists.join(" and of ")
                 ),
                 format!(
-                    "start those servers or repair their links; if they are permanently lost, \
-                     {FORCE_NEW_CLUSTER}"
+                    "start those servers or repair their links, and resolve any rejected link in \
+                     this log first; if they are permanently lost, {FORCE_NEW_CLUSTER}"
                 ),
             ));
         }
@@ -303,8 +303,8 @@ impl Obstacle {
             });
         }
         let hint = if usable.difference(&empty).is_empty() {
-            "start the servers that have data; for a new ensemble, run `touch initialize` in each \
-             dataDir and restart the servers"
+            "start the servers that have data, and check that they list this server; only if no \
+             server has data, run `touch initialize` in each dataDir and restart the servers"
                 .to_owned()
         } else {
             format!(
