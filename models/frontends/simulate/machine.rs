@@ -108,7 +108,7 @@ impl Process {
 }
 
 impl Machine {
-    pub fn new(id: ServerId, setup: &Setup, file_seed: u64, seed: u64) -> Self {
+    pub fn new(id: ServerId, setup: &Setup, seed: u64) -> Self {
         let is_installed = setup.initial.servers().contains_key(&id);
         let mut disk = empty_disk(setup);
         if is_installed && !setup.autocreates {
@@ -119,7 +119,7 @@ impl Machine {
             rng: Rng::new(seed),
             file: File {
                 members: setup.initial.clone(),
-                seed: file_seed.wrapping_add(1 << 62),
+                seed: setup.file_seed,
             },
             disk,
             process: None,

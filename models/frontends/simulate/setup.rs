@@ -36,6 +36,8 @@ pub struct Setup {
     pub retransmits: bool,
     /// The longest time between two actions of a client.
     pub think_time_ms: u64,
+    /// The [`File::seed`] with which all servers start.
+    pub file_seed: u64,
     max_counter: u32,
 }
 
@@ -72,6 +74,7 @@ impl Setup {
             link_timeout: Duration::from_millis(rng.pick(&[250, 500, 500, 1500])),
             retransmits: rng.one_in(2),
             think_time_ms: rng.pick(&[300, 1000, 4000]),
+            file_seed: seed.wrapping_add(1 << 62),
             max_counter: rng.pick(&[20, 200, u32::MAX, u32::MAX]),
         }
     }
@@ -81,17 +84,8 @@ impl Setup {
         self.settings.tick * self.settings.sync_limit
     }
 
-    /// Builds the actor of a process. `incarnation` identifies the process, and `boot_id` the last
-    /// boot of its machine.
-    pub fn replica(
-        &self,
-        id: ServerId,
-        file: &File,
-        incarnation: u64,
-        boot_id: u64,
-        bug: &Bug,
-    ) -> Replica {
-        let rng = &mut Rng::new(file.seed);
+    /// Draws the configuration of the protocol.
+    fn protocol(&self, file: &File, rng: &mut Rng) -> zab::Config {
         let mut zab = zab::Config::production(file.members.membership().clone(), self.settings);
         zab.max_counter = self.max_counter;
         vary(rng, &mut zab.retain, &[0, 2, 20]);
@@ -116,6 +110,27 @@ impl Setup {
             flow.max_window_bytes = flow.max_window_bytes.min(flow.unsaved_bytes / 2);
             flow.min_window_bytes = flow.min_window_bytes.min(flow.max_window_bytes);
         }
+        zab
+    }
+
+    /// Builds the actor of a process. `incarnation` identifies the process, and `boot_id` the last
+    /// boot of its machine.
+    pub fn replica(
+        &self,
+        id: ServerId,
+        file: &File,
+        incarnation: u64,
+        boot_id: u64,
+        bug: &Bug,
+    ) -> Replica {
+        let rng = &mut Rng::new(file.seed);
+        let zab = zab::Config {
+            // These limits are constants of the program, so all servers have the same.
+            flow_control: self
+                .protocol(file, &mut Rng::new(self.file_seed))
+                .flow_control,
+            ..self.protocol(file, rng)
+        };
         let mut service = service::Config {
             boot_id,
             entropy: [incarnation as u8; SECRET_BYTES],

@@ -278,9 +278,14 @@ impl Oracle {
             match self.commits.get(index) {
                 Some(commit) if commit.entry == *entry => {}
                 Some(commit) => {
-                    let (other, own) = (&commit.entry, entry);
+                    let [own, other] = [entry, &commit.entry].map(|it| {
+                        format!(
+                            "{} ({}, session {}, cxid {})",
+                            it.zxid, it.txn, it.txn.session, it.txn.cxid
+                        )
+                    });
                     return Err(format!(
-                        "server {sid} commits {own:?} where others have {other:?}"
+                        "server {sid} commits {own} where others have {other}"
                     ));
                 }
                 None => self.append(entry),
@@ -410,8 +415,12 @@ impl Oracle {
         let ends = |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CloseSession { .. });
         let begins =
             |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CreateSession { .. });
-        let mut all = own.clone();
-        all.any(ends) || !own.any(begins)
+        // Another server rejects a local session, even if a delayed upgrade commits afterward.
+        let mut while_local = own.clone().take_while(|commit| !begins(commit));
+        let rejected = TxnBody::Error(Some(ErrorCode::SessionExpired));
+        own.clone().any(ends)
+            || !own.any(begins)
+            || while_local.any(|commit| commit.entry.txn.body == rejected)
     }
 
     /// Returns the xid and zxid of each committed request of a session.

@@ -123,7 +123,7 @@ impl<'a> World<'a> {
         // Each part has its own generator, so that removing a fault changes little else.
         let mut rng = Rng::new(plan.seed.wrapping_add(1 << 63));
         let origin = Instant::now();
-        let machine = |id: &ServerId| Machine::new(*id, &setup, plan.seed, rng.next_u64());
+        let machine = |id: &ServerId| Machine::new(*id, &setup, rng.next_u64());
         let machines = setup.ids.iter().map(machine).collect();
         Self {
             subject,

@@ -301,7 +301,10 @@ impl World<'_> {
                 .iter()
                 .flatten()
                 .all(|end| *end <= self.now);
+        // The members do not dial a removed server, and its copy may list none of them.
+        let is_member = members.contains_key(&self.setup.ids[index]);
         if !are_up_to_date
+            || !is_member
             || !is_connected
             || self.operator.change.is_some()
             || !self.may_lose_data(index)
