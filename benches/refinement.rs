@@ -12,15 +12,15 @@
 
 use clap::Parser;
 use explore::exploration::Exploration;
+use keepright_zab_models::bounded::bounds::Bounds;
+use keepright_zab_models::bounded::catalogue;
+use keepright_zab_models::bounded::model::Environment;
+use keepright_zab_models::unbounded::{self, Unbounded};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use search::engine::{End, Limits};
 use verification::Mutant::Unmodified;
 use verification::refinement;
-use zab_models::bounded::bounds::Bounds;
-use zab_models::bounded::catalogue;
-use zab_models::bounded::model::Environment;
-use zab_models::unbounded::{self, Unbounded};
 
 /// Measure the overhead of the refinement check
 #[derive(Parser)]

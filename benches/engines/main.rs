@@ -8,6 +8,9 @@
 
 #![allow(clippy::disallowed_macros)] // A benchmark may print directly.
 
+// The tests also use `measure`, and know the crate by this name.
+extern crate keepright_zab_models as zab_models;
+
 mod measure;
 
 use clap::Parser;

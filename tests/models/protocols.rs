@@ -14,7 +14,11 @@ const LIMITS: Limits = Limits::none_in_tests(2);
 /// compares its counts with the record.
 #[test]
 fn small_protocols_are_safe_with_every_witness_and_have_the_recorded_counts() {
-    let record = include_str!("../../spec/checked.txt");
+    let record = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../spec/checked.txt"
+    ))
+    .unwrap();
     let mut unknown = Vec::new();
     for kind in ALL.iter().filter(|kind| !kind.info.name.ends_with("paxos")) {
         let name = kind.info.name;

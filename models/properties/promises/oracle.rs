@@ -281,7 +281,7 @@ impl Oracle {
                     let [own, other] = [entry, &commit.entry].map(|it| {
                         format!(
                             "{} ({}, session {}, cxid {})",
-                            it.zxid, it.txn, it.txn.session, it.txn.cxid
+                            it.zxid, it.txn.body, it.txn.session, it.txn.cxid
                         )
                     });
                     return Err(format!(

@@ -159,7 +159,11 @@ fn service_state_counts_are_as_recorded() {
 
 #[test]
 fn recorded_service_rows_match_the_default_bounds_and_small_counts() {
-    let record = include_str!("../../../spec/checked.txt");
+    let record = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../spec/checked.txt"
+    ))
+    .unwrap();
     let mut rows = record.lines().filter(|line| line.starts_with(NAME));
     for bounds in BOUNDS {
         let row = rows.next().expect("a row for each of the default bounds");

@@ -474,7 +474,11 @@ fn found(outcome: &Outcome) -> Vec<&'static str> {
 /// Parses the rows of `spec/checked.txt` for the Zab models, and asserts that they match the
 /// catalogue.
 fn record() -> Vec<(&'static Spec, Bounds, usize, usize)> {
-    let record = include_str!("../../../spec/checked.txt");
+    let record = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../spec/checked.txt"
+    ))
+    .unwrap();
     // The service and the other protocols have their own tests for their rows.
     let of_protocol = |line: &&str| {
         let model = line.split(" | ").next().unwrap_or_default();
