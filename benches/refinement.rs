@@ -93,7 +93,8 @@ fn search(
 }
 
 fn measure(name: &str, work: &Work, rounds: usize) {
-    let (mut seconds, mut overheads) = ([Vec::new(), Vec::new()], Vec::new());
+    let mut seconds = [Vec::new(), Vec::new()];
+    let mut overheads = Vec::new();
     for round in 0..rounds {
         let sizes = [round % 2, 1 - round % 2].map(|side| {
             let started = cpu_seconds();

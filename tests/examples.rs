@@ -373,7 +373,8 @@ fn explorer_shows_the_counterexample_at_the_printed_address() {
     command.args(["explore", "--port", &address.port().to_string()]);
     let mut explorer = Process::start(command.args(flags.replace('\\', "").split_whitespace()));
     while !explorer.receive().contains("explorer is at") {}
-    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+    let mut stream = TcpStream::connect(address).unwrap();
+    let mut response = String::new();
     write!(stream, "GET /.walk/{path} HTTP/1.0\r\n\r\n").unwrap();
     stream.read_to_string(&mut response).unwrap();
     assert_contains(&response, &["200 OK", "1 and 2 have both won"]);

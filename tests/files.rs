@@ -66,7 +66,8 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
         storage.history.append(zxid(counter), txn.into());
         save(&storage);
         if counter == 3 {
-            let (zxid, state) = (zxid(3), tree.clone());
+            let zxid = zxid(3);
+            let state = tree.clone();
             let last = storage.history.last_zxid();
             storage.history.compact(Snapshot { zxid, state }, 0, last);
             save(&storage);
@@ -74,10 +75,8 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
     }
     drop(writer);
     let version = dir.path().join("version-2");
-    let (snapshot, log) = (
-        version.join("snapshot.100000003.gz"),
-        version.join("log.100000004"),
-    );
+    let snapshot = version.join("snapshot.100000003.gz");
+    let log = version.join("log.100000004");
     assert!(snapshot.is_file() && log.is_file());
     (dir, snapshot, log)
 }

@@ -113,7 +113,8 @@ proptest! {
                 recursive: part(ends[3], paths.len()),
             }
         };
-        let (one, other) = (split(&mut ends), split(&mut others));
+        let one = split(&mut ends);
+        let other = split(&mut others);
         prop_assert_eq!(one == other, hashed(&one) == hashed(&other));
     }
 }
@@ -142,7 +143,8 @@ fn every_collection_in_a_hashed_type_is_tested() {
     for dir in ["src", "models"] {
         sources(&root().join(dir), &mut files);
     }
-    let (mut own, mut named) = (BTreeSet::new(), BTreeSet::new());
+    let mut own = BTreeSet::new();
+    let mut named = BTreeSet::new();
     for file in &files {
         let mut is_hashed = false;
         for line in file.lines().filter(|line| !line.trim().starts_with("//")) {

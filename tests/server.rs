@@ -325,7 +325,8 @@ fn expired_ttl_and_container_znodes_are_deleted_and_trigger_a_persistent_watch()
     let options = "extendedTypesEnabled=true\nznode.container.checkIntervalMs=50\n";
     let (mut client, mut server) = Server::start(options).client_and_server();
     let mut watcher = server.client();
-    let (path, mode) = ("/".to_owned(), 1);
+    let path = "/".to_owned();
+    let mode = 1;
     let added = watcher.ask(&Request::AddWatch { path, mode });
     assert_eq!(added.result, Ok(Response::WatchAdded));
     let mut make = |path, wanted| {
@@ -482,7 +483,8 @@ fn a_low_soft_limit_of_open_files_is_raised() {
 #[test]
 fn a_client_that_does_not_read_holds_the_memory_of_one_response() {
     let mut server = Server::start("tickTime=2000\n");
-    let (mut greedy, mut other) = (server.client(), server.client());
+    let mut greedy = server.client();
+    let mut other = server.client();
     let reply = greedy.ask(&create("/large", &[7; 1_000_000]));
     assert!(reply.result.is_ok(), "{reply:?}");
     for _ in 0..400 {
@@ -509,7 +511,8 @@ fn a_client_that_does_not_read_holds_the_memory_of_one_response() {
 #[test]
 fn a_stalled_large_request_releases_its_memory_for_others() {
     let mut server = Server::start("largeRequestMaxBytes=1048576\n");
-    let (mut half, mut other) = (server.client(), server.client());
+    let mut half = server.client();
+    let mut other = server.client();
     let request = encode_request(1, &create("/half", &[7; 1_000_000]));
     half.stream.write_all(&request[..500_000]).unwrap();
     let reply = other.ask(&create("/small", b""));
@@ -595,7 +598,8 @@ fn a_session_moves_to_a_new_connection_with_its_password_only() {
 fn four_letter_commands_work_without_a_quorum() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("myid"), "1").unwrap();
-    let (own, other) = (free_port(), free_port());
+    let own = free_port();
+    let other = free_port();
     let more = format!("server.1=127.0.0.1:{own}:{own}\nserver.2=127.0.0.1:{other}:{other}\n");
     let server = Server::start_in(dir, &more);
     assert_eq!(server.word("ruok"), "imok");

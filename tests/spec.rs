@@ -402,7 +402,8 @@ fn every_deviation_is_documented_and_marked_in_its_source_file() {
         for key in ["what", "theirs", "ours", "why"] {
             text(&table, key);
         }
-        let (id, file) = (text(&table, "id"), text(&table, "where"));
+        let id = text(&table, "id");
+        let file = text(&table, "where");
         if !root().join(file).is_file() || !read(file).contains(id) {
             unmarked.push(format!("{id} in {file}"));
         }
@@ -431,10 +432,8 @@ fn deviation_references_match_the_list() {
 fn every_snake_case_name_in_the_spec_exists_in_the_source() {
     let source = read_all("src", "rs") + &read_all("models", "rs");
     let chapters = read_all("spec", "md");
-    let (deviations, mutants) = (
-        tables(DEVIATIONS, "deviation"),
-        tables(INVARIANTS, "mutant"),
-    );
+    let deviations = tables(DEVIATIONS, "deviation");
+    let mutants = tables(INVARIANTS, "mutant");
     let fields = deviations
         .iter()
         .chain(&mutants)
@@ -461,7 +460,8 @@ fn every_snake_case_name_in_the_spec_exists_in_the_source() {
 
     let mutants = declared_mutants();
     // One pass over the source is much faster than a search for each name.
-    let (mut defined, mut start) = (BTreeSet::new(), 0);
+    let mut defined = BTreeSet::new();
+    let mut start = 0;
     for (end, byte) in source.bytes().enumerate() {
         if !byte.is_ascii_alphanumeric() && byte != b'_' {
             let forms = [

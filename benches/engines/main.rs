@@ -124,11 +124,13 @@ fn explore(engine: usize, size: usize) -> Result<Measurement, Box<dyn Error>> {
     let output = Command::new(std::env::current_exe()?)
         .args(arguments)
         .output()?;
-    let (engine, bounds) = (ENGINES[engine], BOUNDS[size]);
+    let engine = ENGINES[engine];
+    let bounds = BOUNDS[size];
     if output.status.success() {
         Ok(serde_json::from_slice(&output.stdout)?)
     } else {
-        let (title, stderr) = (engine.title(), String::from_utf8_lossy(&output.stderr));
+        let title = engine.title();
+        let stderr = String::from_utf8_lossy(&output.stderr);
         Err(format!("{title}, zab {bounds}: {}: {stderr}", output.status).into())
     }
 }
@@ -165,7 +167,8 @@ impl Summary {
     fn of(rounds: &[Round], value: impl Fn(&Round) -> f64) -> Self {
         let mut values: Vec<_> = rounds.iter().map(value).collect();
         values.sort_by(f64::total_cmp);
-        let (below, above) = (values[(values.len() - 1) / 2], values[values.len() / 2]);
+        let below = values[(values.len() - 1) / 2];
+        let above = values[values.len() / 2];
         Self {
             median: (below + above) / 2.0,
             min: values[0],

@@ -88,11 +88,13 @@ pub fn serve(config: &Path) -> Result<(), Box<dyn Error>> {
     let peers = peers.iter().map(|peer| peer.parse());
     let mut server = Server::new(me.parse()?, peers.collect::<Result<_, _>>()?, config)?;
     let mut listener = TcpListener::bind(clients.parse()?)?;
-    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1024));
+    let mut poll = Poll::new()?;
+    let mut events = Events::with_capacity(1024);
     let registry = poll.registry().try_clone()?;
     registry.register(&mut listener, LISTENER, Interest::READABLE)?;
     registry.register(&mut server.socket, PEERS, Interest::READABLE)?;
-    let (mut buffer, mut next) = (vec![0; 1 << 16], 0);
+    let mut buffer = vec![0; 1 << 16];
+    let mut next = 0;
     let mut heartbeat = Instant::now();
     loop {
         if heartbeat <= Instant::now() {
@@ -223,7 +225,9 @@ impl Server {
     }
 
     fn on_datagram(&mut self, mut rest: &[u8]) -> io::Result<()> {
-        let (kind, origin, number) = (rest.get_u8(), rest.get_u8().into(), rest.get_u64());
+        let kind = rest.get_u8();
+        let origin = rest.get_u8().into();
+        let number = rest.get_u64();
         match kind {
             FORWARD => {
                 self.open.push_back((origin, number));

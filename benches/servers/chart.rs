@@ -17,8 +17,10 @@ pub struct Group {
 
 /// Returns an SVG image with two columns of groups. Each group has its own scale.
 pub fn draw(names: &[&str], groups: &[Group]) -> String {
-    let (rows, each) = (groups.len().div_ceil(2), (names.len() + 2) * LINE);
-    let (width, height) = (2 * COLUMN, rows * each + 2 * LINE);
+    let rows = groups.len().div_ceil(2);
+    let each = (names.len() + 2) * LINE;
+    let width = 2 * COLUMN;
+    let height = rows * each + 2 * LINE;
     let mut lines = vec![
         format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" font-family="sans-serif" font-size="12">"#
@@ -29,10 +31,8 @@ pub fn draw(names: &[&str], groups: &[Group]) -> String {
         ),
     ];
     for (index, Group { name, bars }) in groups.iter().enumerate() {
-        let (x, y) = (
-            index / rows * COLUMN + LABEL,
-            index % rows * each + 3 * LINE,
-        );
+        let x = index / rows * COLUMN + LABEL;
+        let y = index % rows * each + 3 * LINE;
         lines.push(format!(
             r#"<g transform="translate({x} {y})"><text font-weight="bold">{name}</text>"#
         ));

@@ -145,7 +145,8 @@ impl Ensemble {
             while !serves(self.program.kind, member.clients) {
                 if process.try_wait()?.is_some() || start.elapsed() > STARTUP_TIMEOUT {
                     let log = fs::read_to_string(member.home.join("log"))?;
-                    let (name, id) = (self.program.name(), member.id);
+                    let name = self.program.name();
+                    let id = member.id;
                     return Err(format!("{name}: server {id} did not start:\n{log}").into());
                 }
                 std::thread::sleep(Duration::from_millis(2));

@@ -134,11 +134,9 @@ impl Client {
             ..
         } = &*self.shared;
         while !stopping.load(Relaxed) {
-            let (start, key, reads) = (
-                Instant::now(),
-                self.key.clone(),
-                u64::from(workload.read_percent),
-            );
+            let start = Instant::now();
+            let key = self.key.clone();
+            let reads = u64::from(workload.read_percent);
             if read_credit.fetch_add(reads, Relaxed) % 100 < reads {
                 self.call(
                     "Range",

@@ -46,9 +46,11 @@ fn measure(ensemble: &Ensemble, options: &Options) -> Result<Sample, Box<dyn Err
     let large = ensemble.start_load(&options.large)?;
     sleep(RAMP_UP);
     let small = ensemble.start_load(&options.small)?;
-    let (before, start) = (large.completed(), Instant::now());
+    let before = large.completed();
+    let start = Instant::now();
     sleep(Duration::from_secs_f64(options.seconds));
-    let (after, took) = (large.completed(), start.elapsed());
+    let after = large.completed();
+    let took = start.elapsed();
     let small = small.stop()?;
     large.stop()?;
     let ms = |micros: u64| micros as f64 / 1e3;

@@ -92,7 +92,8 @@ impl Program {
 
     /// Returns the minimal server in `bare.rs`, which is part of this benchmark's binary.
     pub fn bare() -> Result<Self, Box<dyn Error>> {
-        let (name, path) = ("bare server".to_owned(), std::env::current_exe()?);
+        let name = "bare server".to_owned();
+        let path = std::env::current_exe()?;
         Ok(Self::new(name, path, &["bare"], Kind::Bare))
     }
 
@@ -148,7 +149,8 @@ pub fn tls_file(name: &str) -> PathBuf {
 fn zoo_cfg(own: &Member, members: &[Member]) -> String {
     let keys =
         "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false";
-    let (dir, port) = (own.home.display(), own.clients.port());
+    let dir = own.home.display();
+    let port = own.clients.port();
     let mut text = format!("{keys}\ndataDir={dir}\nclientPort={port}\n");
     if let Some(secure) = own.secure {
         let [key, ca] = ["server.pem", "ca.pem"].map(|name| tls_file(name).display().to_string());

@@ -85,10 +85,12 @@ struct Sample {
 fn measure(ensemble: &Ensemble, load: &Load, seconds: f64) -> Result<Sample, Box<dyn Error>> {
     let clients = ensemble.start_load(load)?;
     sleep(RAMP_UP);
-    let (before, cpu_before) = (clients.completed(), ensemble.cpu_time()?);
+    let before = clients.completed();
+    let cpu_before = ensemble.cpu_time()?;
     let start = Instant::now();
     sleep(Duration::try_from_secs_f64(seconds)?);
-    let (after, cpu_after) = (clients.completed(), ensemble.cpu_time()?);
+    let after = clients.completed();
+    let cpu_after = ensemble.cpu_time()?;
     let took = start.elapsed().as_secs_f64();
     let times = clients.stop()?;
     let requests = (after - before) as f64;
@@ -126,7 +128,8 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     programs.extend(options.bare.then(Program::bare).transpose()?);
     let ensembles = Ensemble::start_all(programs, shape)?;
     for load in WARM_UP_LOADS {
-        let (load, share) = (load.parse()?, options.warm_up / WARM_UP_LOADS.len() as f64);
+        let load = load.parse()?;
+        let share = options.warm_up / WARM_UP_LOADS.len() as f64;
         Rounds::of(&ensembles, 1, |ensemble| measure(ensemble, &load, share))?;
     }
     if let Some(seconds) = options.idle {
@@ -137,7 +140,8 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         "| load | servers | requests/s | speedup of this build | median ms | p99 ms | CPU µs per request | fsyncs per 1,000 | system calls per 1,000 | MB |"
     );
     println!("{}|", "| --- ".repeat(10));
-    let (mut groups, mut latencies) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut latencies = Vec::new();
     for load in &options.loads {
         // Counting slows down system calls, so it gets a separate round. That round also warms the
         // servers up for this load.
@@ -198,10 +202,8 @@ fn compare_idle(all: &[Ensemble], rounds: u16, time: Duration) -> Result<(), Box
     })?;
     println!("| idle servers | % of one core | this build, relative |\n| --- | --- | --- |");
     for (index, ensemble) in all.iter().enumerate() {
-        let (own, ratio) = (
-            samples.summary(index, |it| *it),
-            samples.ratio(index, |it| *it),
-        );
+        let own = samples.summary(index, |it| *it);
+        let ratio = samples.ratio(index, |it| *it);
         println!("| {} | {own:.1} | {ratio:.1} |", ensemble.name());
     }
     println!();

@@ -88,7 +88,8 @@ fn measure(
     let skipped = Cell::new(0);
     let samples = Rounds::of(servers, options.rounds, |server| {
         let index = usize::from(!std::ptr::eq(server, &servers[0]));
-        let (tree, other) = (&trees[index], &servers[1 - index]);
+        let tree = &trees[index];
+        let other = &servers[1 - index];
         let skip = skipped.replace(skipped.get() + options.writes);
         // Otherwise the other server's snapshot would slow this one down.
         other.signal(SIGSTOP)?;

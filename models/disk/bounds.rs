@@ -140,8 +140,10 @@ impl Bounds {
 
     /// Returns the command-line flags that select these bounds.
     pub fn flags(self) -> String {
-        let (start, devices) = (name(&self.options.start), self.options.devices);
-        let (writes, crashes) = (self.writes, self.crashes);
+        let start = name(&self.options.start);
+        let devices = self.options.devices;
+        let writes = self.writes;
+        let crashes = self.crashes;
         let mut flags =
             format!("--start {start} --devices {devices} --writes {writes} --crashes {crashes}");
         flags.extend(self.extras().map(|extra| format!(" --{extra}")));
@@ -150,7 +152,8 @@ impl Bounds {
 
     /// Returns the optional bounds that are set, each as a flag without its dashes.
     fn extras(self) -> impl Iterator<Item = String> {
-        let (options, errors) = (self.options, self.disk_errors);
+        let options = self.options;
+        let errors = self.disk_errors;
         let extras = [
             (options.group > 1).then(|| format!("group {}", options.group)),
             (errors > 0).then(|| format!("disk-errors {errors}")),
@@ -163,7 +166,8 @@ impl Bounds {
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (start, devices) = (name(&self.options.start), self.options.devices);
+        let start = name(&self.options.start);
+        let devices = self.options.devices;
         write!(f, "{start} ({devices},{},{})", self.writes, self.crashes)?;
         self.extras()
             .try_for_each(|extra| write!(f, " {}", extra.replace('-', " ")))

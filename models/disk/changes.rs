@@ -58,7 +58,8 @@ impl Change {
     pub fn apply(self, before: &Storage, committed: Zxid) -> Option<Storage> {
         let mut storage = before.clone();
         let mut all = transactions(&before.history);
-        let (accepted, last) = (before.accepted_epoch, before.history.last_zxid());
+        let accepted = before.accepted_epoch;
+        let last = before.history.last_zxid();
         let is_synchronizing = accepted > before.current_epoch;
         // A leader does not truncate the transactions of its own epoch.
         let may_truncate = is_synchronizing && last.epoch() < accepted;
@@ -139,7 +140,8 @@ fn next_entry(storage: &mut Storage, all: &[Entry]) -> Entry {
 
 /// Records that the accepted epoch starts at the end of the history, unless it has transactions.
 fn record_epoch(storage: &mut Storage) {
-    let (epoch, after) = (storage.accepted_epoch, storage.history.last_zxid());
+    let epoch = storage.accepted_epoch;
+    let after = storage.history.last_zxid();
     if after.epoch() < epoch {
         storage.lineage = storage.lineage.begin(epoch_record(epoch, after));
     }

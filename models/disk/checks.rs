@@ -13,7 +13,8 @@ use zab::DiskState;
 impl Model {
     /// Evaluates the invariants when a task ends in `state`.
     pub(crate) fn check(&self, execution: &Execution, state: &State) -> Findings {
-        let (mut findings, expected) = (Findings::default(), &*state.expected);
+        let mut findings = Findings::default();
+        let expected = &*state.expected;
         match &execution.result {
             // An I/O error may stop the server.
             Err(_) if execution.failing.is_some() => {}
@@ -84,10 +85,8 @@ impl Model {
         if is_corrupt || has_failed || server.log.has_pending_snapshot() {
             return;
         }
-        let (stored, zxid) = (
-            self.snapshots(&state.files),
-            server.storage.history.snapshot().zxid,
-        );
+        let stored = self.snapshots(&state.files);
+        let zxid = server.storage.history.snapshot().zxid;
         let retain = match self.layout.purge {
             Purge::WithSnapshots => self.layout.retain,
             Purge::Every(_) | Purge::Never => usize::MAX,
@@ -126,7 +125,8 @@ fn check_rejection(findings: &mut Findings, expected: &Expected, error: &str) {
 /// Compares the result of a successful recovery with the expected states. `has_mark` is false if
 /// corruption also removes the high-water mark.
 fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storage, has_mark: bool) {
-    let (found, allowed) = (View::of(storage), &expected.allowed);
+    let found = View::of(storage);
+    let allowed = &expected.allowed;
     let reported = &allowed[0];
     let explain = || format!("server 1 recovers {found}, but it has reported {reported}");
     let duty = expected

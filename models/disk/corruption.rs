@@ -23,7 +23,8 @@ const HIGH_BYTES: [usize; 3] = [3, 8, 10];
 impl Model {
     /// Returns the corruption that can occur in `state`.
     pub(crate) fn corruptions(&self, state: &State) -> Vec<Corruption> {
-        let (files, mut all) = (&state.files, Vec::new());
+        let files = &state.files;
+        let mut all = Vec::new();
         let mut add = |path: &Path, kind, duty| {
             let path = path.into();
             all.push(Corruption { path, kind, duty });
@@ -38,7 +39,8 @@ impl Model {
         }
         let paths = self.dirs.iter().flat_map(|dir| files.list(dir));
         for path in paths.filter(|path| !file_name(path).ends_with(".tmp")) {
-            let (name, content) = (file_name(path), files.read(path).unwrap_or_default());
+            let name = file_name(path);
+            let content = files.read(path).unwrap_or_default();
             let is_snapshot = name.starts_with("snapshot.");
             let is_epoch = name.ends_with("Epoch");
             let repair_if = |is_redundant| {
@@ -87,7 +89,8 @@ impl Model {
     /// Weakens the duty of `corruption` to what recovery can do without the high-water mark.
     /// Returns `false` if the specification requires nothing in that case.
     fn without_mark(&self, state: &State, corruption: &mut Corruption) -> bool {
-        let (name, kind) = (file_name(&corruption.path), corruption.kind);
+        let name = file_name(&corruption.path);
+        let kind = corruption.kind;
         let [reported] = &state.expected.allowed[..] else {
             return false;
         };

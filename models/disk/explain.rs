@@ -18,7 +18,9 @@ impl fmt::Display for View {
         let records = self.lineage.records().iter();
         let lineage = Vec::from_iter(records.map(|record| record.epoch.to_string())).join(" ");
         let disk_state = format!("{:?}", self.disk_state).to_lowercase();
-        let (accepted, current, zxids) = (self.accepted, self.current, zxids.join(" "));
+        let accepted = self.accepted;
+        let current = self.current;
+        let zxids = zxids.join(" ");
         write!(
             f,
             "epochs {accepted}/{current}, [{zxids}], lineage [{lineage}], {disk_state}"
@@ -35,7 +37,8 @@ impl State {
             Phase::Up(server) if server.queue.is_empty() => "running".to_owned(),
             Phase::Up(server) => format!("running, queued saves: {}", server.queue.len()),
             Phase::Busy(execution, done) => {
-                let (task, count) = (describe_task(execution.task), execution.operations.len());
+                let task = describe_task(execution.task);
+                let count = execution.operations.len();
                 format!("{task}, {done} of {count} file operations")
             }
         }
@@ -68,12 +71,11 @@ impl Model {
     /// Describes the server, the reported state and the files. A star marks a file that is not
     /// durable.
     fn describe(&self, state: &State) -> [String; 5] {
-        let (files, mut groups) = (&state.files, [const { String::new() }; 3]);
+        let files = &state.files;
+        let mut groups = [const { String::new() }; 3];
         for path in self.dirs.iter().flat_map(|dir| files.list(dir)) {
-            let (name, star) = (
-                file_name(path),
-                if files.is_durable(path) { "" } else { "*" },
-            );
+            let name = file_name(path);
+            let star = if files.is_durable(path) { "" } else { "*" };
             if name.starts_with("log.") {
                 let length = files.read(path).map_or(0, |content| content.len());
                 groups[0] += &format!(" {name}{star} ({length} bytes)");
@@ -128,7 +130,8 @@ fn describe_operation(operation: &FileOp) -> String {
         FileOp::CreateDir(dir) => format!("create the directory {}", shown(dir)),
         FileOp::Create(path) => format!("create {}", file_name(path)),
         FileOp::Write(path, offset, bytes) => {
-            let (length, name) = (bytes.len(), file_name(path));
+            let length = bytes.len();
+            let name = file_name(path);
             format!("write {length} bytes to {name} at offset {offset}")
         }
         FileOp::Sync(path) => format!("flush {}", file_name(path)),

@@ -70,10 +70,12 @@ fn encode(entry: &Entry, bytes: &mut Vec<u8>) {
 }
 
 fn decode(mut bytes: &[u8]) -> io::Result<Entry> {
-    let (mut zxid, mut txn) = ([0; 8], [0; 4]);
+    let mut zxid = [0; 8];
+    let mut txn = [0; 4];
     bytes.read_exact(&mut zxid)?;
     bytes.read_exact(&mut txn)?;
-    let (zxid, txn) = (Zxid(u64::from_be_bytes(zxid)), u32::from_be_bytes(txn));
+    let zxid = Zxid(u64::from_be_bytes(zxid));
+    let txn = u32::from_be_bytes(txn);
     Ok(Entry { zxid, txn })
 }
 

@@ -67,7 +67,8 @@ pub fn script(start: Start) -> Vec<Action> {
 impl Model {
     /// Returns the initial files, and the state that recovery must find in them.
     pub(crate) fn initial_files(&self) -> (FileSystem, View) {
-        let (mut files, mut storage) = (FileSystem::default(), Storage::default());
+        let mut files = FileSystem::default();
+        let mut storage = Storage::default();
         files.add_dir(&self.layout.data_dir);
         files.add_dir(&self.layout.log_dir);
         let start = self.bounds.options.start;
@@ -136,7 +137,8 @@ impl Model {
     }
 
     fn add_snapshot(&self, files: &mut FileSystem, entries: &[Entry]) {
-        let (snapshot, mut content) = (snapshot(entries.to_vec()), Vec::new());
+        let snapshot = snapshot(entries.to_vec());
+        let mut content = Vec::new();
         let written = self.format.write_snapshot(&snapshot, &mut content);
         written.expect("a vector accepts every write");
         let path = self.dirs[0].join(format!("snapshot.{:x}", snapshot.zxid.0));

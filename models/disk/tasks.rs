@@ -139,7 +139,8 @@ impl Model {
 
     /// Updates the phase and the ghost state at the end of a task.
     fn finish(&self, execution: &Execution, state: &mut State) {
-        let (task, origin) = (execution.task, &execution.origin);
+        let task = execution.task;
+        let origin = &execution.origin;
         state.phase = Phase::Down;
         if task == Task::Stop && self.has_faults(origin) {
             state.budget.crashes -= 1;

@@ -16,7 +16,9 @@ use types::ServerId;
 impl fmt::Display for Disk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let log = Vec::from_iter(self.log.iter().map(ToString::to_string)).join(" ");
-        let (accepted, current, snapshot) = (self.accepted, self.current, self.snapshot);
+        let accepted = self.accepted;
+        let current = self.current;
+        let snapshot = self.snapshot;
         write!(
             f,
             "epochs {accepted}/{current}, [{log}], snapshot {snapshot}"

@@ -144,7 +144,8 @@ impl World {
                 return None;
             };
             let snapshot = it.zab.storage().history.snapshot();
-            let (zxid, last) = (snapshot.zxid, *snapshot.state.last()?);
+            let zxid = snapshot.zxid;
+            let last = *snapshot.state.last()?;
             (last > zxid).then(|| format!("the snapshot of server {id} at {zxid} includes {last}"))
         })
     }

@@ -81,7 +81,8 @@ impl Model {
     /// Returns the state after epoch 1, whose second transaction has reached the servers in the bit
     /// set `holders`. If they are a quorum, it was committed.
     fn initial(&self, holders: u8) -> State {
-        let (options, mut world) = (self.bounds.options, World::default());
+        let options = self.bounds.options;
+        let mut world = World::default();
         let log = [1, 2].map(|counter| Zxid::new(Epoch(1), counter));
         let committed = 1 + usize::from(holders.count_ones() >= 2);
         world.ghost.committed = log[..committed].to_vec();

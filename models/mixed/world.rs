@@ -326,7 +326,8 @@ impl<'a> Run<'a> {
         run: impl FnOnce(&ZooKeeper, &mut Cow<zookeeper::State>, &mut Out<ZooKeeper>),
     ) {
         if let Server::ZooKeeper(state) = &*self.world.servers[&id] {
-            let (mut state, mut out) = (Cow::Borrowed(state), Out::new());
+            let mut state = Cow::Borrowed(state);
+            let mut out = Out::new();
             run(&self.setup.zookeeper, &mut state, &mut out);
             if let Cow::Owned(state) = state {
                 let server = Shared::new(Server::ZooKeeper(state));

@@ -71,7 +71,8 @@ pub fn requests<M>(proposers: &[Id], writes: u8, request: fn(Value) -> M) -> Vec
 pub fn conflicting_responses<P: Protocol>(_: &Ensemble<P>, world: &World<P>) -> Option<String> {
     let one = world.responses().next()?;
     let other = world.responses().find(|other| *other != one)?;
-    let (one, other) = (P::message(one), P::message(other));
+    let one = P::message(one);
+    let other = P::message(other);
     Some(format!("clients received both {one} and {other}"))
 }
 
@@ -85,6 +86,7 @@ pub fn unrequested(bounds: &Bounds, held: &BTreeSet<Value>) -> Option<String> {
 /// Describes a violation if the single acceptor has held two different values.
 pub fn changed(held: &BTreeSet<Value>) -> Option<String> {
     let mut values = held.iter();
-    let (one, other) = (values.next()?, values.next()?);
+    let one = values.next()?;
+    let other = values.next()?;
     Some(format!("the acceptor had {one} and {other}"))
 }

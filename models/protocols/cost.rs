@@ -32,13 +32,16 @@ pub fn measure<P: Protocol>() -> (Cost, Option<Cost>) {
 /// none is in flight. A timer fires only when nothing else can happen, which is how a leader is
 /// elected.
 fn drive<P: Protocol>(model: &Ensemble<P>, world: &mut World<P>, command: u8) -> Cost {
-    let (src, earlier) = (client(), model.protocol.requests(command - 1).len());
+    let src = client();
+    let earlier = model.protocol.requests(command - 1).len();
     let send_requests = |waiting: &mut Vec<_>| {
         for (dst, message) in model.protocol.requests(command).into_iter().skip(earlier) {
             waiting.push(Action::Deliver(model.envelope(src, dst, message)));
         }
     };
-    let (mut cost, mut rounds, mut waiting) = (Cost::default(), 0, Vec::new());
+    let mut cost = Cost::default();
+    let mut rounds = 0;
+    let mut waiting = Vec::new();
     send_requests(&mut waiting);
     loop {
         for delivery in std::mem::take(&mut waiting) {

@@ -269,7 +269,8 @@ impl<P: Protocol> Ensemble<P> {
 
     /// Returns the candidate actions in a state. Some of them may have no effect.
     pub fn candidate_actions(&self, world: &World<P>) -> Vec<Action<P>> {
-        let (left, mut actions) = (world.left, Vec::new());
+        let left = world.left;
+        let mut actions = Vec::new();
         for &envelope in &world.network {
             let Envelope { src, dst, .. } = *envelope;
             let is_partitioned = world.isolated.is_some_and(|id| id == src || id == dst);
@@ -376,7 +377,9 @@ impl<P: Protocol> Ensemble<P> {
     }
 
     fn run_handler(&self, before: &Node<P>, action: &Action<P>) -> Option<Effect<P>> {
-        let (id, mut node, mut out) = (action.server(), before.clone(), Out::new());
+        let id = action.server();
+        let mut node = before.clone();
+        let mut out = Out::new();
         match action {
             Action::Deliver(envelope) => {
                 let mut state = Cow::Borrowed(before.state.as_ref()?);

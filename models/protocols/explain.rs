@@ -25,7 +25,8 @@ pub fn describe_action<P: Protocol>(protocol: &P, action: &Action<P>) -> String 
     let event = match action {
         Action::Deliver(envelope) => {
             let Envelope { src, message, .. } = envelope.get();
-            let (message, sender) = (P::message(message), name(protocol, *src));
+            let message = P::message(message);
+            let sender = name(protocol, *src);
             &format!("receives {message} from {sender}")
         }
         Action::Timeout(_, timer) => P::timeout(timer),
@@ -92,7 +93,8 @@ pub fn lines<P: Protocol>(protocol: &P, before: &World<P>, world: &World<P>) -> 
 
 /// Describes the messages that a step sent for the first time.
 pub fn sent<P: Protocol>(protocol: &P, before: &World<P>, after: &World<P>) -> Vec<String> {
-    let (mut messages, mut lines) = (Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut lines = Vec::new();
     for envelope in after.sent_since(before) {
         insert_sorted(&mut messages, &envelope.get().message);
     }
@@ -130,7 +132,8 @@ pub fn diagram<P: Protocol>(
         }
         row.states.push(LaneState::new(LaneRole::Idle, ""));
         for envelope in &world.network {
-            let (from, to) = (lane(envelope.src), lane(envelope.dst));
+            let from = lane(envelope.src);
+            let to = lane(envelope.dst);
             let label = || P::message(&envelope.message);
             messages.record_in_flight(fingerprint(envelope), row.number as usize, from, to, label);
         }

@@ -91,7 +91,9 @@ impl Kind {
             mutant,
             property,
         };
-        let (mut invariants, mut mutants, mut claims) = (Vec::new(), Vec::new(), Vec::new());
+        let mut invariants = Vec::new();
+        let mut mutants = Vec::new();
+        let mut claims = Vec::new();
         let property = |id, category, prose| Property {
             id,
             category,

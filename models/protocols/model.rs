@@ -100,7 +100,8 @@ impl<P: Protocol> Expand for Ensemble<P> {
 
 impl<P: Protocol> Checked for Ensemble<P> {
     fn info(&self) -> ModelInfo {
-        let (name, bounds) = (P::INFO.name, self.bounds);
+        let name = P::INFO.name;
+        let bounds = self.bounds;
         let mut info = ModelInfo::unmodified(name, bounds.to_string(), bounds.flags())
             .with_optional_mutant(self.mutant);
         for &id in &self.ids {

@@ -78,7 +78,8 @@ impl Selection {
     /// requests default to those of `default`, and all faults to 0.
     fn bounds(&self, default: Bounds) -> Result<Option<Bounds>, Error> {
         let others = &self.others;
-        let (proposers, acceptors) = (others.proposers, others.acceptors);
+        let proposers = others.proposers;
+        let acceptors = others.acceptors;
         let own = [self.servers, self.writes, self.timeouts, self.crashes];
         if own == [None; 4] && others.sets_no_bounds() {
             return Ok(None);
@@ -155,7 +156,8 @@ impl Kind {
     }
 
     fn select(&self, selection: &Selection) -> Result<Box<dyn Exploration>, Error> {
-        let (mutant, claim) = (&selection.mutant, &selection.others.claim);
+        let mutant = &selection.mutant;
+        let claim = &selection.others.claim;
         self.open(self.bounds(selection)?, mutant.as_deref(), claim.as_deref())
     }
 
@@ -177,7 +179,8 @@ impl Kind {
         };
         let planned = models.len();
         let runs = search(models, |run| outln!("{}", summary::line(run)));
-        let (remarks, table) = (summary::remarks(&runs), summary::invariant_table(&runs));
+        let remarks = summary::remarks(&runs);
+        let table = summary::invariant_table(&runs);
         outln!("{remarks}\n{table}\n");
         if let Some(report) = runs.iter().find_map(|run| run.counterexample.as_ref()) {
             report.print();

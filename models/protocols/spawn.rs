@@ -118,11 +118,13 @@ impl Deployment {
         let sockets: io::Result<Vec<_>> = self.servers.iter().map(|_| bind()).collect();
         let (_, addresses): (Vec<_>, Vec<_>) = sockets.map_err(no_socket)?.into_iter().unzip();
         let all = Vec::from_iter(addresses.iter().copied().chain([client]).map(Id::from));
-        let (mut names, mut actors) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut actors = Vec::new();
         for ((name, handler), address) in self.servers.into_iter().zip(&addresses) {
             outln!("{name:<17}{address}");
             names.push(name);
-            let (handler, addresses) = (RefCell::new(handler), all.clone());
+            let handler = RefCell::new(handler);
+            let addresses = all.clone();
             actors.push((*address, OnUdp { handler, addresses }));
         }
         let encode: fn(&Bytes) -> io::Result<Bytes> = |bytes| Ok(bytes.clone());
@@ -143,7 +145,8 @@ impl Deployment {
             if let Ok((length, from)) = socket.recv_from(&mut buffer)
                 && let Some(index) = addresses.iter().position(|&server| from == server.into())
             {
-                let (name, after) = (&names[index], began.elapsed().as_millis());
+                let name = &names[index];
+                let after = began.elapsed().as_millis();
                 let response = (self.describe)(&buffer[..length])?;
                 outln!("{name} responds to the client after {after} ms: {response}");
                 return Ok(());

@@ -56,7 +56,8 @@ fn obsolete_messages_never_have_an_effect() {
 /// Checks in random walks that delivering a message that was dropped as obsolete has no effect.
 fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
     let model = Ensemble::<P>::new(bounds, None, Vec::new(), false);
-    let (mut rng, mut asked) = (ChaCha8Rng::seed_from_u64(1), 0);
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut asked = 0;
     for _ in 0..200 {
         let mut world = model.first();
         let mut obsolete = Vec::new();

@@ -137,7 +137,8 @@ pub fn update_ghost(world: &World<impl Commit>, ghost: &mut Outcomes) {
 /// Describes a violation if one participant has committed and another has aborted.
 pub fn split<P: Commit>(model: &Ensemble<P>, world: &World<P>) -> Option<String> {
     let one = |wanted| world.ghost.iter().find(|(_, outcome)| **outcome == wanted);
-    let ((committed, _), (aborted, _)) = (one(Outcome::Commit)?, one(Outcome::Abort)?);
+    let (committed, _) = one(Outcome::Commit)?;
+    let (aborted, _) = one(Outcome::Abort)?;
     let [committed, aborted] = [committed, aborted].map(|id| model.protocol.name_of(*id));
     Some(format!("{committed} has committed, {aborted} has aborted"))
 }

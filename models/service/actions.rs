@@ -16,7 +16,8 @@ use types::ServerId;
 impl Model {
     /// Appends the actions that are enabled once the scripts have been chosen.
     pub(super) fn enabled(&self, world: &World, all: &mut Vec<Action>) {
-        let (budget, log) = (world.budget, world.log.get());
+        let budget = world.budget;
+        let log = world.log.get();
         let leader = log.leader.filter(|leader| world.leads(*leader));
         for client in 0..world.clients.len() {
             self.enabled_for_client(world, client, leader, all);
@@ -35,7 +36,9 @@ impl Model {
         if let Some(server) = self.next_tick(world) {
             all.push(Action::Tick(server));
         }
-        let (mut up, mut in_epoch, half) = (0, 0, world.servers.len() / 2);
+        let mut up = 0;
+        let mut in_epoch = 0;
+        let half = world.servers.len() / 2;
         for server in &world.servers {
             up += usize::from(server.service.is_some());
             in_epoch += usize::from(server.service.is_some() && server.copy.epoch == log.epoch);
@@ -108,7 +111,9 @@ impl Model {
         may_elect: bool,
         all: &mut Vec<Action>,
     ) {
-        let (budget, log, state) = (world.budget, world.log.get(), world.server(server).get());
+        let budget = world.budget;
+        let log = world.log.get();
+        let state = world.server(server).get();
         if state.service.is_none() {
             return all.push(Action::Restart(server));
         }
@@ -166,7 +171,8 @@ impl Model {
 
     /// Returns whether a running server can synchronize with the current leader.
     pub(super) fn may_follow(&self, world: &World, server: ServerId) -> bool {
-        let (copy, log) = (&world.server(server).get().copy, world.log.get());
+        let copy = &world.server(server).get().copy;
+        let log = world.log.get();
         let is_behind = copy.role == BelievedRole::Looking || copy.epoch < log.epoch;
         is_behind
             && log

@@ -59,7 +59,8 @@ impl Alone {
             max_session_timeout_ms: 1000,
             ..config.clone()
         };
-        let (copy, outputs) = (server.copy.clone(), Vec::new());
+        let copy = server.copy.clone();
+        let outputs = Vec::new();
         let mut alone = Self {
             service,
             config,
@@ -94,10 +95,8 @@ impl Alone {
     }
 
     fn set_clock(&mut self) {
-        let (stamp_ms, elapsed_ms) = (
-            self.now_ms + self.skew.stamp_ms,
-            self.now_ms + self.skew.elapsed_ms,
-        );
+        let stamp_ms = self.now_ms + self.skew.stamp_ms;
+        let elapsed_ms = self.now_ms + self.skew.elapsed_ms;
         self.service.on_clock(Time {
             stamp_ms,
             elapsed_ms,
@@ -121,7 +120,9 @@ impl Alone {
 
     /// Calls a handler of the service, and commits nothing. Returns the effects.
     pub fn step(&mut self, handler: &dyn Fn(&mut Service, &mut Env)) -> Vec<Effect> {
-        let (mut env, me, copy) = (Env::new(&self.config), self.config.sid, &mut self.copy);
+        let mut env = Env::new(&self.config);
+        let me = self.config.sid;
+        let copy = &mut self.copy;
         handler(&mut self.service, &mut env);
         settle(
             &mut self.service,
@@ -154,7 +155,8 @@ impl Alone {
 
     /// Commits the whole log and replaces it by a snapshot, without a step of the service.
     pub fn compact(&mut self) {
-        let (zxid, mut state) = (self.copy.history.last_zxid(), self.service.tree().clone());
+        let zxid = self.copy.history.last_zxid();
+        let mut state = self.service.tree().clone();
         for entry in self.copy.history.after(self.service.applied()) {
             let _ = state.apply(entry.zxid, &entry.txn);
         }

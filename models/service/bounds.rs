@@ -180,8 +180,12 @@ impl Bounds {
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, servers, elections) = (self.scenario.name, self.servers, self.elections);
-        let (crashes, reconnects, expirations) = (self.crashes, self.reconnects, self.expirations);
+        let name = self.scenario.name;
+        let servers = self.servers;
+        let elections = self.elections;
+        let crashes = self.crashes;
+        let reconnects = self.reconnects;
+        let expirations = self.expirations;
         write!(
             f,
             "{name} ({servers},{elections},{crashes},{reconnects},{expirations})"

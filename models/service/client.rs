@@ -109,7 +109,8 @@ impl Client {
             waiting.push(Waiting::Auth);
         }
         if !self.watches.is_empty() {
-            let (xid, request) = (SET_WATCHES, self.restore_watches());
+            let xid = SET_WATCHES;
+            let request = self.restore_watches();
             inputs.push(ClientInput::Request { xid, request });
             waiting.push(Waiting::SetWatches);
         }
@@ -161,7 +162,8 @@ impl Client {
         let (waiting, input) = match ops[usize::from(number)] {
             Op::Authenticate => (Waiting::Auth, authentication()),
             op => {
-                let (xid, request) = (xid(number), op.request(data(client, number)));
+                let xid = xid(number);
+                let request = op.request(data(client, number));
                 (
                     Waiting::Op { number, behind },
                     ClientInput::Request { xid, request },
@@ -209,10 +211,8 @@ impl<'a> Receiver<'a> {
     }
 
     fn on_connected(&mut self, response: &ConnectResponse) {
-        let (session, is_new) = (
-            response.session,
-            self.client.session == SessionId::default(),
-        );
+        let session = response.session;
+        let is_new = self.client.session == SessionId::default();
         if response.timeout_ms == 0 && !is_new {
             self.on_end();
             self.client.connection = None;
@@ -264,7 +264,8 @@ impl<'a> Receiver<'a> {
             self.client.authenticated = true; // Client libraries ignore the zxid of this response.
             return;
         }
-        let (zxid, seen) = (reply.zxid, self.client.seen);
+        let zxid = reply.zxid;
+        let seen = self.client.seen;
         if zxid < seen {
             let how = format!("has seen zxid {seen}, but receives a response from zxid {zxid}");
             self.violate("session_reads_monotonic", how);
@@ -342,11 +343,13 @@ impl<'a> Receiver<'a> {
     }
 
     fn on_read(&mut self, number: u8, op: Op, reply: &Reply) {
-        let (zxid, own) = (reply.zxid, self.client.ghost.own);
+        let zxid = reply.zxid;
+        let own = self.client.ghost.own;
         let caller = self
             .scenario
             .caller(self.number, number, self.client.session);
-        let (request, watches) = (op.request(0), &mut self.client.watches);
+        let request = op.request(0);
+        let watches = &mut self.client.watches;
         match self
             .history
             .at(zxid)
@@ -407,7 +410,8 @@ impl<'a> Receiver<'a> {
             }
             None if is_local_close => self.check_result(op, reply, &Ok(Response::Empty)),
             _ => {
-                let (op, zxid) = (describe_op(&op), reply.zxid);
+                let op = describe_op(&op);
+                let zxid = reply.zxid;
                 let how = format!(
                     "receives the response to {op} at {zxid}, which is not its transaction"
                 );
@@ -437,7 +441,8 @@ impl<'a> Receiver<'a> {
             [one, two] if one == two => both.map(|result| format!("{result:?}")),
             summaries => summaries,
         };
-        let (op, zxid) = (describe_op(&op), reply.zxid);
+        let op = describe_op(&op);
+        let zxid = reply.zxid;
         let how = format!("sends {op}, and the result at {zxid} is {found} instead of {correct}");
         self.violate("results_match_reference", how);
     }
@@ -479,7 +484,9 @@ impl<'a> Receiver<'a> {
             } else {
                 "watch_event_before_data"
             };
-            let (changed, what, until) = (&change.path, describe_change(change.kind), until.0);
+            let changed = &change.path;
+            let what = describe_change(change.kind);
+            let until = until.0;
             let how = format!(
                 "watches {path}, but sees zxid {until} without the event that {changed} {what} \
                  at {zxid}"
@@ -533,7 +540,8 @@ impl<'a> Receiver<'a> {
                 && self.watch_for(change).is_some_and(|it| !it.kind.stays())
                 && (change.kind == EventType::Deleted || self.may_see(change))
         };
-        let (path, what) = (&event.path, describe_change(event.kind));
+        let path = &event.path;
+        let what = describe_change(event.kind);
         let Some(change) = self.unreported().map(|(_, it)| it).find(is_same) else {
             let how =
                 format!("receives the event that {path} {what}, but waits for no such change");
@@ -556,7 +564,8 @@ impl<'a> Receiver<'a> {
             EventType::ChildrenChanged => &[WatchKind::Child],
             EventType::Deleted => &[WatchKind::Data, WatchKind::Child],
         };
-        let (client, path) = (&mut *self.client, || event.path.clone());
+        let client = &mut *self.client;
+        let path = || event.path.clone();
         let watch = kinds
             .iter()
             .find_map(|&kind| client.watches.take(&Watch { kind, path: path() }));
@@ -566,7 +575,8 @@ impl<'a> Receiver<'a> {
                 (client.ghost.event, client.ghost.event_caught_up) = (true, true);
             }
             _ => {
-                let (path, what) = (path(), describe_change(event.kind));
+                let path = path();
+                let what = describe_change(event.kind);
                 let how = format!(
                     "receives the event that {path} {what}, but is restoring no such watch"
                 );
@@ -606,7 +616,8 @@ impl<'a> Receiver<'a> {
                 }
                 _ => continue,
             };
-            let (path, kind) = (watch.path, describe_change(kind));
+            let path = watch.path;
+            let kind = describe_change(kind);
             let how = format!(
                 "has seen {seen} and restores its watches at {zxid}, but gets {what} that \
                  {path} {kind}"

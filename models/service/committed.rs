@@ -43,7 +43,8 @@ impl CommittedTxn {
         entry: &Transaction,
         cause: Option<(Caller, Request)>,
     ) -> Self {
-        let (zxid, txn) = (entry.zxid, &*entry.txn);
+        let zxid = entry.zxid;
+        let txn = &*entry.txn;
         let last = last.map(|last| (last.tree.clone(), last.reference.clone()));
         let (mut tree, mut reference) = last.unwrap_or_default();
         let deletion = deletes_unused(entry).map(|path| {
@@ -87,7 +88,8 @@ pub struct Cause {
 impl Cause {
     /// Finds the cause of `entry`. `sessions` has the session of each client.
     pub fn of(scenario: &Scenario, sessions: &[SessionId], entry: &Transaction) -> Option<Self> {
-        let (session, number) = (entry.txn.session, number_of(entry.txn.cxid)?);
+        let session = entry.txn.session;
+        let number = number_of(entry.txn.cxid)?;
         let client = sessions
             .iter()
             .position(|own| *own == session && own.0 != 0)?;

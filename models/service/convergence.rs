@@ -251,7 +251,8 @@ impl Model {
             if service.pending_session_count() > 0 {
                 return Some(format!("server {id} keeps a pending handshake forever"));
             }
-            let (tracked, open) = (service.tracked_sessions(), live.len());
+            let tracked = service.tracked_sessions();
+            let open = live.len();
             if tracked > open {
                 return Some(format!(
                     "leader {id} tracks {tracked} sessions forever, but only {open} are open"

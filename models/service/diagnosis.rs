@@ -133,13 +133,15 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
     for (index, client) in world.clients.iter().enumerate() {
         let mut last = 0;
         for entry in &world.log.committed {
-            let (session, cxid) = (entry.txn.session, entry.txn.cxid);
+            let session = entry.txn.session;
+            let cxid = entry.txn.cxid;
             // Handshakes use negative cxids, which no client request has.
             if session != client.session || session == SessionId::default() || cxid <= 0 {
                 continue;
             }
             if cxid <= last {
-                let (name, entry) = (name(index), describe_entry(entry));
+                let name = name(index);
+                let entry = describe_entry(entry);
                 return Some(format!(
                     "{entry}, which is request {cxid} of {name}, is committed after its request \
                      {last}"
@@ -149,7 +151,8 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
             if let Some((xid, seen)) = client.ghost.read
                 && (cxid < xid) != (entry.zxid <= seen)
             {
-                let (name, entry) = (name(index), describe_entry(entry));
+                let name = name(index);
+                let entry = describe_entry(entry);
                 let how = if cxid < xid {
                     "does not see it, though it was sent after it"
                 } else {
@@ -223,7 +226,8 @@ pub fn sequence_unique(_: &Model, world: &World) -> Option<String> {
     let mut created = BTreeMap::new();
     sequential_names(world).find_map(|(slot, path)| {
         let other = created.insert(path, slot)?;
-        let (one, two) = (describe_slot(other), describe_slot(slot));
+        let one = describe_slot(other);
+        let two = describe_slot(slot);
         Some(format!(
             "request {one} and request {two} both created {path}"
         ))
@@ -237,7 +241,8 @@ pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
     let mut all = conditional(model, world).filter(|(.., ret)| !matches!(ret, Ret::Error(_)));
     all.find_map(|(slot, (path, version), _)| {
         let other = succeeded.insert((path, version), slot)?;
-        let (one, two) = (describe_slot(other), describe_slot(slot));
+        let one = describe_slot(other);
+        let two = describe_slot(slot);
         Some(format!(
             "request {one} and request {two} both expected version {version} of {path}, and both \
              succeeded"
@@ -253,7 +258,8 @@ pub fn multi_atomic(_: &Model, world: &World) -> Option<String> {
     })?;
     let (there, missing): (Vec<&str>, Vec<&str>) =
         atomic.iter().partition(|path| tree.contains(path));
-    let (there, missing) = (there.join(" "), missing.join(" "));
+    let there = there.join(" ");
+    let missing = missing.join(" ");
     Some(format!(
         "server {id} has, at {zxid}, {there} without {missing}"
     ))
@@ -264,7 +270,8 @@ pub fn same_tree(_: &Model, world: &World) -> Option<String> {
     let only = |(id, own, other): (ServerId, &Tree, &Tree)| {
         let mut znodes = own.walk();
         let (path, node) = znodes.find(|(path, node)| other.node(path).as_ref() != Some(node))?;
-        let (version, mzxid) = (node.version, node.mzxid);
+        let version = node.version;
+        let mzxid = node.mzxid;
         Some(format!(
             "server {id} has {path} of version {version}, changed at {mzxid}"
         ))

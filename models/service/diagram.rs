@@ -29,7 +29,8 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             };
         }
         for envelope in &world.network {
-            let (from, to) = (lane(envelope.src), lane(envelope.dst));
+            let from = lane(envelope.src);
+            let to = lane(envelope.dst);
             let label = || describe_message(&envelope.message);
             messages.record_in_flight(envelope.address(), number, from, to, label);
         }
@@ -100,7 +101,8 @@ fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
 }
 
 fn of_server(server: &Server) -> LaneState {
-    let (epoch, applied) = (server.copy.epoch, server.copy.committed);
+    let epoch = server.copy.epoch;
+    let applied = server.copy.committed;
     let (kind, label) = match server.copy.role {
         _ if server.service.is_none() => (LaneRole::Down, "down".to_owned()),
         BelievedRole::Looking => (LaneRole::Idle, "LOOKING".to_owned()),
@@ -115,7 +117,8 @@ fn of_client(client: &Client) -> LaneState {
         None if client.ended => (LaneRole::Down, "session ended".to_owned()),
         None => (LaneRole::Idle, "no connection".to_owned()),
         Some(connection) => {
-            let (server, seen) = (connection.server, client.seen);
+            let server = connection.server;
+            let seen = client.seen;
             (LaneRole::Follows, format!("at server {server}, saw {seen}"))
         }
     };

@@ -269,7 +269,8 @@ pub fn describe_message(message: &PeerMsg) -> String {
                 _ => format!("request {} of {}", write.cxid, write.session),
             });
             let writes = writes.collect::<Vec<_>>().join(", ");
-            let (stream, first) = (forward.stream.period, forward.first);
+            let stream = forward.stream.period;
+            let first = forward.first;
             format!("Forward(stream {stream}, from {first}: {writes})")
         }
         PeerMsg::Accepted { stream, through } => {
@@ -305,7 +306,9 @@ fn server_line(id: ServerId, server: &Server) -> String {
     let znodes = server.service.iter().flat_map(|s| s.tree().walk());
     let is_scripted = |path: &String| !path.starts_with("/zookeeper") && path != "/";
     let paths: Vec<_> = znodes.map(|(path, _)| path).filter(is_scripted).collect();
-    let (epoch, committed, paths) = (copy.epoch, copy.committed, paths.join(" "));
+    let epoch = copy.epoch;
+    let committed = copy.committed;
+    let paths = paths.join(" ");
     let paths = if paths.is_empty() { "-" } else { &paths };
     format!("s{id} {role} in epoch {epoch}; applied {committed}: {paths}")
 }

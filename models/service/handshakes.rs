@@ -122,7 +122,8 @@ struct Probe {
 
 impl Probe {
     fn new(service: &Service, config: &Config, mode: Mode) -> Self {
-        let (mut service, mut config) = (service.clone(), config.clone());
+        let mut service = service.clone();
+        let mut config = config.clone();
         match mode {
             Mode::Default => {}
             Mode::LeaderDoesNotServe => config.leader_serves = false,
@@ -158,7 +159,8 @@ impl Probe {
             return Ok(());
         }
         let error = ErrorCode::AuthFailed;
-        let (auth_ids, result) = (Vec::new(), Err(error));
+        let auth_ids = Vec::new();
+        let result = Err(error);
         let failed = ClientInput::Auth {
             xid: -4,
             auth_ids,
@@ -175,10 +177,8 @@ impl Probe {
             &[done],
         )?;
         if role == BelievedRole::Looking {
-            let (write, rejected) = (
-                Op::Set("/a", -1).request(0),
-                Output::Reply(Some(ErrorCode::NotReadOnly)),
-            );
+            let write = Op::Set("/a", -1).request(0);
+            let rejected = Output::Reply(Some(ErrorCode::NotReadOnly));
             self.expect("the response to a write", request(write), &[rejected])?;
             self.leave_read_only_mode()?;
         }
@@ -243,7 +243,8 @@ impl Probe {
             password: password.into(),
             read_only: handshake.read_only,
         };
-        let (from, auth_ids) = (ADDRESS, Vec::new());
+        let from = ADDRESS;
+        let auth_ids = Vec::new();
         ClientInput::Connect {
             request,
             from,
@@ -275,10 +276,8 @@ fn response(
         read_only,
     } = handshake;
     let is_read_only = has_served && matches!(mode, Mode::ReadOnly(true, READ_ONLY_TICKS..));
-    let (is_new, flag) = (
-        credentials == Credentials::None,
-        read_only.map(|_| is_read_only),
-    );
+    let is_new = credentials == Credentials::None;
+    let flag = read_only.map(|_| is_read_only);
     let expired = vec![Output::Expired(read_only.map(|_| false)), Output::Close];
     match role {
         _ if is_ahead => vec![Output::Close],

@@ -267,7 +267,8 @@ impl Hooks for Mutant {
             for write in &message.writes {
                 leader.submit(origin, message.stream.incarnation, write.clone());
             }
-            let (stream, through) = (message.stream, message.first);
+            let stream = message.stream;
+            let through = message.first;
             PeerMsg::Accepted { stream, through }
         })
     }
@@ -311,7 +312,8 @@ impl Hooks for Mutant {
             let is_leaf = |path: &&String| tree.node(path).is_some_and(|n| n.num_children == 0);
             let leaves = paths.iter().rev().filter(is_leaf).cloned();
             let deletions = leaves.map(|path| TxnBody::Delete { path });
-            let (path, version) = ("/".to_owned(), -1);
+            let path = "/".to_owned();
+            let version = -1;
             let end = TxnBody::Check { path, version };
             Ok(TxnBody::Multi(deletions.chain([end]).collect()))
         })

@@ -195,7 +195,9 @@ impl Model {
     /// Creates a model that checks the invariants `ids` with `mutant` injected. If `witnesses` is
     /// set, it also searches for their witnesses.
     pub fn new(bounds: Bounds, mutant: Mutant, ids: &[&'static str], witnesses: bool) -> Self {
-        let (logs, records, clocks) = (Store::default(), Store::default(), Store::default());
+        let logs = Store::default();
+        let records = Store::default();
+        let clocks = Store::default();
         let blank = World {
             scenario: bounds.scenario,
             variant: 0,
@@ -302,7 +304,8 @@ impl Model {
             servers: servers.collect(),
             ..self.blank.clone()
         };
-        let (znodes, expiring) = (scenario.znodes.iter(), scenario.expiring.iter());
+        let znodes = scenario.znodes.iter();
+        let expiring = scenario.expiring.iter();
         let znodes = znodes.map(|path| (*path, Lifetime::Persistent));
         let expiring = expiring.map(|(path, kind)| (*path, lifetime(*kind)));
         let secret = secret::creation(

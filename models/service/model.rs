@@ -39,13 +39,11 @@ impl Model {
     /// Returns the invariants in `open` that a state violates, and the witnesses in `open` that it
     /// satisfies. States that agree in a footprint share the cached verdict for it.
     fn discover(&self, world: &World, open: u64) -> u64 {
-        let (
-            Masks {
-                by_footprint,
-                of_suffix,
-            },
-            mut found,
-        ) = (self.masks, 0);
+        let Masks {
+            by_footprint,
+            of_suffix,
+        } = self.masks;
+        let mut found = 0;
         for footprint in [Footprint::Record, Footprint::Clients, Footprint::Trees] {
             let mask = by_footprint[footprint as usize];
             if open & mask != 0 {
@@ -226,7 +224,9 @@ fn saved(action: &Action) -> Value {
             json!({ "deliver_late": { "client": client + 1, "connection": index } })
         }
         Action::Deliver(envelope) => {
-            let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);
+            let src = envelope.src;
+            let dst = envelope.dst;
+            let message = &envelope.message;
             json!({ "deliver": { "from": src, "to": dst, "message": message } })
         }
         Action::Commit(zxid) => json!({ "commit": { "zxid": zxid } }),

@@ -31,7 +31,8 @@ pub fn check(
     outputs: &Outputs,
     sent: &[Interned<Envelope>],
 ) -> Violations {
-    let (id, gaps) = (after.id, &before.gaps);
+    let id = after.id;
+    let gaps = &before.gaps;
     let (Some(before), Some(after)) = (&before.service, &after.service) else {
         return Vec::new();
     };
@@ -129,7 +130,8 @@ fn find_survivor(before: &Service, txn: &Txn, outputs: &Outputs, gaps: &[Id]) ->
     let old = before
         .connections()
         .find(|it| it.session == Some(txn.session))?;
-    let (mut failed, mut is_closed) = (0, false);
+    let mut failed = 0;
+    let mut is_closed = false;
     for (_, output) in outputs.iter().filter(|(id, _)| *id == old.id) {
         match output.get() {
             ClientOutput::Reply { reply, .. } => failed += usize::from(reply.result == Err(error)),
@@ -197,10 +199,8 @@ impl Model {
         if world.scenario.tests_duties {
             let server = step.after.get();
             neglected = server.cache.neglected.get_or_init(|| {
-                let (config, now_ms) = (
-                    self.config(server),
-                    u32::from(self.bounds.sweeps) * SWEEP_MS,
-                );
+                let config = self.config(server);
+                let now_ms = u32::from(self.bounds.sweeps) * SWEEP_MS;
                 let all = [
                     ("unused_deleted", sweeps::check(server, &config, now_ms)),
                     ("handshakes_checked", startup::check(server, &config)),
@@ -236,7 +236,8 @@ impl Model {
 /// Checks that a proposal is for no request behind closeSession, and that a server cannot mistake
 /// it for the transaction of another handshake.
 fn find_invalid(world: &World, entry: &Transaction) -> Option<(&'static str, String)> {
-    let (zxid, Txn { session, cxid, .. }) = (entry.zxid, &*entry.txn);
+    let zxid = entry.zxid;
+    let Txn { session, cxid, .. } = &*entry.txn;
     if is_handshake(&entry.txn) {
         let mut all = world.log.committed.iter().chain(&world.log.in_flight);
         let other = all

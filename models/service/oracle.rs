@@ -128,7 +128,8 @@ impl Replication for Oracle<'_> {
     }
 
     fn next_zxid(&self) -> Option<Zxid> {
-        let (last, epoch) = (self.copy.history.last_zxid(), self.copy.epoch);
+        let last = self.copy.history.last_zxid();
+        let epoch = self.copy.epoch;
         let counter = last.max(Zxid::new(epoch, 0)).counter();
         let leads = self.copy.role == BelievedRole::Leading;
         leads.then(|| Zxid::new(epoch, counter + 1))

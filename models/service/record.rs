@@ -145,11 +145,9 @@ impl RequestLog {
         let mut sent: Vec<(usize, &Request)> = self.sent_requests().collect();
         sent.sort_by_key(|(slot, request)| (request.after.count_ones(), *slot));
         let expiring = scenario.expiring.iter().map(|(path, _)| *path);
-        let (mut tree, data, acl) = (
-            ReferenceTree::default(),
-            vec![0].into(),
-            Access::Public.acl(),
-        );
+        let mut tree = ReferenceTree::default();
+        let data = vec![0].into();
+        let acl = Access::Public.acl();
         for path in scenario.znodes.iter().copied().chain(expiring) {
             tree.insert(
                 path,
@@ -193,7 +191,8 @@ fn step(scenario: &Scenario, slot: usize) -> Event {
         let (path, _) = scenario.expiring[client];
         return Event::Unused(path);
     }
-    let (ops, session) = (scenario.clients[client].ops, SessionId(client as i64 + 1));
+    let ops = scenario.clients[client].ops;
+    let session = SessionId(client as i64 + 1);
     let caller = || scenario.caller(client, number as u8, session);
     match (ops.get(number), ops.get(number + 1)) {
         (None, _) => Event::Expired(session),

@@ -142,7 +142,8 @@ impl Clients {
     /// # Panics
     /// Panics if the client has sent its whole script.
     pub fn send(&mut self, scenario: &Scenario, client: usize, committed: Zxid) -> ClientInput {
-        let (state, ops) = (&mut self.clients[client], scenario.clients[client].ops);
+        let state = &mut self.clients[client];
+        let ops = scenario.clients[client].ops;
         if is_logged(ops, state.sent) {
             self.record.sent(slot(client, state.sent));
         }
@@ -175,7 +176,8 @@ impl Clients {
         output: &ClientOutput,
     ) -> Vec<(&'static str, String)> {
         let sessions: Vec<_> = self.clients.iter().map(|client| client.session).collect();
-        let (history, mut violations) = (committed.history(scenario, &sessions), Vec::new());
+        let history = committed.history(scenario, &sessions);
+        let mut violations = Vec::new();
         let mut receiver = Receiver {
             scenario,
             number: client,

@@ -82,7 +82,8 @@ fn waits_for_secret(mut alone: Alone) -> Option<bool> {
     ];
     Some(cases.into_iter().all(|(local_sessions, request)| {
         alone.config.local_sessions = local_sessions;
-        let (mut learner, mut env) = (Service::default(), Env::new(&alone.config));
+        let mut learner = Service::default();
+        let mut env = Env::new(&alone.config);
         learner.begin_following(&mut env, OTHER_SERVER, alone.copy.epoch);
         learner.on_client(&mut env, connection(0), handshake(request));
         matches!(env.out[..], [Effect::ToClient(_, ClientOutput::Close)])
@@ -127,7 +128,8 @@ fn keeps_ids_apart(mut alone: Alone) -> Option<bool> {
 fn closes_after_wrong_credentials(mut alone: Alone) -> Option<bool> {
     use ClientOutput::{Close, Connected, Reply};
     alone.run(&|service, env| {
-        let (auth_ids, result) = (Vec::new(), Err(ErrorCode::AuthFailed));
+        let auth_ids = Vec::new();
+        let result = Err(ErrorCode::AuthFailed);
         service.on_client(env, connection(0), handshake(&new_session()));
         service.on_client(
             env,
@@ -176,7 +178,8 @@ fn sends_writes_after_disconnect(mut alone: Alone) -> Option<bool> {
     let session = alone.connect(0, &new_session())?.session;
     alone.lead();
     alone.run(&|service, env| {
-        let (xid, request) = (1, Op::Close.request(0));
+        let xid = 1;
+        let request = Op::Close.request(0);
         service.on_client(env, connection(0), ClientInput::Request { xid, request });
         service.on_client(env, connection(0), ClientInput::Disconnected);
     });
@@ -192,7 +195,8 @@ fn adopts_imported_sessions(mut alone: Alone) -> Option<bool> {
         lifetime: Lifetime::Ephemeral,
         parent_cversion: -1,
     };
-    let (zxid, mut state) = (alone.service.applied(), Tree::default());
+    let zxid = alone.service.applied();
+    let mut state = Tree::default();
     for (session, body) in [
         (IMPORTED, TxnBody::CreateSession { timeout_ms: 1000 }),
         (IMPORTED, ephemeral("/owned")),
@@ -228,10 +232,8 @@ pub fn zookeeper_password(session: SessionId) -> Vec<u8> {
 /// After a restore, a client of the old ensemble has a zxid that the new one may never reach.
 fn expires_foreign_sessions(mut alone: Alone) -> Option<bool> {
     let old = alone.connect(0, &new_session())?;
-    let (path, data) = (
-        secret::PATH.to_owned(),
-        vec![9; secret::SECRET_BYTES].into(),
-    );
+    let path = secret::PATH.to_owned();
+    let data = vec![9; secret::SECRET_BYTES].into();
     let replacement = txn(
         SessionId::default(),
         NO_CXID,
@@ -266,7 +268,8 @@ fn reports_many_sessions(alone: Alone) -> Option<bool> {
         copy,
         ..
     } = alone;
-    let (mut env, mut unreported) = (Env::new(&config), BTreeSet::new());
+    let mut env = Env::new(&config);
+    let mut unreported = BTreeSet::new();
     service.begin_following(&mut env, OTHER_SERVER, copy.epoch);
     for number in 0..MANY_SESSIONS {
         service.on_client(&mut env, connection(number), handshake(&new_session()));

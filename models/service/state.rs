@@ -296,7 +296,8 @@ impl World {
 
     /// Returns a hash of the clients, the variant and the budgets.
     pub fn hash_of_clients(&self) -> u64 {
-        let ([low, high], left) = (self.variant.to_le_bytes(), self.budget);
+        let [low, high] = self.variant.to_le_bytes();
+        let left = self.budget;
         let bytes = [
             low,
             high,

@@ -214,7 +214,8 @@ impl Model {
     fn client_step(&self, world: &World, index: usize, action: ClientAction) -> ClientStep {
         let mut client = world.clients[index].value.clone();
         let script = &world.scenario.clients[index];
-        let (mut inputs, mut late_end) = (Vec::new(), None);
+        let mut inputs = Vec::new();
+        let mut late_end = None;
         match action {
             ClientAction::Connect(server) => inputs = client.connect(index, script, server),
             ClientAction::Send => {
@@ -226,7 +227,8 @@ impl Model {
                     .map(|_| client.send(index, script.ops, false))
                     .collect();
                 if let Some(connection) = client.connection.take().filter(|c| !c.severed) {
-                    let (id, server) = (connection.id, connection.server);
+                    let id = connection.id;
+                    let server = connection.server;
                     client.late.push(Late {
                         id,
                         server,
@@ -305,7 +307,8 @@ impl Model {
 
     /// Records that a client sends its next `count` requests.
     fn record_requests(&self, world: &mut World, client: usize, count: u8) {
-        let (first, ops) = (world.clients[client].sent, self.ops(world, client));
+        let first = world.clients[client].sent;
+        let ops = self.ops(world, client);
         for number in first..first + count {
             if is_logged(ops, number) {
                 self.record_sent(world, slot(client, number));
@@ -411,12 +414,14 @@ impl Model {
     }
 
     pub(super) fn receive(&self, world: &mut World, client: usize) {
-        let (before, history) = (world.clients[client], self.history(world));
+        let before = world.clients[client];
+        let history = self.history(world);
         // The id of the connection determines the client's index.
         let context = (std::ptr::from_ref(history).addr() as u64) ^ u64::from(world.variant) << 48;
         let parts = u64::from(before.number()) << 32 | u64::from(world.record.number());
         let compute = || -> (SharedClient, SharedRecord) {
-            let (mut state, mut record) = (before.value.clone(), world.record.value.clone());
+            let mut state = before.value.clone();
+            let mut record = world.record.value.clone();
             let output = state.connection.as_mut().map(|c| c.unread.remove(0));
             let mut violations = Vec::new();
             let mut receiver = Receiver {
@@ -511,7 +516,8 @@ impl Model {
 
 /// Returns whether `input` gives the server `id` a reason to close the connection of a client.
 fn may_close(world: &World, id: ServerId, input: Input, index: usize) -> bool {
-    let (server, client) = (world.server(id).get(), world.clients[index].get());
+    let server = world.server(id).get();
+    let client = world.clients[index].get();
     let Some(service) = &server.service else {
         return true;
     };

@@ -64,11 +64,15 @@ fn run(mut alone: Alone, plan: Plan) -> Result<(), String> {
     // The superuser sees every deletion, but not the hidden znode that stores the idle times.
     alone.connect(0, &new_session());
     alone.send(0, &Op::Watch("/", WatchKind::Recursive).request(0));
-    let (start_ms, mut deleted, mut swept_ms) = (alone.now_ms, Vec::new(), None);
+    let start_ms = alone.now_ms;
+    let mut deleted = Vec::new();
+    let mut swept_ms = None;
     for tick in 1..=(delay_ms(plan, TTL_MS) + TICK_MS) / TICK_MS {
-        let (tree, applied) = (alone.service.tree().clone(), alone.service.applied());
+        let tree = alone.service.tree().clone();
+        let applied = alone.service.applied();
         alone.tick(TICK_MS);
-        let (now_ms, before) = (alone.now_ms, deleted.len());
+        let now_ms = alone.now_ms;
+        let before = deleted.len();
         for path in alone.copy.history.after(applied).filter_map(deletes_unused) {
             let due = |node: Node<'_>| Some(node.mtime + idle_limit_ms(plan, &node)?);
             if tree

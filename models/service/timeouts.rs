@@ -60,7 +60,8 @@ impl Model {
         if world.clock.timers.is_empty() {
             return None;
         }
-        let (log, next) = (world.log.get(), world.ids().nth(world.clock.turn)?);
+        let log = world.log.get();
+        let next = world.ids().nth(world.clock.turn)?;
         let is_current = |id| {
             let copy = &world.server(id).get().copy;
             copy.role != BelievedRole::Looking
@@ -83,7 +84,8 @@ impl Model {
 
     /// Passes a session tick to `server`, and checks each session that has a timer.
     pub(super) fn tick(&self, world: &mut World, server: ServerId) {
-        let (before, mut clock) = (world.clone(), world.clock.get().clone());
+        let before = world.clone();
+        let mut clock = world.clock.get().clone();
         self.input(world, server, Input::SessionTick);
         clock.turn = (clock.turn + 1) % world.servers.len();
         clock.timers.retain_mut(|timer| {
@@ -114,7 +116,8 @@ impl Model {
                 }
                 _ => return !has_expired,
             };
-            let (client, Timer { idle, server, .. }) = (name(timer.client), *timer);
+            let client = name(timer.client);
+            let Timer { idle, server, .. } = *timer;
             let how = format!(
                 "the session of {client} has a timeout of {timeout} ticks, and {what} {idle} ticks \
                  after its last request to server {server}"

@@ -78,7 +78,9 @@ impl Model {
         let mut env = Env::new(&config);
         server.retransmit_timer &= !matches!(input, Input::Retransmits);
         take(&mut server, &mut env, input);
-        let (src, mut to_clients, mut sent) = (server.id, Vec::new(), Vec::new());
+        let src = server.id;
+        let mut to_clients = Vec::new();
+        let mut sent = Vec::new();
         for effect in env.out {
             match effect {
                 Effect::ToClient(id, output) => to_clients.push((id, self.outputs.intern(output))),
@@ -178,7 +180,8 @@ fn take(server: &mut Server, env: &mut Env, input: Input) {
         }
         Input::Looks => copy.role = BelievedRole::Looking,
         Input::InstallsSnapshot(log) => {
-            let (zxid, state) = (log.last(), log.tree());
+            let zxid = log.last();
+            let state = log.tree();
             copy.history = History::from_snapshot(Snapshot { zxid, state });
             copy.committed = zxid;
         }
@@ -217,7 +220,8 @@ fn start(tree: Tree, applied: Zxid, now_ms: u32) -> Service {
     // Recovery starts the timers of container and TTL znodes. It also records the recovered zxid,
     // which would distinguish otherwise equal states, so the model omits it for other trees.
     let mut service = if tree.containers_and_ttl_znodes().next().is_some() {
-        let (zxid, state) = (applied, tree);
+        let zxid = applied;
+        let state = tree;
         Service::recover(&History::from_snapshot(Snapshot { zxid, state }))
     } else {
         Service::new(tree, applied)
@@ -266,7 +270,8 @@ fn time(now_ms: u32) -> Time {
 
 /// Lets the service and the oracle exchange commits and proposals until neither has work left.
 fn rest(server: &mut Server, env: &mut Env) {
-    let (me, Server { copy, service, .. }) = (server.id, server);
+    let me = server.id;
+    let Server { copy, service, .. } = server;
     if let Some(service) = service {
         // Servers in the model never take their own snapshots, so the counter is not kept.
         settle(service, env, &mut Oracle { me, copy }, &mut 0);

@@ -57,7 +57,8 @@ impl Connections {
     {
         self.free_one_slot().await;
         let lease = Lease(Rc::new(Cell::new(Instant::now() + IDLE_GRACE)));
-        let (connection, own) = (serve(lease.clone()), lease.clone());
+        let connection = serve(lease.clone());
+        let own = lease.clone();
         let task = spawn_local(async move {
             let timeout = async {
                 sleep(CONNECTION_TIMEOUT).await;

@@ -71,7 +71,8 @@ pub async fn open(
 ) {
     if let Some(admin) = monitoring.admin {
         tls.iter().for_each(ReloadingAcceptor::watch_files);
-        let (address, protocol) = (admin.address.clone(), admin.protocol());
+        let address = admin.address.clone();
+        let protocol = admin.protocol();
         let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
         let port = Arc::clone(&port);
         let backups = Some(Backups::new(Arc::clone(&port)));
@@ -84,7 +85,9 @@ pub async fn open(
         site.start("AdminServer", protocol, &address).await;
     }
     if let Some(metrics) = monitoring.metrics {
-        let (address, pages, tls) = (metrics.address.clone(), Pages::Metrics(metrics), None);
+        let address = metrics.address.clone();
+        let pages = Pages::Metrics(metrics);
+        let tls = None;
         let site = Site {
             port,
             pages,

@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn rates_cover_one_interval_and_old_samples_are_dropped() {
-        let (mut rates, start) = (Rates::default(), Instant::now());
+        let mut rates = Rates::default();
+        let start = Instant::now();
         for period in 0..MAX_SAMPLES as u32 + 3 {
             let count = u64::from(period);
             let requests = RequestCounts {

@@ -37,7 +37,8 @@ impl StatusPage {
     /// `LocalSet`.
     pub(super) fn start(port: &Arc<ClientPort>) -> Rc<Self> {
         let page = Rc::<Self>::default();
-        let (weak, port) = (Rc::downgrade(&page), Arc::clone(port));
+        let weak = Rc::downgrade(&page);
+        let port = Arc::clone(port);
         tokio::task::spawn_local(async move {
             while let Some(page) = weak.upgrade() {
                 let requests = port.request_counts();
@@ -68,7 +69,8 @@ impl StatusPage {
         let mut values = json!(EnsembleStatus::new(servers));
         values["server_id"] = json!(overview.own.id);
         values["metrics"] = overview.metrics;
-        let (metrics, rates) = (&mut values["metrics"], self.rates.borrow());
+        let metrics = &mut values["metrics"];
+        let rates = self.rates.borrow();
         let both = rates.reads.iter().chain(&rates.writes);
         metrics["max_rate"] = json!(both.max().copied().unwrap_or(0));
         metrics["read_rate"] = json!(rates.reads.back());

@@ -45,7 +45,8 @@ fn put_values(template: &str, values: &Value) -> String {
         if after.starts_with("of=\"")
             && let Some((attributes, more)) = more.split_once('>')
         {
-            let (is, text) = (escape(&plain(value)), escape(&text(value)));
+            let is = escape(&plain(value));
+            let text = escape(&text(value));
             page += &format!("of=\"{path}\" data-is=\"{is}\"{attributes}>{text}");
             rest = more;
         } else if after.starts_with("line=\"") {

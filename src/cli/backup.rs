@@ -118,7 +118,9 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
             }
         }
     };
-    let (file, Zxid(first), Zxid(last)) = (file.display(), range.first, range.last);
+    let file = file.display();
+    let Zxid(first) = range.first;
+    let Zxid(last) = range.last;
     match stream {
         Some(_) => errln!("the backup covers every state from zxid {first:#x} to {last:#x}"),
         None => outln!("{file} covers every state from zxid {first:#x} to {last:#x}"),

@@ -132,7 +132,8 @@ fn as_table(results: &Results) -> String {
     }
     let pause = results.longest_pause.as_secs_f64();
     text += &format!("longest wait for a reply: {pause:.3} s");
-    let (rejected, lost) = (results.rejected, results.lost);
+    let rejected = results.rejected;
+    let lost = results.lost;
     if rejected + lost > 0 {
         text += &format!("\nrejected: {rejected}, lost with a connection: {lost}");
     }

@@ -87,7 +87,8 @@ pub struct Options {
 
 /// Runs the ensemble until SIGINT or SIGTERM arrives, or until the parent process exits.
 pub async fn run(options: &Options) -> Result<()> {
-    let (parent, stop_signal) = (getppid(), crate::stop_signal()?);
+    let parent = getppid();
+    let stop_signal = crate::stop_signal()?;
     // The allocator requests huge pages. Clearing them takes a large part of the start, and a test
     // needs little memory.
     #[cfg(target_os = "linux")]

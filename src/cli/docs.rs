@@ -7,7 +7,8 @@ use std::path::Path;
 
 /// Prints the completion script for a shell.
 pub fn print_completions(mut command: Command, shell: Shell) {
-    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    let name = command.get_name().to_owned();
+    let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, name, &mut script);
     console::write_stdout(format_args!("{}", String::from_utf8_lossy(&script)));
 }

@@ -59,7 +59,8 @@ pub fn request(
     let response = request.call().map_err(|error| {
         anyhow!("{url}: {error}; specify the address of the AdminServer, usually at port 8080")
     })?;
-    let (status, body) = (response.status(), response.into_body().into_reader());
+    let status = response.status();
+    let body = response.into_body().into_reader();
     if status.is_success() {
         return Ok(body);
     }

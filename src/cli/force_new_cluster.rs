@@ -89,7 +89,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 
 /// Prints the members of the new ensemble and what may be lost.
 fn describe(config: &Config, forced: &ForcedEnsemble) {
-    let (me, summary) = (config.my_id, forced.summary());
+    let me = config.my_id;
+    let summary = forced.summary();
     outln!(
         "Server {me} has the transactions up to zxid {:#x}, and its current epoch is {}.",
         summary.last.0,

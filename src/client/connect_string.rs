@@ -35,7 +35,8 @@ pub enum ConnectStringError {
 
 impl Default for ConnectString {
     fn default() -> Self {
-        let (host, port) = ("localhost".to_owned(), DEFAULT_PORT);
+        let host = "localhost".to_owned();
+        let port = DEFAULT_PORT;
         Self {
             servers: vec![Endpoint { host, port }],
             chroot: String::new(),

@@ -31,7 +31,8 @@ impl Connection {
     ///
     /// Returns an error if the connection fails or the server does not grant a session.
     pub fn open(mut stream: TcpStream) -> io::Result<Self> {
-        let (mut session, mut buffer) = (Credentials::default(), Vec::new());
+        let mut session = Credentials::default();
+        let mut buffer = Vec::new();
         let request = session.connect_request(Zxid::ZERO, Self::SESSION_TIMEOUT_MS);
         stream.write_all(&encode_connect(&request))?;
         session.on_connect_response(read_frame(&mut stream, &mut buffer)?)?;

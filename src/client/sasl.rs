@@ -14,7 +14,8 @@ const SASL_XID: i32 = 0;
 
 /// Gets a ticket for the server on `host`, and returns a login and its first token.
 pub(crate) async fn start(initiator: &Arc<Initiator>, host: &str) -> io::Result<(Login, Vec<u8>)> {
-    let (initiator, host) = (Arc::clone(initiator), host.to_owned());
+    let initiator = Arc::clone(initiator);
+    let host = host.to_owned();
     let login = spawn_blocking(move || initiator.login(&host)).await?;
     login.map_err(denied)
 }

@@ -236,7 +236,8 @@ impl Driver {
 
     /// Opens or resumes the session on a server, and restores authentication and watches.
     async fn connect(&mut self, server: &Endpoint) -> io::Result<Stream> {
-        let (connector, credentials) = (&self.connector, &mut self.credentials);
+        let connector = &self.connector;
+        let credentials = &mut self.credentials;
         let open = connector.open_session(server, credentials, self.last_zxid_seen);
         let (mut stream, session_timeout) = open.await.inspect_err(|error| {
             if error.kind() == ErrorKind::NotFound {

@@ -35,7 +35,8 @@ impl Parser {
         if has_no_servers {
             return Ok((my_id, None));
         }
-        let (alone, servers) = (self.is_standalone(), self.members.servers());
+        let alone = self.is_standalone();
+        let servers = self.members.servers();
         // A standalone server uses the only line, whatever its id.
         let only = servers.values().next().filter(|_| alone);
         let Some(own) = servers.get(&ServerId(my_id)).or(only).cloned() else {

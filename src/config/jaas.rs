@@ -53,7 +53,8 @@ pub struct KerberosModule {
 /// # Errors
 /// Fails if any part of `text` has invalid syntax.
 pub fn section(text: &str, section: &str) -> Result<Option<Section>, SyntaxError> {
-    let (chars, line) = (text.chars().peekable(), 1);
+    let chars = text.chars().peekable();
+    let line = 1;
     let mut reader = Reader { chars, line };
     let mut found = None;
     while let Some(name) = reader.next()? {
@@ -107,7 +108,8 @@ impl Reader<'_> {
         if self.next()? != Some(Token::Punctuation('{')) {
             return self.fail("the name of a section must be followed by {");
         }
-        let (mut section, mut last) = (Section::default(), None::<String>);
+        let mut section = Section::default();
+        let mut last = None::<String>;
         let mut is_in_kerberos_module = false;
         loop {
             match self.next()? {

@@ -134,7 +134,9 @@ fn static_text(
         "clientPortAddress" => listed.is_some_and(|listed| !listed.host.is_empty()),
         _ => Draft::knows(key),
     };
-    let (mut text, mut is_kept, mut continues) = (String::new(), true, false);
+    let mut text = String::new();
+    let mut is_kept = true;
+    let mut continues = false;
     for (number, line) in (1..).zip(old.lines()) {
         let starts = found.iter().find(|property| property.line == number);
         if !continues {
@@ -207,7 +209,8 @@ mod tests {
     #[test]
     fn rewritten_files_have_zookeepers_layout_and_load_again() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, shown) = (dir.path().join("zoo.cfg"), dir.path().display());
+        let path = dir.path().join("zoo.cfg");
+        let shown = dir.path().display();
         let kept = format!("# A comment \\\ndataDir={shown}\n");
         let old = format!(
             "{kept}clientPort=5\nserver.1=a:\\\n  1:2\r\nserver.2=c:1:2\npeerType=participant"
@@ -216,7 +219,8 @@ mod tests {
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
         let load = || Config::load_with(&path, &["myid=1".to_owned()]).unwrap();
-        let (file, host) = (ConfigFile::new(&path, &[]), "a".to_owned());
+        let file = ConfigFile::new(&path, &[]);
+        let host = "a".to_owned();
         let client = Endpoint { host, port: 6 };
 
         file.write_members(&list(";a:6", 0x1_0000_000a), ME, Some(&client))
@@ -265,7 +269,8 @@ mod tests {
     }
     #[test]
     fn client_host_stays_if_the_line_names_none() {
-        let (host, old) = (String::new(), "clientPort=5\nclientPortAddress=a\\");
+        let host = String::new();
+        let old = "clientPort=5\nclientPortAddress=a\\";
         let text = static_text(
             old,
             Path::new("/d"),

@@ -270,7 +270,8 @@ impl Parser {
             items.retain(|item| item != "TLS" && item != "Default");
             items
         };
-        let (mut versions, suites) = (list("enabledProtocols"), list("ciphersuites"));
+        let mut versions = list("enabledProtocols");
+        let suites = list("ciphersuites");
         if versions.is_empty() {
             versions = list("protocol");
         }

@@ -76,7 +76,8 @@ impl Parser {
 
     /// Validates the revocation keys with this prefix, and returns the file with the lists.
     pub(crate) fn revocation_lists(&self, prefix: &str) -> Result<Option<Store>, ConfigError> {
-        let (switch, location) = (format!("{prefix}.crl"), format!("{prefix}.crl.location"));
+        let switch = format!("{prefix}.crl");
+        let location = format!("{prefix}.crl.location");
         let hint = format!("remove the line, and use {switch} or short-lived certificates");
         let problem = "revocation checks with OCSP are not supported";
         self.reject(&[&format!("{prefix}.ocsp")], problem, &hint)?;

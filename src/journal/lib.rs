@@ -371,7 +371,9 @@ mod tests {
     fn journal() -> (Vec<u8>, Vec<usize>) {
         let header = header();
         let replica = header.replica();
-        let (mut file, mut state, mut scratch) = (Vec::new(), None, Vec::new());
+        let mut file = Vec::new();
+        let mut state = None;
+        let mut scratch = Vec::new();
         push_start(&mut file, &header);
         let mut offsets = vec![MAGIC.len() + 4];
         let mut digests = ChainDigests::default();
@@ -415,7 +417,8 @@ mod tests {
 
     /// Returns the digests of a step that saves `storage`.
     fn seal_of(storage: Storage<ZooKeeper>) -> ChainDigests {
-        let (mut file, mut out) = (Vec::new(), Out::new());
+        let mut file = Vec::new();
+        let mut out = Out::new();
         out.save(storage);
         let record = begin_record(&mut file, 17, &Input::Saved(1));
         end_record(
@@ -429,7 +432,8 @@ mod tests {
 
     #[test]
     fn digest_depends_on_the_saved_epochs() {
-        let (accepted_epoch, current_epoch) = (types::Epoch(5), types::Epoch(5));
+        let accepted_epoch = types::Epoch(5);
+        let current_epoch = types::Epoch(5);
         let none = seal_of(Storage::default());
         let promised = seal_of(Storage {
             accepted_epoch,

@@ -357,7 +357,8 @@ impl Writer {
     /// Appends a length prefix to `bytes`, followed by everything that `content` writes.
     pub(super) fn append_message(bytes: &mut Vec<u8>, content: impl FnOnce(&mut Self)) {
         bytes.reserve(TYPICAL_MESSAGE_BYTES);
-        let (start, mut writer) = (bytes.len(), Self::after(std::mem::take(bytes)));
+        let start = bytes.len();
+        let mut writer = Self::after(std::mem::take(bytes));
         content(writer.i32(0));
         *bytes = writer.bytes;
         let length = as_length(bytes.len() - start - 4);

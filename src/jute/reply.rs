@@ -196,7 +196,8 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
         Request::GetEphemerals { .. } => Response::Ephemerals(reader.strings()?),
         Request::GetAllChildrenNumber { .. } => Response::Count(reader.i32()?),
         Request::WhoAmI => Response::WhoAmI(reader.vector(|reader| {
-            let (scheme, user) = (reader.string()?, reader.string()?);
+            let scheme = reader.string()?;
+            let user = reader.string()?;
             Ok(ClientInfo { scheme, user })
         })?),
         Request::KeeperRead(KeeperRead { list, .. }) => match list {

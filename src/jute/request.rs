@@ -74,7 +74,8 @@ pub enum Dialect {
 /// Fails in the same cases as [`decode_request`].
 pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Request), DecodeError> {
     let mut reader = Reader::new(message);
-    let (xid, opcode) = (reader.i32()?, reader.i32()?);
+    let xid = reader.i32()?;
+    let opcode = reader.i32()?;
     let request = match decode_body(opcode, Nesting::Alone, dialect, &mut reader) {
         Ok(request) => request,
         Err(error) if matches!(opcode, opcode::AUTH | opcode::SASL) => return Err(error),
@@ -110,7 +111,8 @@ enum Nesting {
 /// them to log a request that is too large. For a multi, the path is that of the first operation.
 pub fn peek_operation(start: &[u8]) -> Option<(&'static str, String)> {
     let mut reader = Reader::new(start);
-    let (_xid, opcode) = (reader.i32().ok()?, reader.i32().ok()?);
+    let _xid = reader.i32().ok()?;
+    let opcode = reader.i32().ok()?;
     let name = match opcode {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => {
             "create"
@@ -138,7 +140,9 @@ fn decode_body(
     let is_keeper = dialect == Dialect::Keeper;
     Ok(match opcode {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => {
-            let (path, data, acl) = (reader.some_string()?, reader.data()?, decode_acl(reader)?);
+            let path = reader.some_string()?;
+            let data = reader.data()?;
+            let acl = decode_acl(reader)?;
             let mode = decode_mode(opcode, nesting, reader)?;
             Request::Create {
                 path,
@@ -319,7 +323,8 @@ fn has_stat(opcode: i32, nesting: Nesting, mode: CreateMode) -> bool {
 /// Decodes the ACL of a request. The schemes `world`, `digest` and `ip` require a non-null id.
 fn decode_acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
     reader.vector(|reader| {
-        let (perms, scheme) = (Perms(reader.i32()?), reader.string()?);
+        let perms = Perms(reader.i32()?);
+        let scheme = reader.string()?;
         let id = match scheme.as_str() {
             "world" | "digest" | "ip" => reader.some_string()?,
             _ => reader.string()?,
@@ -331,7 +336,8 @@ fn decode_acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
 
 /// Returns whether a multi or multiRead, which has the opcode `multi`, may contain an operation.
 fn may_contain(multi: i32, operation: i32, dialect: Dialect) -> bool {
-    let (writes, is_keeper) = (multi == opcode::MULTI, dialect == Dialect::Keeper);
+    let writes = multi == opcode::MULTI;
+    let is_keeper = dialect == Dialect::Keeper;
     match operation {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => writes,
         opcode::DELETE | opcode::SET_DATA | opcode::CHECK => writes,
@@ -353,7 +359,8 @@ fn decode_operations(
     loop {
         let opcode = reader.i32()?;
         let unserved = reader.unknown(opcode, "an operation that is allowed here");
-        let (done, _error) = (reader.bool()?, reader.i32()?);
+        let done = reader.bool()?;
+        let _error = reader.i32()?;
         if done {
             return Ok(requests);
         }

@@ -127,7 +127,8 @@ pub enum SnapshotError {
 /// # Errors
 /// Returns any error from writing to or flushing `out`.
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
-    let (writer, checksum) = (Writer::new(), Adler32::new());
+    let writer = Writer::new();
+    let checksum = Adler32::new();
     let mut stream = Output {
         out,
         writer,
@@ -386,7 +387,8 @@ impl<R: Read> Input<R> {
     /// Reads up to `len` more bytes into the buffer, and returns their number. A corrupt length
     /// cannot allocate more than the file contains.
     fn read(&mut self, len: usize) -> Result<usize, SnapshotError> {
-        let (at, mut input) = (self.at, self.input.by_ref().take(len as u64));
+        let at = self.at;
+        let mut input = self.input.by_ref().take(len as u64);
         let read = input.read_to_end(&mut self.bytes);
         read.map_err(|source| SnapshotError::Io { at, source })
     }
@@ -402,7 +404,9 @@ impl<R: Read> Input<R> {
     /// Returns the next chunk of znodes, or `None` after the last one.
     fn part(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
         self.sum();
-        let (at, mut end, mut count) = (self.at, 0, 0);
+        let at = self.at;
+        let mut end = 0;
+        let mut count = 0;
         while end < CHUNK_BYTES && !self.at_end {
             self.at_end = !self.next(skip_znode)?;
             if !self.at_end {

@@ -192,8 +192,10 @@ proptest! {
     ) {
         let reply = Reply { xid: 1, zxid: Zxid(2), result: Ok(response) };
         let reply = encode_reply(&reply);
-        let (sent, reply) = (encode_request(1, &request), body(&reply));
-        let (sent, record) = (body(&sent), encode_txn(Zxid(3), &txn));
+        let sent = encode_request(1, &request);
+        let reply = body(&reply);
+        let sent = body(&sent);
+        let record = encode_txn(Zxid(3), &txn);
         for len in 0..sent.len() {
             let part = decode_request_in(Dialect::Keeper, &sent[..len]);
             prop_assert!(matches!(part, Err(_) | Ok((_, Request::Malformed(_)))));
@@ -490,7 +492,8 @@ fn an_older_snapshot_under_a_later_name_is_refused() {
     let mut ours = Vec::new();
     write_snapshot(&tree(), true, &mut ours).unwrap();
     // Build the files as ZooKeeper 3.9 writes them, with and without a digest.
-    let (mut theirs, mut plain) = (super::tests::file(), super::tests::file());
+    let mut theirs = super::tests::file();
+    let mut plain = super::tests::file();
     append_digest(&mut theirs, Zxid(last.0 + 1), 7);
     for file in [&mut theirs, &mut plain] {
         file.extend(last.0.to_be_bytes());

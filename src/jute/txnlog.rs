@@ -207,11 +207,14 @@ fn is_digest(reader: &Reader<'_>) -> Result<bool, DecodeError> {
 
 /// Decodes a create, whose fields after the ACL depend on its type `kind`.
 fn decode_create(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
-    let (path, data, acl) = (reader.string()?, reader.data()?, reader.acl()?.into());
+    let path = reader.string()?;
+    let data = reader.data()?;
+    let acl = reader.acl()?.into();
     let (parent_cversion, lifetime) = match kind {
         opcode::CREATE_CONTAINER => (reader.i32()?, Lifetime::Container),
         opcode::CREATE_TTL => {
-            let (parent_cversion, ms) = (reader.i32()?, reader.i64()?);
+            let parent_cversion = reader.i32()?;
+            let ms = reader.i64()?;
             let ttl = Ttl::new(ms).ok_or(reader.unknown(ms, "a valid TTL"))?;
             (parent_cversion, Lifetime::Ttl(ttl))
         }

@@ -240,7 +240,8 @@ impl Acceptor {
         client_time: i64,
         now: i64,
     ) -> Result<(), LoginError> {
-        let (offset_s, limit_s) = (client_time - now, i64::from(self.settings.clock_skew_s));
+        let offset_s = client_time - now;
+        let limit_s = i64::from(self.settings.clock_skew_s);
         if offset_s.abs() > limit_s {
             return Err(LoginError::ClockSkew {
                 client: client.clone(),
@@ -277,7 +278,8 @@ impl Acceptor {
     /// The KDC issues tickets with a new key immediately, so a periodic check would reject some
     /// logins. If the new file is unusable, the previous keys remain.
     fn current_keytab(&self) -> Arc<Keytab> {
-        let (path, principal) = (&self.settings.keytab, &self.settings.principal);
+        let path = &self.settings.keytab;
+        let principal = &self.settings.principal;
         let file = path.metadata().ok();
         let version = file.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()));
         let (known_version, keytab) = &mut *self.keytab.lock();

@@ -35,21 +35,27 @@ impl TicketCache {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let mut file = Reader(bytes.strip_prefix(&MAGIC)?);
         let _header = file.bytes16()?;
-        let (user, mut credentials) = (principal(&mut file)?, Vec::new());
+        let user = principal(&mut file)?;
+        let mut credentials = Vec::new();
         while !file.0.is_empty() {
-            let (client, service) = (principal(&mut file)?, principal(&mut file)?);
+            let client = principal(&mut file)?;
+            let service = principal(&mut file)?;
             let key = aes_key(file.u16()?.into(), file.bytes32()?);
-            let (_authenticated_at, _starts_at) = (file.u32()?, file.u32()?);
+            let _authenticated_at = file.u32()?;
+            let _starts_at = file.u32()?;
             let expires_at = file.u32()?.into();
-            let (_renewable_until, _is_user_to_user) = (file.u32()?, file.u8()?);
+            let _renewable_until = file.u32()?;
+            let _is_user_to_user = file.u8()?;
             let _flags = file.u32()?;
             // The addresses and the authorization data are lists of typed values.
             for _ in 0..2 {
                 for _ in 0..file.u32()? {
-                    let (_type, _value) = (file.u16()?, file.bytes32()?);
+                    let _type = file.u16()?;
+                    let _value = file.bytes32()?;
                 }
             }
-            let (ticket, _second_ticket) = (Ticket::decode(file.bytes32()?), file.bytes32()?);
+            let ticket = Ticket::decode(file.bytes32()?);
+            let _second_ticket = file.bytes32()?;
             // The cache also stores settings in entries that have neither a key nor a ticket.
             if let (Ok(key), Ok(ticket)) = (key, ticket) {
                 credentials.push(Credential {
@@ -72,7 +78,8 @@ impl TicketCache {
 }
 
 fn principal(file: &mut Reader<'_>) -> Option<Principal> {
-    let (_name_type, count) = (file.u32()?, file.u32()?);
+    let _name_type = file.u32()?;
+    let count = file.u32()?;
     let realm = text(file.bytes32()?);
     let components = (0..count).map(|_| file.bytes32().map(text));
     let components = components.collect::<Option<_>>()?;

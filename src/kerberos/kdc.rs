@@ -95,7 +95,8 @@ fn decode_reply(
     nonce: u32,
 ) -> Option<Credential> {
     let reply = KdcRep::decode(reply).ok()?;
-    let (key, encrypted) = (&granting.key, &reply.enc_part.cipher);
+    let key = &granting.key;
+    let encrypted = &reply.enc_part.cipher;
     let part = verify_kdc_rep(&key.decrypt(KU_TGS_REP_ENC_PART, encrypted).ok()?, nonce).ok()?;
     if !Principal::from_wire(&part.sname, &part.srealm).is_same_service(service) {
         return None;

@@ -111,8 +111,11 @@ fn entry(mut record: Reader<'_>) -> Option<Entry<'_>> {
     let realm = text(record.bytes16()?);
     let components = (0..count).map(|_| record.bytes16().map(text));
     let components = components.collect::<Option<_>>()?;
-    let (_name_type, _timestamp) = (record.u32()?, record.u32()?);
-    let (short_version, encryption_type, key) = (record.u8()?, record.u16()?, record.bytes16()?);
+    let _name_type = record.u32()?;
+    let _timestamp = record.u32()?;
+    let short_version = record.u8()?;
+    let encryption_type = record.u16()?;
+    let key = record.bytes16()?;
     // Newer files repeat the version with 32 bits.
     let version = record.u32().filter(|version| *version != 0);
     Some(Entry {

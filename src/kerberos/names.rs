@@ -96,7 +96,8 @@ impl Rules {
     /// # Errors
     /// Fails if a rule or one of its regular expressions is invalid.
     pub fn parse(source: &str) -> Result<Self, RuleError> {
-        let (mut rules, mut rest) = (Vec::new(), source.trim());
+        let mut rules = Vec::new();
+        let mut rest = source.trim();
         while !rest.is_empty() {
             let start = rest;
             rules.push(Rule::parse(&mut rest).map_err(|problem| RuleError {
@@ -130,7 +131,8 @@ impl Rule {
         let components = until(rest, ':')?.parse();
         let components = components.map_err(|_| Problem::NoComponents)?;
         let format = until(rest, ']')?.to_owned();
-        let (mut filter, mut substitution) = (None, None);
+        let mut filter = None;
+        let mut substitution = None;
         if skip(rest, "(") {
             // The filter must match the whole name.
             filter = Some(Regex::new(&format!("^(?:{})$", until(rest, ')')?))?);
@@ -187,7 +189,8 @@ impl Rule {
 
 /// Replaces `$0` to `$9` with their values, and removes the backslash before an escaped character.
 fn expand<'a>(template: &str, value: impl Fn(usize) -> Option<&'a str>) -> String {
-    let (mut result, mut chars) = (String::new(), template.chars().peekable());
+    let mut result = String::new();
+    let mut chars = template.chars().peekable();
     while let Some(c) = chars.next() {
         match (c, chars.peek().and_then(|next| next.to_digit(10))) {
             ('$', Some(index)) => {

@@ -84,7 +84,8 @@ impl Profile {
             return Err(FileError::new(path, problem));
         }
         let content = text(&read_file(path)?);
-        let (mut section, mut groups) = (None, Vec::new());
+        let mut section = None;
+        let mut groups = Vec::new();
         for line in content.lines().map(str::trim) {
             if line.starts_with(['#', ';']) {
                 continue;

@@ -10,7 +10,8 @@ const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Returns the content of a file. The limit protects against a path that names a device.
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, FileError> {
-    let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
+    let mut bytes = Vec::new();
+    let limit = MAX_FILE_BYTES as u64 + 1;
     let result = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     if result.map_err(|error| FileError::new(path, error))? > MAX_FILE_BYTES {
         return Err(FileError::new(path, "the file is larger than 16 MiB"));

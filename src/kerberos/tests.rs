@@ -110,7 +110,8 @@ fn ticket_for_another_service_in_the_same_keytab_is_rejected() {
 
 #[test]
 fn ticket_is_valid_only_during_its_lifetime() {
-    let (server, user) = (Server::new(), principal("ann"));
+    let server = Server::new();
+    let user = principal("ann");
     let lifetime = |start, end| {
         let ticket = changed(|it| (it.starts_at, it.expires_at) = (NOW_S + start, NOW_S + end));
         server.log_in(&ticket).err()
@@ -147,7 +148,8 @@ fn clock_skew_is_limited_in_both_directions() {
 
 #[test]
 fn token_succeeds_once_even_if_a_clock_is_wrong() {
-    let (server, replay) = (Server::new(), Err(LoginError::Replay(principal("ann"))));
+    let server = Server::new();
+    let replay = Err(LoginError::Replay(principal("ann")));
     // The client's clock is ahead, so its token stays fresh for twice the allowed skew.
     let (_, token) = ann().login(false, at(300));
     assert!(server.present(&token, at(0)).is_ok());
@@ -165,7 +167,8 @@ fn token_succeeds_once_even_if_a_clock_is_wrong() {
 
 #[test]
 fn full_replay_cache_rejects_logins_until_entries_expire() {
-    let (mut cache, user) = (ReplayCache::new(1), principal("ann"));
+    let mut cache = ReplayCache::new(1);
+    let user = principal("ann");
     assert_eq!(cache.insert(&user, 10, [1; 12]), Ok(()));
     cache.expire(10);
     let full = cache.insert(&user, 11, [2; 12]);
@@ -176,7 +179,8 @@ fn full_replay_cache_rejects_logins_until_entries_expire() {
 
 #[test]
 fn identity_comes_only_from_the_ticket() {
-    let (server, ticket) = (Server::new(), ann());
+    let server = Server::new();
+    let ticket = ann();
     let claim = Ticket::new("admin", at(0)).authenticator(at(0));
     let result = server.present(&ticket.token_with(&ticket.plaintext(), &claim), at(0));
     assert_eq!(result, Err(LoginError::OtherClient(principal("ann"))));
@@ -266,7 +270,9 @@ fn other_mechanisms_are_rejected() {
 
 #[test]
 fn keytab_is_reloaded_before_the_next_login() {
-    let (server, old, new) = (Server::new(), ann(), changed(|it| it.key_version = 300));
+    let server = Server::new();
+    let old = ann();
+    let new = changed(|it| it.key_version = 300);
     let unknown = |version, known: u32| {
         Err(LoginError::UnknownKey {
             version,

@@ -46,7 +46,9 @@ pub fn spawn(
     machine: Box<dyn Machine>,
     failure: &Arc<OnceLock<String>>,
 ) -> Result<(Calls, JoinHandle<()>), Error> {
-    let (config, timeout, failure) = (options.config()?, options.timeout, Arc::clone(failure));
+    let config = options.config()?;
+    let timeout = options.timeout;
+    let failure = Arc::clone(failure);
     let (calls, mut queue) = unbounded_channel();
     let (started, start) = std::sync::mpsc::channel();
     let run = async move {
@@ -263,7 +265,8 @@ impl EventLoop {
 
     /// Reports the state of the disk and of the links, sends the datagrams, and queues the saves.
     fn end_iteration(&mut self) -> Result<(), BoxError> {
-        let (now, zab) = (Instant::now(), self.state.zab());
+        let now = Instant::now();
+        let zab = self.state.zab();
         let health = self.disk.update(now, zab.pending_saves() > 0);
         let transferring = self.link_layer.transferring(now);
         let congested = self.link_layer.congested();
@@ -276,7 +279,8 @@ impl EventLoop {
             self.step(Input::Report(change))?;
         }
 
-        let (zab, network) = (self.state.zab(), &self.network);
+        let zab = self.state.zab();
+        let network = &self.network;
         self.link_layer.describe(&self.replica.zab, zab);
         (self.link_layer).transmit(now, zab.partners(), |datagrams| network.send(datagrams));
         *network.last_iteration.lock() = now;
@@ -297,7 +301,8 @@ impl EventLoop {
 
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
     fn close(&self) {
-        let (now, mut transport) = (Instant::now(), self.link_layer.transport());
+        let now = Instant::now();
+        let mut transport = self.link_layer.transport();
         transport.close(now);
         transport.transmit(now, |datagrams| self.network.send(datagrams));
     }

@@ -54,7 +54,8 @@ impl Options {
     }
 
     pub(crate) fn config(&self) -> Result<Config, Error> {
-        let (id, count) = (self.id, self.servers.len());
+        let id = self.id;
+        let count = self.servers.len();
         if !(1..=count).contains(&(id as usize)) {
             let problem = format!("the id is {id}, but the list has the servers 1 to {count}");
             return Err(Error::Options(problem));

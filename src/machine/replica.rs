@@ -208,7 +208,8 @@ impl Replica {
             Input::Peer(_, Message::Forward(forward)) => self.on_forward(state, forward, out),
             Input::Report(msg) => self.to_zab(state, self.me, msg, out),
             Input::Timeout(timer) => {
-                let (id, mut commands) = (self.me.into(), zab::Out::new());
+                let id = self.me.into();
+                let mut commands = zab::Out::new();
                 let outcome = (self.zab).handle_timeout(id, &mut state.zab, &timer, &mut commands);
                 finish_step(outcome, commands, out);
             }
@@ -221,7 +222,8 @@ impl Replica {
     }
 
     fn to_zab(&self, state: &mut State, from: ServerId, msg: Msg<Commands>, out: &mut Vec<Effect>) {
-        let (id, mut commands) = (self.me.into(), zab::Out::new());
+        let id = self.me.into();
+        let mut commands = zab::Out::new();
         let outcome = (self.zab).handle(id, &mut state.zab, from.into(), msg, &mut commands);
         finish_step(outcome, commands, out);
     }
@@ -251,8 +253,10 @@ impl Replica {
     /// Passes the pending requests to the leader: once in each epoch, and again on each heartbeat
     /// unless the link is still busy with earlier data.
     fn forward_pending(&self, state: &mut State, is_heartbeat: bool, out: &mut Vec<Effect>) {
-        let (zab, storage) = (&*state.zab, state.zab.storage());
-        let (epoch, incarnation) = (storage.current_epoch, storage.incarnation);
+        let zab = &*state.zab;
+        let storage = state.zab.storage();
+        let epoch = storage.current_epoch;
+        let incarnation = storage.incarnation;
         let Some(leader) = zab.leader(self.me).filter(|_| zab.is_ready()) else {
             return;
         };
@@ -272,7 +276,8 @@ impl Replica {
         if zab.epoch() != Some(epoch) || next.is_some_and(|entry| entry.zxid.epoch() < epoch) {
             return;
         }
-        let (mut after, mut due) = (0, Vec::new());
+        let mut after = 0;
+        let mut due = Vec::new();
         for (&number, (command, sent_in)) in &mut state.pending {
             if is_due(sent_in.replace(epoch)) {
                 let id = RequestId {
@@ -305,7 +310,8 @@ impl Replica {
         machine: &mut dyn Machine,
         out: &mut Vec<Effect>,
     ) -> Result<(), Failure> {
-        let (storage, committed) = (state.zab.storage(), self.zab.deliverable(&state.zab));
+        let storage = state.zab.storage();
+        let committed = self.zab.deliverable(&state.zab);
         let snapshot = storage.history.snapshot();
         if snapshot.zxid > state.applied {
             let restored = machine.install_snapshot(&snapshot.state);
@@ -334,7 +340,8 @@ impl Replica {
         let max_bytes = snapshot.state.len().max(MIN_SNAPSHOT_INTERVAL_BYTES);
         if *count >= self.snap_count || *bytes >= max_bytes {
             state.since_snapshot = (0, 0);
-            let (zxid, encoded) = (state.applied, machine.take_snapshot());
+            let zxid = state.applied;
+            let encoded = machine.take_snapshot();
             let snapshot = Snapshot {
                 zxid,
                 state: encoded

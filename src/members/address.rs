@@ -59,7 +59,8 @@ impl PeerAddress {
     /// Returns an endpoint that appears in the addresses of both servers, if there is one. Election
     /// ports count, and wildcard hosts do not.
     pub fn shared_with(&self, other: &Self) -> Option<Endpoint> {
-        let (own, theirs) = (self.endpoints(), other.endpoints());
+        let own = self.endpoints();
+        let theirs = other.endpoints();
         own.into_iter().find(|endpoint| theirs.contains(endpoint))
     }
 
@@ -72,7 +73,8 @@ impl PeerAddress {
             election_port,
         } in &self.addresses
         {
-            let (host, port) = (peer.host.clone(), *election_port);
+            let host = peer.host.clone();
+            let port = *election_port;
             endpoints.extend([peer.clone(), Endpoint { host, port }]);
         }
         endpoints.extend(self.client.clone());
@@ -152,7 +154,8 @@ impl FromStr for PeerAddress {
             Some((servers, client)) => (servers.trim(), Some(parse_client(client.trim())?)),
             None => (text.trim(), None),
         };
-        let (mut addresses, mut observer) = (Vec::new(), false);
+        let mut addresses = Vec::new();
+        let mut observer = false;
         for part in servers.split('|') {
             let (address, role) = parse_quorum_address(part.trim())?;
             if !addresses.contains(&address) {

@@ -75,7 +75,8 @@ impl Groups {
             let selected = servers.iter().filter(|(_, s)| s.observer == observer);
             selected.map(|(sid, _)| *sid).collect()
         };
-        let (participants, observers) = (select(false), select(true));
+        let participants = select(false);
+        let observers = select(true);
         let mut named = self.group_of.keys().chain(self.weights.keys());
         if let Some(sid) = named.find(|sid| !servers.contains_key(sid)) {
             return Err(GroupError::UnknownServer(*sid));

@@ -162,7 +162,8 @@ fn quantiles(name: &str, samples: &Distribution, labels: &[&str]) -> String {
     for (label, value) in labels.iter().zip(values) {
         text += &format!("{name}{{quantile=\"{label}\",}} {value:?}\n");
     }
-    let (count, total) = (samples.all.count as f64, samples.all.sum as f64);
+    let count = samples.all.count as f64;
+    let total = samples.all.sum as f64;
     text + &format!("{name}_count {count:?}\n{name}_sum {total:?}\n")
 }
 

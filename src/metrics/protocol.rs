@@ -204,7 +204,8 @@ impl ProtocolTracker {
     ) -> Option<Advance> {
         self.update_phase(now, replica, state);
         if !self.learners.is_empty() {
-            let (learners, leads) = (state.zab().learners(), state.zab().is_leading());
+            let learners = state.zab().learners();
+            let leads = state.zab().is_leading();
             self.learners
                 .retain(|peer, _| leads && !learners.contains(*peer));
         }
@@ -256,7 +257,8 @@ impl ProtocolTracker {
             return;
         }
         let millis = |since: Instant| now.duration_since(since).as_millis() as u64;
-        let (lasted, metrics) = (millis(self.since), &mut self.metrics);
+        let lasted = millis(self.since);
+        let metrics = &mut self.metrics;
         if former == Phase::Looking {
             metrics.elections.add(lasted);
         }
@@ -289,7 +291,8 @@ impl ProtocolTracker {
         from: Positions,
         to: Positions,
     ) {
-        let (phase, metrics) = (self.phase, &mut self.metrics);
+        let phase = self.phase;
+        let metrics = &mut self.metrics;
         for Entry { zxid, txn } in between(history, from.last, to.last) {
             track(&mut self.in_flight, *zxid, txn.time);
             if phase == Phase::Leading {

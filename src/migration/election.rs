@@ -154,7 +154,8 @@ impl Election {
 
     /// Returns whether Zab must not become the leader, because a ZooKeeper server may be able to.
     pub(crate) fn declines<P: Payload>(&self, host: &impl Host<P>) -> bool {
-        let (state, own) = (host.state(), host.state().summary());
+        let state = host.state();
+        let own = host.state().summary();
         let may_lead = |(_, peer): (ServerId, &Peer)| match peer.latest {
             _ if state.following().is_some() => true,
             None => peer.silent_polls <= MAX_SILENT_POLLS,
@@ -223,7 +224,8 @@ impl Election {
 
     /// Returns the notification that describes this server's role or vote.
     fn own<P: Payload>(&self, host: &impl Host<P>) -> Notification {
-        let (me, state) = (host.id(), host.state());
+        let me = host.id();
+        let state = host.state();
         let is_voter = host.membership().voters.contains(me);
         let query = query(me);
         if let Some(leader) = state.leader(me) {
@@ -260,7 +262,8 @@ impl Election {
         host: &impl Host<P>,
         leader: ServerId,
     ) -> Option<Notification> {
-        let (me, state) = (host.id(), host.state());
+        let me = host.id();
+        let state = host.state();
         if state.serving() || self.peers.contains_key(&leader) {
             return None;
         }

@@ -220,7 +220,8 @@ impl Follower {
             let info = FollowerInfo::new(self.epoch);
             host.run(Input::Receive(id, Message::FollowerInfo(info)));
         }
-        let (state, durable) = (host.state(), host.state().durable());
+        let state = host.state();
+        let durable = host.state().durable();
         let mut packets = Vec::new();
         if self.stage == Stage::Registered {
             let is_ready = |it: &Epoch| *it >= self.epoch && *it == durable.accepted_epoch;

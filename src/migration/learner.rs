@@ -170,7 +170,8 @@ impl<P: Replay> Learner<P> {
         let Some(it) = &mut self.connection else {
             return;
         };
-        let (state, durable) = (host.state(), host.state().durable());
+        let state = host.state();
+        let durable = host.state().durable();
         match it.stage {
             Stage::Promising if state.pending_saves() == 0 => {
                 let is_promise = state.follower().is_some_and(|follower| follower.promised);
@@ -279,7 +280,8 @@ impl<P: Replay> Connection<P> {
                 self.on_commit(host, zxid);
             }
             (Receiving(base, entries), Packet::NewLeader(epoch)) if epoch == self.epoch => {
-                let (base, entries) = (base.clone(), std::mem::take(entries));
+                let base = base.clone();
+                let entries = std::mem::take(entries);
                 self.stage = Adopting(self.adopt(host, base, entries)?);
             }
             (Synchronized, Packet::UpToDate) => {
@@ -336,7 +338,9 @@ impl<P: Replay> Connection<P> {
             entries.push(entry);
             return Ok(());
         }
-        let (epoch, zxid, after) = (self.epoch, entry.zxid, last_zxid(host));
+        let epoch = self.epoch;
+        let zxid = entry.zxid;
+        let after = last_zxid(host);
         let proposal = Proposal {
             epoch,
             after,

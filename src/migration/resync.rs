@@ -18,7 +18,8 @@ pub(crate) fn on_message<P: Payload>(
     peer: ServerId,
     mut message: Message<P>,
 ) {
-    let (state, storage) = (host.state(), host.state().storage());
+    let state = host.state();
+    let storage = host.state().storage();
     if let Message::Sync(sync) = &mut message
         && (state.following(), state.epoch()) == (Some(peer), Some(sync.epoch))
         && storage.current_epoch < sync.epoch
@@ -45,7 +46,8 @@ pub(crate) fn on_message<P: Payload>(
             Difference::Diff { after, entries }
                 if *after == Zxid::ZERO && history.snapshot().zxid > Zxid::ZERO =>
             {
-                let (snapshot, entries) = (Arc::default(), std::mem::take(entries));
+                let snapshot = Arc::default();
+                let entries = std::mem::take(entries);
                 sync.step = Difference::Snap { snapshot, entries };
             }
             _ => {}

@@ -146,7 +146,8 @@ impl EncodedSnapshot {
     /// Fails if the znodes do not form a tree.
     pub fn decode(self) -> Result<Packet<ZooKeeper>, WireError> {
         let Self(zxid, body) = self;
-        let (mut header, mut trailer) = (Writer::new(), Writer::new());
+        let mut header = Writer::new();
+        let mut trailer = Writer::new();
         header.i32(i32::from_be_bytes(*b"ZKSN")).i32(2).i64(-1);
         let mut checksum = Adler32::new();
         checksum.write(header.as_bytes());
@@ -241,7 +242,8 @@ impl Decoder {
             return Ok(None);
         };
         if kind == kind::SNAP && is_from_leader {
-            let (begin, part) = (self.start, Part::Sessions);
+            let begin = self.start;
+            let part = Part::Sessions;
             return self.scan(Scan { zxid, begin, part });
         }
         let packet = decode_packet(kind, zxid, &data, is_from_leader)?;

@@ -100,7 +100,8 @@ pub(crate) struct Encoder<M: Wire> {
 
 impl<M: Wire> Encoder<M> {
     pub(crate) fn new() -> Self {
-        let (proposal, frame) = (None, Vec::new());
+        let proposal = None;
+        let frame = Vec::new();
         Self { proposal, frame }
     }
 
@@ -201,7 +202,8 @@ fn with_content<M: Wire>(
     };
     match step {
         Difference::Snap { snapshot, entries } => {
-            let (zxid, state) = (snapshot.zxid, state?);
+            let zxid = snapshot.zxid;
+            let state = state?;
             (*snapshot, *entries) = (Arc::new(Snapshot { zxid, state }), logged);
         }
         Difference::Diff { entries, .. } => *entries = logged,

@@ -128,7 +128,8 @@ fn configure(
     own: CertifiedKey,
     trust: PeerVerifier,
 ) -> Result<(ClientConfig, ServerConfig), TlsError> {
-    let (own, verifier) = (Arc::new(SingleCertAndKey::from(own)), Arc::new(trust));
+    let own = Arc::new(SingleCertAndKey::from(own));
+    let verifier = Arc::new(trust);
     let mut client = rustls::ClientConfig::builder_with_provider(default_provider().into())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()

@@ -147,11 +147,13 @@ impl Network {
                 return Err(OpenError::Listen(config.my_id, at.clone(), error));
             }
         }
-        let (shared, limit) = (Arc::clone(&network), config.tick_time * config.sync_limit);
+        let shared = Arc::clone(&network);
+        let limit = config.tick_time * config.sync_limit;
         let thread = thread::Builder::new().name("keepalive".to_owned());
         thread.spawn(move || shared.keep_alive(limit))?;
         let files = config.peers.credentials.iter().flat_map(|it| it.files());
-        let (files, config) = (files.collect(), config.clone());
+        let files = files.collect();
+        let config = config.clone();
         let transport = Arc::clone(&network.transport);
         let apply = move |identity| {
             transport.lock().set_identity(identity);
@@ -178,7 +180,8 @@ impl Network {
     ///
     /// Only tests call this. It sets the sockets aside, so that sending and receiving need no check.
     pub fn disconnect(self: &Arc<Self>, peers: ServerSet) {
-        let (transport, mut partition) = (self.transport.lock(), self.partition.lock());
+        let transport = self.transport.lock();
+        let mut partition = self.partition.lock();
         partition.peers = peers.clone();
         let is_cut = |id: &Socket| id.peer().is_some_and(|peer| peers.contains(peer));
         for (id, udp) in std::mem::take(&mut partition.sockets) {
@@ -239,11 +242,13 @@ impl Network {
     /// Passes the datagrams of one system call to the transport. Returns whether more may be
     /// waiting.
     fn receive(&self, socket: Socket, Udp(io, state): &Udp) -> bool {
-        let (mut transport, mut buffer) = (self.transport.lock(), self.buffer.lock());
+        let mut transport = self.transport.lock();
+        let mut buffer = self.buffer.lock();
         let mut parts = Vec::from_iter(buffer.chunks_mut(BUFFER_BYTES).map(IoSliceMut::new));
         let mut metas = [RecvMeta::default(); BUFFERS];
         let received = state.recv(io.get_ref().into(), &mut parts, &mut metas);
-        let (received, now) = (received.map_err(|error| error.kind()), Instant::now());
+        let received = received.map_err(|error| error.kind());
+        let now = Instant::now();
         for (part, meta) in parts.iter().zip(&metas).take(received.unwrap_or(0)) {
             let datagrams = Datagrams {
                 socket,
@@ -285,7 +290,8 @@ impl Network {
 
     /// Adds a socket, and starts the task that reads it.
     fn read_socket(self: &Arc<Self>, id: Socket, udp: Arc<Udp>) {
-        let (network, watched) = (Arc::clone(self), Arc::clone(&udp));
+        let network = Arc::clone(self);
+        let watched = Arc::clone(&udp);
         let task = spawn_local(async move {
             while let Ok(mut ready) = watched.0.ready(EVENTS).await {
                 if network.receive(id, &watched) {
@@ -335,7 +341,8 @@ impl Network {
 
     /// Keeps the addresses of a peer, or the listening sockets of this server, up to date.
     async fn watch_server(self: Arc<Self>, id: ServerId, line: PeerAddress) {
-        let (period, mut was_failing) = (if id == self.me { 5 } else { 60 }, false);
+        let period = if id == self.me { 5 } else { 60 };
+        let mut was_failing = false;
         for interval in (0..period).cycle() {
             let is_missing = id != self.me && self.transport.lock().needs_address(id);
             if interval == 0 || is_missing || was_failing {
@@ -347,7 +354,9 @@ impl Network {
 
     /// Resolves the line of one server. Returns whether this server lacks one of its own sockets.
     async fn refresh(self: &Arc<Self>, id: ServerId, line: &PeerAddress, is_retry: bool) -> bool {
-        let (mut sockets, mut addresses, mut problem) = (Vec::new(), Vec::new(), None);
+        let mut sockets = Vec::new();
+        let mut addresses = Vec::new();
+        let mut problem = None;
         for at in line.addresses.iter().map(|it| &it.peer) {
             let result = if id == self.me {
                 self.listen(at).await.map(|found| sockets.extend(found))
@@ -376,7 +385,8 @@ impl Network {
     /// `limit`. Returns when no other reference to this network is left.
     fn keep_alive(self: Arc<Self>, limit: Duration) {
         while Arc::strong_count(&self) > 1 {
-            let (transport, mut sockets) = (self.transport.lock(), self.sockets.lock());
+            let transport = self.transport.lock();
+            let mut sockets = self.sockets.lock();
             sockets.retain(|id, _| matches!(id, Socket::Listening(_)) || transport.uses(*id));
             let open = Vec::from_iter(sockets.iter().map(|(id, it)| (*id, Arc::clone(&it.0))));
             let due = transport.next_tick.map(|at| at + KEEPALIVE_DELAY);

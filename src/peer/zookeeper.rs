@@ -59,7 +59,8 @@ impl Wire for PeerMsg {
     }
 
     fn add_body(tree: &mut TreeBuilder, (path, (data, acl, numbers)): Self::Body) -> Option<()> {
-        let (data, acl) = ((&data).into(), &acl);
+        let data = (&data).into();
+        let acl = &acl;
         tree.node(&path, Node { data, acl, numbers }).ok()?;
         Some(())
     }

@@ -198,7 +198,8 @@ impl ClientPort {
     async fn server_stats(&self, status: &Status) -> Value {
         let [data, log] = self.sizes().await;
         let stats = self.stats.lock();
-        let (connects, latency) = (&stats.connects, stats.latency);
+        let connects = &stats.connects;
+        let latency = stats.latency;
         let responses = buffer(&stats.response_sizes);
         let mut shown = json!({
             "version": VERSION,
@@ -324,7 +325,8 @@ fn observers(status: &Status) -> Value {
 /// Returns the quorum addresses and the election addresses of a server.
 fn addresses(server: &PeerAddress) -> (Vec<String>, Vec<String>) {
     let pairs = server.addresses.iter().map(|address| {
-        let (host, port) = (address.peer.host.clone(), address.election_port);
+        let host = address.peer.host.clone();
+        let port = address.election_port;
         let election = Endpoint { host, port };
         (address.peer.to_string(), election.to_string())
     });

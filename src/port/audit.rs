@@ -150,7 +150,9 @@ impl AuditTrail {
 
     /// Formats one line for each change of a request.
     fn lines(&self, request: &PendingWrite, outcome: Outcome) -> Vec<String> {
-        let (session, address, users) = (self.session.0, &self.address, sanitize(&request.users));
+        let session = self.session.0;
+        let address = &self.address;
+        let users = sanitize(&request.users);
         let result = match outcome {
             Outcome::Success => "success",
             Outcome::Failure => "failure",
@@ -307,7 +309,8 @@ mod tests {
     fn lines(request: Request, result: Result<Response, ErrorCode>) -> Vec<String> {
         let mut trail = AuditTrail::new([127, 0, 0, 1].into(), &[AuthId::digest(b"ann:secret")]);
         trail.on_input(&ClientInput::Request { xid: 1, request });
-        let (xid, zxid) = (1, Zxid(7));
+        let xid = 1;
+        let zxid = Zxid(7);
         let completed = trail.complete(SessionId(0x10), &Reply { xid, zxid, result });
         let lines = completed.into_iter().flat_map(|(_, lines)| lines);
         lines.map(|line| line.replace('\t', " ")).collect()
@@ -345,7 +348,8 @@ mod tests {
                 "{who} operation=setAcl znode=/c acl=world:anyone:rdigest:u:x:cdrwa result=failure"
             )]
         );
-        let (path, version) = ("/m".to_owned(), -1);
+        let path = "/m".to_owned();
+        let version = -1;
         let check = Request::Check {
             path: path.clone(),
             version,
@@ -379,7 +383,8 @@ mod tests {
     #[test]
     fn keeper_writes_are_logged_and_do_not_shift_the_paths_of_a_multi() {
         let who = "session=0x10 user=127.0.0.1,ann ip=127.0.0.1";
-        let (path, version) = (|| "/k".to_owned(), -1);
+        let path = || "/k".to_owned();
+        let version = -1;
         let remove = Request::KeeperWrite(KeeperWrite::RemoveRecursive {
             path: path(),
             limit: 9,

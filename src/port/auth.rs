@@ -228,7 +228,8 @@ mod tests {
     }
 
     fn success(auth_ids: &[AuthId]) -> Admission {
-        let (auth_ids, result) = (auth_ids.to_vec(), Ok(Response::Empty));
+        let auth_ids = auth_ids.to_vec();
+        let result = Ok(Response::Empty);
         Admission::Authentication { auth_ids, result }
     }
 

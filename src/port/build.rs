@@ -13,6 +13,8 @@ fn main() {
     let fixed =
         fixed.and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds.parse().ok()?).ok());
     let built = fixed.unwrap_or_else(UtcDateTime::now);
-    let (date, hour, minute) = (built.date(), built.hour(), built.minute());
+    let date = built.date();
+    let hour = built.hour();
+    let minute = built.minute();
     println!("cargo::rustc-env=KEEPRIGHT_BUILT={date} {hour:02}:{minute:02} UTC");
 }

@@ -70,7 +70,8 @@ fn add_role(out: &mut Metrics, status: &Status) {
 }
 
 fn add_requests(out: &mut Metrics, port: &ClientPort) {
-    let (stats, scheduler) = (port.stats.lock(), port.scheduler.lock());
+    let stats = port.stats.lock();
+    let scheduler = port.scheduler.lock();
     let [last, min, max] = stats.response_sizes.shown();
     out.add("avg_latency", Value::Decimal(stats.latency.average()));
     out.gauge("min_latency", stats.latency.min);
@@ -113,7 +114,8 @@ fn add_connections(out: &mut Metrics, port: &ClientPort) {
 }
 
 fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
-    let (stats, clients) = (&status.stats, port.stats.lock());
+    let stats = &status.stats;
+    let clients = port.stats.lock();
     out.gauge("znode_count", stats.znodes);
     out.gauge("ephemerals_count", stats.ephemerals);
     out.gauge("approximate_data_size", stats.data_size);
@@ -175,7 +177,8 @@ fn add_storage(out: &mut Metrics, status: &Status) {
 fn add_leader(out: &mut Metrics, port: &ClientPort, status: &Status) {
     let stats = &status.stats;
     let [last, min, max] = status.protocol.proposals.shown();
-    let (learners, observers) = (stats.synced_learners.len(), status.observers().count());
+    let learners = stats.synced_learners.len();
+    let observers = status.observers().count();
     let non_voting = (learners - observers).saturating_sub(stats.synced_followers);
     out.gauge("learners", learners);
     out.gauge("synced_followers", stats.synced_followers);

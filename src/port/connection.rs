@@ -233,7 +233,8 @@ impl Connection<'_> {
             return Err(invalid(problem));
         }
         let address = self.handle.address;
-        let (security, kerberos) = (&self.port.config.security, self.port.kerberos.as_ref());
+        let security = &self.port.config.security;
+        let kerberos = self.port.kerberos.as_ref();
         let mut authenticator = Authenticator::new(security, kerberos, address, &auth_ids);
         if self.port.config.service.skip_acl {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
@@ -405,14 +406,17 @@ impl Connection<'_> {
 
     /// Builds a deferred response, such as a long list of children, on a blocking thread.
     async fn build_deferred(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
-        let (session, expected) = (read.session, read.size());
-        let (port, handle) = (self.port, self.handle);
+        let session = read.session;
+        let expected = read.size();
+        let port = self.port;
+        let handle = self.handle;
         // The semaphore is never closed.
         let _permit = port.long_reads.acquire().await;
         let lists = Arc::clone(&port.lists);
         let (message, reply) = spawn_blocking(move || lists.response(&read)).await?;
         {
-            let (mut server, mut stats) = (port.stats.lock(), handle.stats.lock());
+            let mut server = port.stats.lock();
+            let mut stats = handle.stats.lock();
             handle.on_reply(&mut stats, &mut server, session, &reply, Instant::now());
             server.on_response_bytes(message.len());
         }

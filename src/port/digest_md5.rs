@@ -106,7 +106,8 @@ impl Response {
         if token.len() > MAX_RESPONSE_BYTES {
             return Err(SaslError::Malformed);
         }
-        let (mut fields, mut rest) = (BTreeMap::new(), token);
+        let mut fields = BTreeMap::new();
+        let mut rest = token;
         loop {
             while let [b',', more @ ..] = rest.trim_ascii_start() {
                 rest = more;
@@ -183,7 +184,8 @@ impl Response {
     /// hexadecimal.
     fn hash(&self, secret: [u8; 16], what: &str) -> String {
         let field = |name| self.find(name).unwrap_or_default();
-        let (nonce, cnonce) = (field("nonce"), field("cnonce"));
+        let nonce = field("nonce");
+        let cnonce = field("cnonce");
         let mut a1 = vec![&secret, nonce, cnonce];
         a1.extend(self.find("authzid"));
         let a1 = hex(&md5(&a1)).into_bytes();

@@ -59,9 +59,11 @@ impl ClientPort {
     /// Submits a batch. Leading reads are served from the view if possible, and the other inputs
     /// are queued for the event loop. Returns the number of response bytes served from the view.
     pub(super) fn submit(&self, id: ConnectionId, handle: &Handle, batch: InputBatch) -> usize {
-        let (InputBatch { mut inputs, size }, now) = (batch, Instant::now());
+        let InputBatch { mut inputs, size } = batch;
+        let now = Instant::now();
         {
-            let (mut server, mut stats) = (self.stats.lock(), handle.stats.lock());
+            let mut server = self.stats.lock();
+            let mut stats = handle.stats.lock();
             server.bytes_received += size as u64;
             for input in &inputs {
                 stats.on_received(&mut server, Operation::of(input), now);
@@ -109,7 +111,8 @@ impl ClientPort {
                 messages.push(message);
             }
             inputs.drain(..messages.outputs.len());
-            let (mut stats, now) = (self.stats.lock(), Instant::now());
+            let mut stats = self.stats.lock();
+            let now = Instant::now();
             stats.from_view += messages.outputs.len() as u64;
             let (_, size) = handle.deliver(&messages.outputs, &messages.bytes, &mut stats, now);
             drop(stats);
@@ -199,14 +202,17 @@ impl ClientPort {
         if buffer.recipients.is_empty() {
             return;
         }
-        let (connections, now) = (self.connections.lock(), Instant::now());
+        let connections = self.connections.lock();
+        let now = Instant::now();
         // Hold the scheduler lock, so that a task that a response wakes sees the updated counts.
-        let (mut stats, mut scheduler) = (self.stats.lock(), self.scheduler.lock());
+        let mut stats = self.stats.lock();
+        let mut scheduler = self.scheduler.lock();
         buffer.size = 0;
         let Outgoing { outputs, bytes } = &mut buffer.messages;
         let mut end = 0;
         for same in buffer.recipients.chunk_by(PartialEq::eq) {
-            let (to, run) = (same[0], &outputs[end..end + same.len()]);
+            let to = same[0];
+            let run = &outputs[end..end + same.len()];
             end += run.len();
             // The connection may have closed.
             let Some(handle) = connections.get(&to) else {
@@ -274,7 +280,8 @@ mod tests {
             password: vec![0; 16].into(),
             read_only: None,
         };
-        let (from, auth_ids) = ([10, 0, 0, 1].into(), Vec::new());
+        let from = [10, 0, 0, 1].into();
+        let auth_ids = Vec::new();
         let connect = ClientInput::Connect {
             request,
             from,
@@ -291,7 +298,8 @@ mod tests {
     }
 
     fn reads(count: usize) -> Vec<ClientInput> {
-        let (path, watch) = ("/".to_owned(), false);
+        let path = "/".to_owned();
+        let watch = false;
         let request = Request::Exists { path, watch };
         vec![ClientInput::Request { xid: 1, request }; count]
     }

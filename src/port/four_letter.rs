@@ -99,7 +99,8 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
 impl ClientPort {
     /// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
     pub fn report(&self, status: &Status) -> String {
-        let (waiting, unsaved) = (self.scheduler.lock().waiting(), status.unsaved);
+        let waiting = self.scheduler.lock().waiting();
+        let unsaved = status.unsaved;
         let queues = format!("Queued requests: {waiting}\nPending saves: {unsaved}\n");
         let metrics = collect_metrics(self, status).mntr();
         quor(&status.quorum, &status.peers) + &queues + &threads() + &metrics
@@ -127,7 +128,9 @@ fn stat(port: &ClientPort, status: &Status, requester: Option<ConnectionId>) -> 
         text += &sessionless(port, requester);
         for handle in port.connections.lock().values() {
             let stats = handle.stats.lock();
-            let (queued, received, sent) = (stats.queued(), stats.received, stats.sent);
+            let queued = stats.queued();
+            let received = stats.received;
+            let sent = stats.sent;
             let address = handle.address;
             text += &format!(" /{address}[1](queued={queued},recved={received},sent={sent})\n");
         }
@@ -170,7 +173,8 @@ fn sessionless(port: &ClientPort, requester: ConnectionId) -> String {
 
 /// Formats the active configuration, with the sizes of both data directories.
 fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> String {
-    let (config, servers) = (&port.config, &status.servers);
+    let config = &port.config;
+    let servers = &status.servers;
     let shown = |port: Option<u16>| port.map_or(-1, i32::from);
     let mut text = format!(
         "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={data_size}\n\

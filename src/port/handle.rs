@@ -43,7 +43,8 @@ impl Outgoing {
     /// Appends an output, and returns its size in bytes. For a deferred response, this is an
     /// estimate.
     pub(super) fn push(&mut self, output: ClientOutput) -> usize {
-        let (start, mut deferred) = (self.bytes.len(), 0);
+        let start = self.bytes.len();
+        let mut deferred = 0;
         match &output {
             ClientOutput::Connected(it) => self.bytes.extend(jute::encode_connect_response(it)),
             ClientOutput::Reply { reply, .. } => jute::append_reply(&mut self.bytes, reply),
@@ -128,8 +129,10 @@ impl Handle {
         server: &mut Stats,
         now: Instant,
     ) -> (usize, usize) {
-        let (mut stats, mut outbox) = (self.stats.lock(), self.outbox.lock());
-        let (mut responses, mut size) = (0, 0);
+        let mut stats = self.stats.lock();
+        let mut outbox = self.outbox.lock();
+        let mut responses = 0;
+        let mut size = 0;
         let mut unqueued = outputs.first().map_or(0..0, |(_, range)| range.clone());
         for (output, range) in outputs {
             unqueued.end = range.end;
@@ -343,7 +346,8 @@ mod tests {
 
     #[test]
     fn a_connection_closes_after_its_queued_output() {
-        let (handle, mut bytes) = (handle(), Vec::new());
+        let handle = handle();
+        let mut bytes = Vec::new();
         assert!(matches!(handle.take(&mut bytes), WriterAction::Wait));
         deliver(&handle, event());
         deliver(&handle, ClientOutput::Close);

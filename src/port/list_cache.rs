@@ -25,7 +25,9 @@ impl ListCache {
     /// Returns the encoded response to `read`, and the reply without its payload. The payload is
     /// dropped on this thread, because freeing thousands of names is slow too.
     pub(super) fn response(&self, read: &LongRead) -> (Vec<u8>, Reply) {
-        let (xid, zxid, version) = (read.xid, read.zxid, read.version());
+        let xid = read.xid;
+        let zxid = read.zxid;
+        let version = read.version();
         let result = Ok(Response::Empty);
         let bare = Reply { xid, zxid, result };
         if let Some(mut message) = version.as_ref().and_then(|version| self.find(version)) {

@@ -20,7 +20,8 @@ pub(super) struct OutputQueue<L> {
 
 impl<L> Default for OutputQueue<L> {
     fn default() -> Self {
-        let (ready, later) = (Vec::new(), VecDeque::new());
+        let ready = Vec::new();
+        let later = VecDeque::new();
         Self { ready, later }
     }
 }
@@ -74,7 +75,8 @@ mod tests {
             pushed in prop::collection::vec((0..5_u8, any::<bool>()), 0..30)
         ) {
             let mut queue = OutputQueue::default();
-            let (mut written, mut bytes) = (Vec::new(), Vec::new());
+            let mut written = Vec::new();
+            let mut bytes = Vec::new();
             let mut take = |queue: &mut OutputQueue<u8>| {
                 let later = queue.take(&mut bytes);
                 written.extend(bytes.iter().copied().chain(later));
@@ -99,7 +101,8 @@ mod tests {
 
     #[test]
     fn the_buffer_of_a_long_response_is_freed_after_use() {
-        let (mut queue, mut bytes) = (OutputQueue::<u8>::default(), Vec::new());
+        let mut queue = OutputQueue::<u8>::default();
+        let mut bytes = Vec::new();
         queue.push(&[1; 9 * RETAINED_BYTES]);
         queue.take(&mut bytes);
         assert_eq!(bytes.len(), 9 * RETAINED_BYTES);
@@ -109,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_deferred_response_waits_for_the_bytes_before_it() {
-        let (mut queue, mut bytes) = (OutputQueue::default(), Vec::new());
+        let mut queue = OutputQueue::default();
+        let mut bytes = Vec::new();
         queue.push(&[1]);
         queue.push_deferred(2);
         assert_eq!(queue.take(&mut bytes), None);

@@ -52,7 +52,8 @@ pub struct SessionConnection {
 impl Overview {
     /// Adds this server's own knowledge to the result of querying another member.
     pub fn complete(&self, server: &mut ServerStatus) {
-        let (quorum, me) = (&self.status.quorum, self.status.quorum.sid);
+        let quorum = &self.status.quorum;
+        let me = self.status.quorum.sid;
         let Some(id) = server.id.map(ServerId).filter(|id| *id != me) else {
             return;
         };
@@ -135,7 +136,8 @@ impl ClientPort {
     }
 
     fn own(&self, status: &Status) -> ServerStatus {
-        let (quorum, stats) = (&status.quorum, self.stats.lock());
+        let quorum = &status.quorum;
+        let stats = self.stats.lock();
         let note = match (quorum.mismatch, quorum.disk_state) {
             (Some(_), _) => Some("its data tree differs from the other servers'; see its log"),
             (None, _) if quorum.disk_health == zab::DiskHealth::Stalled => {
@@ -190,7 +192,8 @@ impl ClientPort {
 
     fn page_metrics(&self, status: &Status) -> Value {
         const MEBIBYTE: f64 = 1_048_576.0;
-        let (stats, clients) = (&status.stats, self.stats.lock());
+        let stats = &status.stats;
+        let clients = self.stats.lock();
         let p99 = |samples: &Distribution| samples.quantiles([990]).map(|[p99]| p99);
         json!({
             "sessions": stats.sessions,

@@ -27,7 +27,8 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
     }
     line("Role", &role(&quorum.role));
     line("Quorum", if quorum.has_quorum() { "yes" } else { "no" });
-    let (accepted, current) = (quorum.accepted_epoch, quorum.current_epoch);
+    let accepted = quorum.accepted_epoch;
+    let current = quorum.current_epoch;
     line("Epoch", &format!("{current}, accepted {accepted}"));
     let [last, durable, committed] = [quorum.last.0, quorum.durable.0, quorum.committed.0];
     let history = format!("up to {last:#x}, durable {durable:#x}, committed {committed:#x}");

@@ -220,7 +220,8 @@ impl Scheduler {
             0 => usize::MAX,
             limit => limit - self.in_flight,
         };
-        let (mut work, mut response_bytes) = (0_usize, 0_usize);
+        let mut work = 0_usize;
+        let mut response_bytes = 0_usize;
         let mut fits = |input: &ClientInput| {
             let ClientInput::Request { request, .. } = input else {
                 return false;
@@ -375,7 +376,9 @@ mod tests {
             }))
         };
         let cheap = |size: usize| {
-            let (xid, path, watch) = (size as i32, "/a".to_owned(), false);
+            let xid = size as i32;
+            let path = "/a".to_owned();
+            let watch = false;
             let request = Request::GetData { path, watch };
             ClientInput::Request { xid, request }
         };
@@ -595,7 +598,8 @@ mod tests {
             steps in prop::collection::vec((0..6_u8, 0..5_u64, 0..40_000_usize), 0..400),
         ) {
             let mut scheduler = Scheduler::new(10, 3);
-            let (mut submitted, mut served) = (vec![Vec::new(); 5], vec![Vec::new(); 5]);
+            let mut submitted = vec![Vec::new(); 5];
+            let mut served = vec![Vec::new(); 5];
             let mut with_actor: VecDeque<(ConnectionId, usize)> = VecDeque::new();
             let mut serve = |scheduler: &mut Scheduler, with_actor: &mut VecDeque<_>| {
                 let Some((id, input)) = scheduler.next(size) else { return };

@@ -266,7 +266,8 @@ mod tests {
             zxid: Zxid(zxid),
         };
         let mut fired = TriggeredWatches::default();
-        let (first, second) = (EventType::DataChanged, EventType::Deleted);
+        let first = EventType::DataChanged;
+        let second = EventType::Deleted;
         for event in [
             event(first, 1),
             event(first, 1),

@@ -24,7 +24,8 @@ impl Threads {
     /// # Errors
     /// Fails if a thread or its runtime cannot be created.
     pub fn start(count: usize) -> io::Result<(Self, Dispatcher)> {
-        let (mut threads, mut dispatcher) = (Self(Vec::new()), Dispatcher::default());
+        let mut threads = Self(Vec::new());
+        let mut dispatcher = Dispatcher::default();
         for number in 1..=count {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             dispatcher.0.push(Arc::new(runtime.handle().clone()));
@@ -68,7 +69,8 @@ impl Dispatcher {
         let Some(thread) = self.0.iter().min_by_key(|thread| Arc::strong_count(thread)) else {
             return drop(tokio::spawn(serve(Ok(stream))));
         };
-        let (counted, stream) = (Arc::clone(thread), stream.into_std());
+        let counted = Arc::clone(thread);
+        let stream = stream.into_std();
         thread.spawn(async move {
             serve(stream.and_then(TcpStream::from_std)).await;
             drop(counted);

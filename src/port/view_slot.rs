@@ -26,7 +26,8 @@ pub(super) struct ViewSlot<V> {
 
 impl<V> ViewSlot<V> {
     pub(super) fn new() -> Self {
-        let (view, credit) = (RwLock::new(None), AtomicUsize::new(0));
+        let view = RwLock::new(None);
+        let credit = AtomicUsize::new(0);
         Self { view, credit }
     }
 

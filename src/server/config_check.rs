@@ -43,7 +43,8 @@ fn even_voters(config: &Config) -> Option<String> {
     if voters == 0 || !voters.is_multiple_of(2) || membership.groups().next().is_some() {
         return None;
     }
-    let (fewer, needed) = (voters - 1, voters / 2 + 1);
+    let fewer = voters - 1;
+    let needed = voters / 2 + 1;
     Some(format!(
         "the ensemble has an even number of voters: a quorum needs {needed} of the {voters}, so it \
          tolerates no more failures than an ensemble of {fewer}; add a voter, or make one an observer"

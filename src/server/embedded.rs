@@ -88,7 +88,8 @@ impl EmbeddedServer {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?;
-            let (sockets, journal) = (Some(sockets), journal.as_deref());
+            let sockets = Some(sockets);
+            let journal = journal.as_deref();
             let result = LocalSet::new().block_on(&runtime, async {
                 let mut running = start(config, examined, sockets, journal, None, queue).await?;
                 running.join().await
@@ -106,7 +107,8 @@ impl EmbeddedServer {
     /// Returns the state of the server, or `None` if it is paused or has ended.
     pub fn status(&self) -> Option<Status> {
         self.call(|server| {
-            let (replica, state) = (server.replica(), server.state());
+            let replica = server.replica();
+            let state = server.state();
             let memberships = replica.zab().voter_config(state.zab()).memberships();
             Status {
                 leader: state.service().leader(replica.config().sid),
@@ -141,7 +143,8 @@ impl EmbeddedServer {
     pub fn advance_clock(&self, advanced: Duration, time: Duration, active: Vec<SessionId>) {
         self.send(move |server| {
             let config = server.replica().config();
-            let (me, tick) = (config.sid, config.session_tick);
+            let me = config.sid;
+            let tick = config.session_tick;
             let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
             let is_leader = server.state().service().leader(me) == Some(me);
             // After this number of ticks, every inactive session has expired.
@@ -165,7 +168,8 @@ impl EmbeddedServer {
         if self.is_paused() {
             return;
         }
-        let ((pause, resumed), (confirm, confirmed)) = (channel::<()>(), channel::<()>());
+        let (pause, resumed) = channel::<()>();
+        let (confirm, confirmed) = channel::<()>();
         let _ = self.events.send(Event::Call(Box::new(move |server| {
             // The lock also stops the keepalive thread.
             let _transport = server.link_layer.transport();

@@ -173,7 +173,8 @@ impl<S: Io> EventLoop<S> {
 
     /// Passes one input to the actor and carries out the resulting commands.
     pub fn step(&mut self, input: Input) {
-        let (journal, io) = (self.journal.as_mut(), &self.io);
+        let journal = self.journal.as_mut();
+        let io = &self.io;
         let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
         let mut out = Out::new();
         let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
@@ -302,7 +303,8 @@ impl<S: Io> EventLoop<S> {
 
     /// Reports the health of the disk, the transfers and the congested links, if they have changed.
     fn report_progress(&mut self) {
-        let (now, is_busy) = (self.io.now(), self.state().zab().pending_saves() > 0);
+        let now = self.io.now();
+        let is_busy = self.state().zab().pending_saves() > 0;
         let health = self.disk.update(now, is_busy);
         if health != self.state().zab().disk_health {
             self.step(Input::Disk(health));
@@ -371,7 +373,8 @@ impl<S: Io> EventLoop<S> {
 
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
     pub fn send_shutdown_notice(&mut self) {
-        let (now, mut transport) = (self.io.now(), self.link_layer.transport());
+        let now = self.io.now();
+        let mut transport = self.link_layer.transport();
         transport.close(now);
         transport.transmit(now, |datagrams| self.io.send(datagrams));
     }

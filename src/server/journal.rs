@@ -77,7 +77,8 @@ impl Journal {
 
     /// Completes a record with the actor's output.
     pub fn end(&mut self, record: OpenRecord, out: &Out<Replica>) {
-        let (before, scratch) = (self.digests, &mut self.scratch);
+        let before = self.digests;
+        let scratch = &mut self.scratch;
         self.digests = end_record(&mut self.buffer, record, before, out, scratch);
     }
 

@@ -197,7 +197,8 @@ impl MemberFiles {
     /// Starts writing the member list if it has changed. The list must be active and durable here,
     /// so that the files are never ahead of the history.
     pub(crate) fn on_iteration(&mut self, state: &State) {
-        let (zab, service) = (state.zab(), state.service());
+        let zab = state.zab();
+        let service = state.service();
         let history = &zab.storage().history;
         let changed = history.changes().last();
         let changed = changed.map_or(history.snapshot().zxid, |(zxid, _)| *zxid);
@@ -240,8 +241,11 @@ impl MemberFiles {
 
     /// Writes the record and then `members`, on a new thread that waits for the previous one.
     fn write(&mut self, members: Option<Members>) {
-        let (record, path) = (self.record.clone(), self.record_path.clone());
-        let (me, client, previous) = (self.me, self.client.clone(), self.writer.take());
+        let record = self.record.clone();
+        let path = self.record_path.clone();
+        let me = self.me;
+        let client = self.client.clone();
+        let previous = self.writer.take();
         let job = self.file.clone().zip(members);
         let write = move || {
             let has_warned = previous.is_some_and(|writer| writer.join().unwrap_or_default());

@@ -597,7 +597,8 @@ impl Io for Machine {
         let has_views = self.has_views;
         let view = || has_views.then(|| state.view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);
-        let (now, time) = (Instant::now(), self.time_of_day());
+        let now = Instant::now();
+        let time = self.time_of_day();
         *self.network.last_iteration.lock() = now;
         let advance = self.progress.on_iteration(now, time, replica, state);
         if let Some(writes) = &mut self.writes {
@@ -634,7 +635,8 @@ fn on_requests(server: &mut Server) {
         server.step(Input::Renew(sessions));
     }
     let start = Instant::now();
-    let (mut before, mut last) = (start, None);
+    let mut before = start;
+    let mut last = None;
     while before - start < REQUEST_TIME_SLICE
         && let Some((connection, inputs)) =
             port.next_request(last.take(), |input| response_size(server, input))
@@ -666,7 +668,8 @@ fn response_size(server: &Server, input: &ClientInput) -> usize {
 
 /// Collects the server's status for four-letter commands, metrics and the AdminServer.
 fn status(server: &Server) -> Status {
-    let (replica, state) = (server.replica(), server.state());
+    let replica = server.replica();
+    let state = server.state();
     let transport = server.link_layer.transport();
     Status {
         flushes: server.io.flushes.times.clone(),

@@ -37,7 +37,9 @@ pub async fn notify_periodically(port: Arc<ClientPort>) {
     // Notify three times per watchdog period, so that a late notification is harmless.
     let max_interval = watchdog.map_or(STEADY_INTERVAL, |micros| Duration::from_micros(micros) / 3);
     let max_interval = max_interval.max(MIN_INTERVAL);
-    let (mut was_ready, mut reported_role, mut was_failing) = (false, "", false);
+    let mut was_ready = false;
+    let mut reported_role = "";
+    let mut was_failing = false;
     // Each response from the event loop shows that it is alive.
     while let Some((is_ready, role)) = port.readiness().await {
         let mut message = "WATCHDOG=1\n".to_owned();

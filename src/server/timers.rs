@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn timers_fire_once_in_deadline_order() {
-        let (now, mut timers) = (Instant::now(), Timers::new(1));
+        let now = Instant::now();
+        let mut timers = Timers::new(1);
         let at = |millis| Duration::from_millis(millis)..Duration::from_millis(millis);
         timers.set(now, "b", at(20));
         timers.set(now, "a", at(30));
@@ -74,7 +75,8 @@ mod tests {
 
     #[test]
     fn deadline_is_within_the_range() {
-        let (now, mut timers) = (Instant::now(), Timers::new(1));
+        let now = Instant::now();
+        let mut timers = Timers::new(1);
         for _ in 0..100 {
             timers.set(now, 1, Duration::from_secs(1)..Duration::from_secs(2));
             let drawn = timers.next().unwrap() - now;

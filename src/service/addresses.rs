@@ -69,7 +69,8 @@ impl Service {
             && is_usable
             && !self.moves.as_slice().iter().any(is_known)
         {
-            let (from, to) = (vec![shown], used);
+            let from = vec![shown];
+            let to = used;
             self.moves.insert(Move { server, from, to });
             leading.waiting.push(Queued::Members);
         }

@@ -176,7 +176,8 @@ impl Service {
             self.end(env);
         }
         self.begin_period(env, epoch);
-        let (mut tree, mut last) = (self.tree.clone(), self.last_transactions.clone());
+        let mut tree = self.tree.clone();
+        let mut last = self.last_transactions.clone();
         let mut proposed = self.applied;
         for (zxid, txn) in in_flight {
             // The outcome is ignored here. The client gets its response after the commit.
@@ -281,7 +282,8 @@ impl Service {
 
     /// Queues a write on the leader, or forwards it to the leader.
     fn send(&mut self, env: &mut Env, submission: Arc<Submission>) {
-        let (id, cxid) = (submission.connection, submission.cxid);
+        let id = submission.connection;
+        let cxid = submission.cxid;
         match &mut self.role {
             ServingRole::NotServing => {}
             ServingRole::Leader(leading) => {

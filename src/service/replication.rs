@@ -91,7 +91,8 @@ pub fn skip_to_recovered(
     since_snapshot: &mut u64,
     end: Snapshot<Tree>,
 ) -> Option<Snapshot<Tree>> {
-    let (committed, history) = (replication.committed(), replication.history());
+    let committed = replication.committed();
+    let history = replication.history();
     if committed == service.applied() {
         return Some(end);
     }

@@ -322,7 +322,8 @@ pub fn receive(
     source: &Path,
     scratch: &Path,
 ) -> Result<Received, BackupError> {
-    let (path, copy) = (scratch.join("backup.tar.gz"), Layout::new(scratch, scratch));
+    let path = scratch.join("backup.tar.gz");
+    let copy = Layout::new(scratch, scratch);
     fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
     let mut stored = File::create_new(&path).map_err(file_error(&path))?;
     io::copy(archive, &mut stored)

@@ -137,7 +137,8 @@ struct SnappyReader<R> {
 impl<R: Read> SnappyReader<R> {
     /// Reads `length` bytes, or fewer if the file ends.
     fn read_up_to(&mut self, length: u32) -> io::Result<Vec<u8>> {
-        let (mut bytes, mut input) = (Vec::new(), self.input.by_ref().take(length.into()));
+        let mut bytes = Vec::new();
+        let mut input = self.input.by_ref().take(length.into());
         input.read_to_end(&mut bytes).map(|_| bytes)
     }
 

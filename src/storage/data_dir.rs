@@ -138,7 +138,8 @@ impl Layout {
     ///
     /// Snapshots and logs become hard links if possible, so the caller must not append to them.
     pub(crate) fn copy_aside(&self) -> Result<Vec<PathBuf>, StorageError> {
-        let (disk, number) = (Disk::default(), self.free_aside_number());
+        let disk = Disk::default();
+        let number = self.free_aside_number();
         let large = [self.list_snapshots()?, self.list_logs()?].concat();
         let mut copies = Vec::new();
         for dir in self.dirs() {
@@ -153,7 +154,8 @@ impl Layout {
                 .map_err(StorageError::io("set the permissions of", &partial))?;
             for entry in dir.read_dir().map_err(StorageError::io("list", &dir))? {
                 let entry = entry.map_err(StorageError::io("list", &dir))?;
-                let (from, to) = (entry.path(), partial.join(entry.file_name()));
+                let from = entry.path();
+                let to = partial.join(entry.file_name());
                 let is_large = large.iter().any(|(_, path)| *path == from);
                 if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
                     let copied = fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all());

@@ -34,7 +34,8 @@ pub(crate) fn diff<P: Payload>(previous: &History<P>, next: &History<P>) -> LogC
 
 /// Returns the last zxid of the common prefix, or `None` if the histories do not overlap.
 fn common<P: Payload>(previous: &History<P>, next: &History<P>) -> Option<Zxid> {
-    let (mut here, mut there) = (previous, next);
+    let mut here = previous;
+    let mut there = next;
     let mut zxid = here.last_zxid();
     loop {
         // The zxid never increases, so the loop ends at a zxid that both histories contain, or

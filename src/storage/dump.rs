@@ -280,18 +280,23 @@ fn plain_text(value: &Value) -> String {
 
 /// Formats milliseconds since the Unix epoch as an RFC 3339 timestamp in UTC.
 pub fn date(millis: i64) -> String {
-    let (days, millis) = (millis.div_euclid(86_400_000), millis.rem_euclid(86_400_000));
+    let days = millis.div_euclid(86_400_000);
+    let millis = millis.rem_euclid(86_400_000);
     // Years start in March here, so that the leap day is the last day of a year.
     let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let era = days.div_euclid(146_097);
+    let day = days.rem_euclid(146_097);
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let day = day - (153 * month + 2) / 5 + 1;
     let month = if month < 10 { month + 3 } else { month - 9 };
     let year = year + era * 400 + i64::from(month <= 2);
-    let (second, millis) = (millis / 1000, millis % 1000);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let second = millis / 1000;
+    let millis = millis % 1000;
+    let hour = second / 3600;
+    let minute = second / 60 % 60;
+    let second = second % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }
 

@@ -112,7 +112,8 @@ pub(crate) enum Tail {
 
 /// Finds the valid records of a log file and classifies the bytes after them.
 pub(crate) fn scan(bytes: &[u8]) -> Scan {
-    let (mut records, mut end) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut end = 0;
     let tail = if bytes.starts_with(&HEADER) {
         end = HEADER.len();
         while let Some(body) = record_at(bytes, end) {

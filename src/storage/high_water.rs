@@ -85,7 +85,8 @@ pub(crate) fn file(
         Some(path) => file_name(path),
         None => file_with_zxid(layout, mark.zxid)?,
     };
-    let (accepted, current) = (mark.accepted, mark.current);
+    let accepted = mark.accepted;
+    let current = mark.current;
     let mut line = format!("{accepted} {current} {:x} {name}", mark.zxid.0);
     if mark.disk_state != DiskState::Intact {
         line = format!("{line} {}", lineage::format_disk_state(mark.disk_state));
@@ -104,8 +105,10 @@ fn file_with_zxid(layout: &Layout, zxid: Zxid) -> Result<String, StorageError> {
 
 fn parse(line: &str) -> Option<(HighWaterMark, String)> {
     let mut fields = line.splitn(5, ' ');
-    let (accepted, current) = (fields.next()?, fields.next()?);
-    let (zxid, name) = (fields.next()?, fields.next()?);
+    let accepted = fields.next()?;
+    let current = fields.next()?;
+    let zxid = fields.next()?;
+    let name = fields.next()?;
     let disk_state = fields.next().map(lineage::parse_disk_state);
     let mark = HighWaterMark {
         accepted: Epoch(accepted.parse().ok()?),

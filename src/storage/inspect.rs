@@ -251,10 +251,12 @@ fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
         }) => return corrupt_log(file, offset, &problem),
         Err(error) => return corrupt(None, error, "check the disk and the permissions"),
     };
-    let (end, count) = (log.scan.end as u64, log.entries.len());
+    let end = log.scan.end as u64;
+    let count = log.entries.len();
     // The last record may repeat an earlier one.
     let zxids = || log.entries.iter().map(|(_, entry)| entry.zxid.0);
-    let (first, last) = (zxids().next().unwrap_or(0), zxids().max().unwrap_or(0));
+    let first = zxids().next().unwrap_or(0);
+    let last = zxids().max().unwrap_or(0);
     match log.scan.tail {
         Tail::Clean => FileState::Valid(format!("{count} transactions, {first:#x} to {last:#x}")),
         Tail::Torn(problem) => FileState::Repairable(format!(

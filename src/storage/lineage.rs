@@ -71,7 +71,9 @@ pub(crate) fn parse_disk_state(word: &str) -> Option<DiskState> {
 pub(crate) fn format(disk_state: DiskState, disk_id: DiskId, lineage: &Lineage) -> String {
     let state = format_disk_state(disk_state);
     let records = lineage.records().iter().map(|record| {
-        let (epoch, id, after) = (record.epoch, record.id, record.after.0);
+        let epoch = record.epoch;
+        let id = record.id;
+        let after = record.after.0;
         let voters: Vec<_> = record.voters.iter().map(|sid| sid.0.to_string()).collect();
         format!(" {epoch}/{id}/{after:x}/{}", voters.join(","))
     });
@@ -141,7 +143,8 @@ fn ensemble(word: &str) -> Option<EnsembleId> {
 
 fn record(word: &str) -> Option<EpochRecord> {
     let mut parts = word.split('/');
-    let (epoch, name) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let epoch = parts.next()?.parse().ok()?;
+    let name = parts.next()?.parse().ok()?;
     let after = u64::from_str_radix(parts.next()?, 16).ok()?;
     let ids = parts.next()?.split(',').filter(|id| !id.is_empty());
     let voters: Option<ServerSet> = ids.map(|id| id.parse().ok().map(ServerId)).collect();
@@ -170,7 +173,8 @@ mod tests {
             prop::collection::vec(1..9u64, 0..4),
         );
         prop::collection::vec(record, 0..5).prop_map(|records| {
-            let (mut epoch, mut last) = (0, 0);
+            let mut epoch = 0;
+            let mut last = 0;
             let records = records
                 .into_iter()
                 .map(|(step, leader, incarnation, more, voters)| {

@@ -95,8 +95,10 @@ pub(crate) fn derive(
     {
         return Err(BackupError::Inconsistent(last));
     }
-    let (mut tree, zxid) = (state, Zxid::new(epoch, 1));
-    let (sessions, znodes_before) = (tree.sessions().len(), tree.znode_count());
+    let mut tree = state;
+    let zxid = Zxid::new(epoch, 1);
+    let sessions = tree.sessions().len();
+    let znodes_before = tree.znode_count();
     detach(&mut tree, zxid);
     let id = founder(tree.digest());
     let lineage = Lineage::new_ensemble(EpochRecord {
@@ -215,7 +217,8 @@ impl ForcedEnsemble {
         me: ServerId,
         epoch: Option<Epoch>,
     ) -> Result<Self, BackupError> {
-        let (old, data_dir) = (dir.storage(), &dir.store.layout.data_dir);
+        let old = dir.storage();
+        let data_dir = &dir.store.layout.data_dir;
         if is_empty(&old.history) {
             return Err(BackupError::NoData(data_dir.clone()));
         }

@@ -51,14 +51,16 @@ pub(crate) enum MarkerUpdate {
 
 /// Checks whether the two directories belong together, without changing them.
 pub(crate) fn examine(layout: &Layout) -> Result<MarkerUpdate, StorageError> {
-    let (data, logs) = (layout.snapshots(), layout.logs());
+    let data = layout.snapshots();
+    let logs = layout.logs();
     if data != logs {
         check_misplaced_files(layout)?;
     }
     let expected = "a directory marker";
     let of_data = read_checksummed(&data.join(SNAPSHOTS), expected, parse_snapshot_marker)?;
     let of_logs = read_checksummed(&logs.join(LOGS), expected, parse_log_marker)?;
-    let (data_name, logs_name) = (data.display(), logs.display());
+    let data_name = data.display();
+    let logs_name = logs.display();
     let (problem, hint) = match (of_data, of_logs) {
         (None, None) => return Ok(MarkerUpdate::Join(None)),
         // There are no logs, so it does not matter which server the marker belonged to.
@@ -112,7 +114,8 @@ pub(crate) fn join(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
 
 /// Fails if there are snapshots in the log directory or logs in the snapshot directory.
 fn check_misplaced_files(layout: &Layout) -> Result<(), StorageError> {
-    let (data, logs) = (layout.snapshots(), layout.logs());
+    let data = layout.snapshots();
+    let logs = layout.logs();
     let among_logs = !list(&logs, "snapshot.")?.is_empty();
     let among_snapshots = !list(&data, "log.")?.is_empty();
     let (problem, hint) = match (among_logs, among_snapshots) {
@@ -137,7 +140,8 @@ fn check_misplaced_files(layout: &Layout) -> Result<(), StorageError> {
 /// Returns the problem and the hint for a log directory that lacks the marker for the snapshots in
 /// `data`. `before` is the last known path of the logs.
 fn missing(data: &Path, logs: &Path, before: &str) -> (String, String) {
-    let (data_name, logs_name) = (data.display(), logs.display());
+    let data_name = data.display();
+    let logs_name = logs.display();
     let problem = format!(
         "the logs that belong to the snapshots in {data_name} are not in {logs_name}; they were in \
          {before}"
@@ -154,7 +158,8 @@ fn missing(data: &Path, logs: &Path, before: &str) -> (String, String) {
 }
 
 fn move_logs(from: &Path, to: &Path) -> String {
-    let (from, to) = (from.display(), to.display());
+    let from = from.display();
+    let to = to.display();
     format!("move the files log.* and {LOGS} from {from} to {to}")
 }
 
@@ -174,7 +179,9 @@ fn parse_log_marker(line: &str) -> Option<String> {
 
 fn parse_snapshot_marker(line: &str) -> Option<SnapshotMarker> {
     let mut fields = line.splitn(3, ' ');
-    let (name, state, logs) = (fields.next()?, fields.next()?, fields.next()?);
+    let name = fields.next()?;
+    let state = fields.next()?;
+    let logs = fields.next()?;
     matches!(state, "joining" | "joined").then(|| SnapshotMarker {
         name: name.to_owned(),
         joining: state == "joining",
@@ -203,7 +210,8 @@ fn shown(path: &Path) -> String {
 
 fn random_name(layout: &Layout) -> Result<String, StorageError> {
     in_memory!(|_| Ok("0".to_owned()));
-    let (mut bytes, dir) = ([0; 16], layout.snapshots());
+    let mut bytes = [0; 16];
+    let dir = layout.snapshots();
     let failed = StorageError::io("generate an id for", &dir);
     getrandom::fill(&mut bytes).map_err(|error| failed(error.into()))?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))

@@ -91,7 +91,8 @@ mod tests {
             (Op::Compact(1, 0), false),
             (Op::Append(1), true),
         ];
-        let (mut saves, mut script) = (Saves::default(), Script::new());
+        let mut saves = Saves::default();
+        let mut script = Script::new();
         for (index, (op, is_next)) in ops.into_iter().enumerate() {
             let save = saves.next(script.step(op));
             assert_eq!(matches!(save, Save::Append(_)), is_next, "{index}: {op:?}");
@@ -117,7 +118,8 @@ mod tests {
             },
         ];
         for (index, change) in changes.into_iter().enumerate() {
-            let (mut saves, mut script) = (Saves::default(), Script::new());
+            let mut saves = Saves::default();
+            let mut script = Script::new();
             saves.next(script.step(Op::Append(1)));
             change(&mut script.storage);
             let save = saves.next(script.step(Op::Append(1)));

@@ -75,7 +75,8 @@ pub(crate) fn read_newest<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
 ) -> Result<Newest<P>, StorageError> {
-    let (mut readable, mut unreadable) = (None, Vec::new());
+    let mut readable = None;
+    let mut unreadable = Vec::new();
     let mut files = layout.list_snapshots()?;
     while readable.is_none()
         && let Some((zxid, path)) = files.pop()

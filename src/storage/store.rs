@@ -193,7 +193,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Appends a transaction to the log without flushing it.
     fn log(&mut self, entry: &Entry<P::Txn>) -> Result<(), StorageError> {
-        let (codec, start) = (&self.codec, self.buffer.len());
+        let codec = &self.codec;
+        let start = self.buffer.len();
         append_record(&mut self.buffer, |bytes| codec.encode_entry(entry, bytes));
         self.end = entry.zxid;
         // The weight includes the overhead in memory, but only the record includes every field.
@@ -425,7 +426,8 @@ mod tests {
     #[test]
     fn snapshot_is_deferred_until_the_log_reaches_its_size_or_the_limit() {
         let dir = scratch();
-        let (layout, mut script) = (layout(&dir), Script::new());
+        let layout = layout(&dir);
+        let mut script = Script::new();
         let mut store = open(&layout).unwrap().store;
         store.max_deferred_bytes = 80;
         // Each transaction adds 29 bytes to the log, and one byte to the snapshot.

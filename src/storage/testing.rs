@@ -124,11 +124,9 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
             return Ok(());
         }
         let Self { store, due, .. } = self;
-        let (layout, codec, disk) = (
-            store.layout.clone(),
-            store.codec.clone(),
-            store.disk.clone(),
-        );
+        let layout = store.layout.clone();
+        let codec = store.codec.clone();
+        let disk = store.disk.clone();
         let wait_for_snapshots = || {
             if let Some(snapshot) = due.take() {
                 write_and_purge(&layout, &codec, &disk, &snapshot);

@@ -58,7 +58,8 @@ where
         report: impl FnMut(LogEvent) + Send + 'static,
     ) -> std::io::Result<Self> {
         let mut store = dir.store;
-        let (layout, disk) = (store.layout.clone(), store.disk.clone());
+        let layout = store.layout.clone();
+        let disk = store.disk.clone();
         let snapshots = SnapshotWriter::spawn(layout, store.codec.clone(), disk)?;
         let status = Arc::clone(&snapshots.status);
         let run = move |saves| write_log(&mut store, &saves, &snapshots, report);

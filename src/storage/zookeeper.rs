@@ -63,7 +63,8 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
 /// is wrong, the first transaction from which all digests are wrong.
 pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>, Option<Mismatch>) {
     let mut end = history.snapshot().clone();
-    let (mut mismatch, mut some_agree) = (None, false);
+    let mut mismatch = None;
+    let mut some_agree = false;
     for entry in history.after(end.zxid).take_while(|entry| entry.zxid <= to) {
         let zxid = entry.zxid;
         // The outcome mattered only to the client that sent the request.

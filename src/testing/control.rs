@@ -116,7 +116,8 @@ impl Control {
     /// Accepts requests for `ensemble` until the future is dropped.
     pub async fn serve(self, ensemble: Arc<Ensemble>) -> Infallible {
         loop {
-            let (stream, ensemble) = (accept(&self.listener).await, Arc::clone(&ensemble));
+            let stream = accept(&self.listener).await;
+            let ensemble = Arc::clone(&ensemble);
             let service = service_fn(move |request| respond(Arc::clone(&ensemble), request));
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
         }

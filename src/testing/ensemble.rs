@@ -250,7 +250,8 @@ impl Ensemble {
     /// Fails if the session is unknown, or if the delay exceeds 1,000 years.
     pub fn delay_responses(&self, session: Option<i64>, delay: Duration) -> Result<(), Error> {
         session.map(|id| self.session(id)).transpose()?;
-        let (delay, mut traffic) = (bounded(delay)?, self.proxy.traffic.lock());
+        let delay = bounded(delay)?;
+        let mut traffic = self.proxy.traffic.lock();
         if session.is_none() {
             traffic.delays.clear();
         }
@@ -435,7 +436,8 @@ impl Ensemble {
     }
 
     fn session(&self, id: i64) -> Result<Session, Error> {
-        let (id, traffic) = (SessionId(id), self.proxy.traffic.lock());
+        let id = SessionId(id);
+        let traffic = self.proxy.traffic.lock();
         let problem = || format!("no client has connected with session {id}; check the id");
         let session = traffic.sessions.get(&id).cloned();
         session.ok_or_else(|| Error::Invalid(problem()))
@@ -446,7 +448,8 @@ impl Ensemble {
         id: u8,
         action: impl FnOnce(&mut Member) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (mut members, count) = (self.members.lock(), self.options.servers);
+        let mut members = self.members.lock();
+        let count = self.options.servers;
         let problem = || format!("there is no server {id}; the ids are 1 to {count}");
         let member = members.iter_mut().find(|member| member.id == id);
         action(member.ok_or_else(|| Error::Invalid(problem()))?)
@@ -477,7 +480,8 @@ fn apply_partition(members: &[Member]) {
 /// Resumes a session at the server with this address, and closes it. Succeeds if the session has
 /// already ended.
 fn close_session(address: SocketAddr, session: &Session) -> io::Result<()> {
-    let (mut stream, mut buffer) = (TcpStream::connect(address)?, Vec::new());
+    let mut stream = TcpStream::connect(address)?;
+    let mut buffer = Vec::new();
     stream.set_read_timeout(Some(CLOSE_TIMEOUT))?;
     let request = (session.credentials).connect_request(Zxid::ZERO, session.timeout_ms);
     stream.write_all(&jute::encode_connect(&request))?;

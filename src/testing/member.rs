@@ -51,7 +51,9 @@ impl Member {
 
     /// Returns this server's `server.N` line.
     pub(crate) fn line(&self) -> String {
-        let (id, peer, client) = (self.id, self.ports.peer.address, self.ports.client.address);
+        let id = self.id;
+        let peer = self.ports.peer.address;
+        let client = self.ports.client.address;
         // keepright does not use the election port. Clients that parse this line, such as Curator,
         // require it to differ from the peer port.
         let election = (peer.port().checked_add(1000)).unwrap_or_else(|| peer.port() - 1000);
@@ -88,8 +90,10 @@ impl Member {
                 Data::Memory(self.memory.clone()),
             )
         };
-        let (public, client) = (self.ports.client.listen()?, TcpListener::bind((HOST, 0))?);
-        let (direct, peer) = (client.local_addr()?, Some(self.ports.peer.open()?));
+        let public = self.ports.client.listen()?;
+        let client = TcpListener::bind((HOST, 0))?;
+        let direct = client.local_addr()?;
+        let peer = Some(self.ports.peer.open()?);
         let journal = directory
             .filter(|_| options.journal)
             .map(|it| it.join("journal"));

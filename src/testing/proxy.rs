@@ -137,7 +137,8 @@ impl Traffic {
             && let Ok(response) = jute::decode_connect_response(message)
             && response.session != SessionId(0)
         {
-            let (id, password) = (response.session, response.password);
+            let id = response.session;
+            let password = response.password;
             connection.session = id;
             let session = Session {
                 credentials: Credentials { id, password },
@@ -206,7 +207,8 @@ impl Proxy {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel();
         let thread = thread::Builder::new().name("proxy".to_owned());
         let thread = thread.spawn(move || runtime.block_on(stopped).unwrap_or_default())?;
         Ok(Self {
@@ -225,11 +227,14 @@ impl Proxy {
     ) -> io::Result<Route> {
         let _context = self.runtime.enter();
         listener.set_nonblocking(true)?;
-        let (listener, traffic) = (TcpListener::from_std(listener)?, Arc::clone(&self.traffic));
-        let ((stop, stopped), (is_open, closed)) = (oneshot::channel(), std::sync::mpsc::channel());
+        let listener = TcpListener::from_std(listener)?;
+        let traffic = Arc::clone(&self.traffic);
+        let (stop, stopped) = oneshot::channel();
+        let (is_open, closed) = std::sync::mpsc::channel();
         let accept = async move {
             loop {
-                let (client, traffic) = (accept(&listener).await, Arc::clone(&traffic));
+                let client = accept(&listener).await;
+                let traffic = Arc::clone(&traffic);
                 tokio::spawn(async move { serve(&traffic, server, client, address).await });
             }
         };
@@ -296,9 +301,11 @@ async fn serve(
     let Some(number) = traffic.lock().admit(id, handle, &handshake[PREFIX_BYTES..]) else {
         return Ok(());
     };
-    let ((requests, to_client), (responses, mut to_server)) = (client.split(), server.split());
+    let (requests, to_client) = client.split();
+    let (responses, mut to_server) = server.split();
     let forward_requests = async {
-        let (mut requests, mut frame) = (BufReader::new(requests), handshake);
+        let mut requests = BufReader::new(requests);
+        let mut frame = handshake;
         // If the server has closed the connection, its last responses are still delivered.
         while to_server.write_all(&frame).await.is_ok() {
             frame = read_frame(&mut requests).await?;

@@ -47,7 +47,8 @@ impl ReloadingAcceptor {
     /// Starts a task that reloads the files when they change. The task runs on the current
     /// `LocalSet` and ends with it.
     pub fn watch_files(self: &Arc<Self>) {
-        let (own, tls) = (Arc::clone(self), self.tls.clone());
+        let own = Arc::clone(self);
+        let tls = self.tls.clone();
         let files = tls.files();
         let apply = move |new| {
             *own.current.lock() = new;
@@ -68,7 +69,8 @@ pub fn reload_on_change<T: Send + 'static, E: Display + Send + 'static>(
 ) {
     let modified =
         move || Vec::from_iter(files.iter().map(|it| it.metadata().ok()?.modified().ok()));
-    let (mut known, mut has_failed) = (modified(), false);
+    let mut known = modified();
+    let mut has_failed = false;
     spawn_local(async move {
         loop {
             sleep(POLL_INTERVAL).await;

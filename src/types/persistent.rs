@@ -232,7 +232,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_list_behaves_like_a_slice(all in vec(0u8..3, 1..400), at in 0usize..400) {
-            let (list, at) = (Vector::from(all.clone()), at % all.len());
+            let list = Vector::from(all.clone());
+            let at = at % all.len();
             prop_assert!(list.iter().rev().eq(all.iter().rev()));
             prop_assert!(list.iter().skip(at).eq(&all[at..]));
             let mut copy = list.clone();

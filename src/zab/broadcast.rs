@@ -175,7 +175,8 @@ impl<P: Payload> Step<'_, '_, P> {
             // A no-op for a recovering voter has just used the last zxid of the epoch.
             return StepOutcome::Handled;
         };
-        let (was_established, previous) = (broadcast.established, self.state.committed);
+        let was_established = broadcast.established;
+        let previous = self.state.committed;
         let durable_on_quorum = self.durable_on_quorum(broadcast);
         mutant!(
             self.hooks,

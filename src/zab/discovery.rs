@@ -125,7 +125,8 @@ impl<P: Payload> Step<'_, '_, P> {
         if must_wait {
             return; // `on_saved` sends it.
         }
-        let (follower, storage) = (self.follower(), &self.state.storage);
+        let follower = self.follower();
+        let storage = &self.state.storage;
         let summary = self.reported_summary();
         let is_ahead = summary > follower.leader_summary;
         if is_ahead && self.state.congested.contains(follower.leader) {
@@ -248,7 +249,8 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(epoch) = next else {
             return; // All 32-bit epochs are used up. `Timer::Establish` ends the role.
         };
-        let (summary, lineage) = (self.state.summary(), self.state.storage.known_lineage());
+        let summary = self.state.summary();
+        let lineage = self.state.storage.known_lineage();
         let leader = self.leader_mut();
         let reports = BTreeMap::new();
         leader.stage = Stage::NewEpoch { epoch, reports };

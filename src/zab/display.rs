@@ -25,11 +25,15 @@ impl<P: Payload> Display for Message<P> {
             Self::Notice(m) => write!(f, "Notice({m})"),
             Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
             Self::NewEpoch(m) => {
-                let (epoch, current, last) = (m.epoch, m.current_epoch, m.last_zxid);
+                let epoch = m.epoch;
+                let current = m.current_epoch;
+                let last = m.last_zxid;
                 write!(f, "NewEpoch({epoch}, leader has {current}/{last})")
             }
             Self::AckEpoch(m) => {
-                let (epoch, current, last) = (m.epoch, m.current_epoch, m.last_zxid);
+                let epoch = m.epoch;
+                let current = m.current_epoch;
+                let last = m.last_zxid;
                 write!(f, "AckEpoch({epoch}, has {current}/{last}")?;
                 if !m.promise {
                     f.write_str(", no promise")?;
@@ -42,7 +46,9 @@ impl<P: Payload> Display for Message<P> {
             Self::Reject(m) => write!(f, "Reject(epoch {}: {})", m.epoch, m.divergence),
             Self::Sync(m) => write!(f, "{} of epoch {}", m.step, m.epoch),
             Self::NewLeader(m) => {
-                let (epoch, last, note) = (m.epoch, m.last_zxid, counted(m.counts));
+                let epoch = m.epoch;
+                let last = m.last_zxid;
+                let note = counted(m.counts);
                 write!(f, "NewLeader({epoch}, begins with {last}{note})")
             }
             Self::Propose(m) => write!(f, "Propose({})", proposal(m)),
@@ -112,7 +118,9 @@ impl<P: Payload> Display for Role<P> {
             Self::Looking(election) if election.round.count == 0 => f.write_str("LOOKING"),
             Self::Looking(election) => {
                 let with = Vec::from_iter(election.supporters.iter().map(|id| id.to_string()));
-                let (round, leader, with) = (election.round, election.vote.leader, with.join(" "));
+                let round = election.round;
+                let leader = election.vote.leader;
+                let with = with.join(" ");
                 write!(f, "LOOKING in round {round} for {leader} with {with}")
             }
             Self::Following(follower) => {

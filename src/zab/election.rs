@@ -109,7 +109,8 @@ impl<P: Payload> Step<'_, '_, P> {
     ) -> StepOutcome {
         mutant!(self.hooks, return intercept_notification(self, peer));
         let Notification { round, peer_state } = notification;
-        let (own_round, candidate) = (self.election().round, self.election().vote.leader);
+        let own_round = self.election().round;
+        let candidate = self.election().vote.leader;
         match peer_state {
             PeerState::Looking(vote) => self.on_vote(peer, round, vote),
             // The peer is not a candidate, but it can support one if both are in the same round.
@@ -168,7 +169,8 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Handles the vote that a LOOKING peer has cast in `round`.
     fn on_vote(&mut self, peer: ServerId, round: Round, vote: Vote) -> StepOutcome {
-        let (own_round, current_vote) = (self.election().round, self.election().vote);
+        let own_round = self.election().round;
+        let current_vote = self.election().vote;
         let own_vote = self.own_vote();
         if vote.leader == self.me && round >= own_round && vote.order(&own_vote).is_ne() {
             // The vote names this server with a history that it no longer has: its disk was
@@ -285,8 +287,9 @@ impl<P: Payload> Step<'_, '_, P> {
     /// vote.
     pub(crate) fn check_support(&mut self) {
         let election = self.election();
-        let (round, vote, supporters) =
-            (election.round, election.vote, election.supporters.clone());
+        let round = election.round;
+        let vote = election.vote;
+        let supporters = election.supporters.clone();
         let is_external = self.zab.config.elections == Elections::External;
         if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
@@ -391,7 +394,8 @@ impl<P: Payload> Step<'_, '_, P> {
             StateSummary::default()
         };
         let history = &self.state.storage.history;
-        let (change, has_membership) = (history.last_change(), history.has_membership());
+        let change = history.last_change();
+        let has_membership = history.has_membership();
         let vote = Vote::for_self(self.me, summary, change, has_membership);
         let penalty = self.penalty();
         Vote { penalty, ..vote }

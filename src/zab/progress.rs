@@ -170,7 +170,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Stores the service's snapshot and drops older transactions, except for the last
     /// `Config::retain`. A leader also keeps those that its learners need, up to a limit.
     pub(crate) fn on_snapshot(&mut self, snapshot: Snapshot<P::Snapshot>) -> StepOutcome {
-        let (config, history) = (&self.zab.config, &self.state.storage.history);
+        let config = &self.zab.config;
+        let history = &self.state.storage.history;
         // A snapshot records one membership, so it cannot be taken during a reconfiguration.
         let voters = history.voter_config_at(&config.membership, snapshot.zxid);
         mutant!(self.hooks, voters = snapshot_voters());
@@ -206,7 +207,8 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(broadcast) = self.state.broadcast() else {
             return snapshot.zxid;
         };
-        let (active, history) = (self.leader().active.clone(), &self.state.storage.history);
+        let active = self.leader().active.clone();
+        let history = &self.state.storage.history;
         let acked = broadcast.acked.iter();
         let acked = acked.filter_map(|(peer, zxid)| active.contains(*peer).then_some(*zxid));
         // The target of an inactive learner counts too. A learner sends nothing while it saves a

@@ -125,7 +125,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Leader: sends a synchronized learner the commit point, and the next transactions unless they
     /// are probably in transit.
     fn repeat_to(&mut self, peer: ServerId) {
-        let (config, progress) = (&self.zab.config, self.state.progress(peer));
+        let config = &self.zab.config;
+        let progress = self.state.progress(peer);
         let has_advanced = config.flow_control.is_some() && progress.idle <= config.heartbeat;
         let is_in_transit = has_advanced || self.state.congested.contains(peer);
         let acked = self.broadcast().acked[&peer];
@@ -224,7 +225,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Leader: sends a follower the last proposal, so that it notices if it lacks any. This is not
     /// needed once that proposal is committed, because the commit point then reveals the gap.
     fn announce_last_proposal(&mut self, peer: ServerId) {
-        let (history, last) = (&self.state.storage.history, self.last_for(peer));
+        let history = &self.state.storage.history;
+        let last = self.last_for(peer);
         if last > self.state.committed {
             let previous = history.newest_first(last).nth(1);
             let after = previous.map_or(history.start(), |entry| entry.zxid);
@@ -261,7 +263,8 @@ impl<P: Payload> Step<'_, '_, P> {
         } else {
             Message::Propose
         };
-        let (mut after, mut bytes) = (from, 0);
+        let mut after = from;
+        let mut bytes = 0;
         let entries = self.state.storage.history.after(from).take(window.count);
         let entries = entries.take_while(|entry| {
             let fits = entry.zxid <= through && bytes < window.bytes;

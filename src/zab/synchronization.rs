@@ -134,7 +134,9 @@ impl<P: Payload> Step<'_, '_, P> {
     ///
     /// Departs from ZooKeeper: D09 in `spec/deviations.toml`.
     pub(crate) fn on_sync(&mut self, peer: ServerId, sync: SyncStep<P>) -> StepOutcome {
-        let (epoch, step, lineage) = (sync.epoch, sync.step, sync.lineage);
+        let epoch = sync.epoch;
+        let step = sync.step;
+        let lineage = sync.lineage;
         if !self.follows_in(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
@@ -264,7 +266,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Panics if `history` lacks a committed transaction. [`History::apply`] never returns such a
     /// history, and stopping is better than losing an acknowledged write.
     pub(crate) fn replace_history(&mut self, epoch: Epoch, history: History<P>) {
-        let (committed, last) = (self.state.committed, history.last_zxid());
+        let committed = self.state.committed;
+        let last = history.last_zxid();
         let keeps_committed = history.covers(committed) && committed <= last;
         mutant!(self.hooks, keeps_committed = assertion());
         assert!(

@@ -76,7 +76,9 @@ impl Vote {
 
 impl fmt::Debug for Vote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (leader, epoch, zxid) = (self.leader, self.current_epoch, self.last_zxid);
+        let leader = self.leader;
+        let epoch = self.current_epoch;
+        let zxid = self.last_zxid;
         write!(f, "{leader:?}({epoch:?} {zxid}{})", self.penalty)
     }
 }

@@ -266,7 +266,8 @@ fn is_sasl_id(id: &str) -> bool {
 /// commas (RFC 2253). ZooKeeper also checks that it knows each attribute name.
 fn is_subject(id: &str) -> bool {
     let mut parts = Vec::from([String::new()]);
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     for c in id.chars() {
         match c {
             ',' | ';' if !quoted && !escaped => parts.push(String::new()),

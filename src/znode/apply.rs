@@ -38,7 +38,8 @@ struct Events(Option<Vec<TreeEvent>>);
 impl Events {
     fn push(&mut self, kind: TreeEventKind, path: &str, acl: &AclList) {
         if let Some(events) = &mut self.0 {
-            let (path, acl) = (path.to_owned(), acl.clone());
+            let path = path.to_owned();
+            let acl = acl.clone();
             events.push(TreeEvent { kind, path, acl });
         }
     }

@@ -76,7 +76,8 @@ impl ChildList {
 
     /// Adds a znode unless its name exists. Returns whether it was added.
     pub(super) fn insert(&mut self, znode: Znode<'_>) -> bool {
-        let (mut is_new, is_long) = (false, self.pages.is_large());
+        let mut is_new = false;
+        let is_long = self.pages.is_large();
         self.change(znode.name, |page| {
             let (offset, previous) = page.gap(znode.name)?;
             is_new = true;
@@ -174,7 +175,8 @@ mod tests {
             let mut list = ChildList::of(Key::new("/"), [Page::of(pack("b", 0, 0).znode(acl))]);
             let mut versions = Vec::new();
             for (prefix, count, bytes, is_cloned) in runs {
-                let (name, first) = (|zxid| format!("{prefix}{zxid:04}"), expected.len());
+                let name = |zxid| format!("{prefix}{zxid:04}");
+                let first = expected.len();
                 for zxid in (first..).take(count as usize) {
                     prop_assert!(list.insert(pack(&name(zxid), zxid, 50).znode(acl)));
                     expected.insert(name(zxid), (zxid, 50));

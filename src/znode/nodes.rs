@@ -98,7 +98,8 @@ impl Nodes {
 
 impl PartialEq for Nodes {
     fn eq(&self, other: &Self) -> bool {
-        let (own, theirs) = (&self.child_lists, &other.child_lists);
+        let own = &self.child_lists;
+        let theirs = &other.child_lists;
         own.is(theirs) || self.count == other.count && own.iter().eq(theirs.iter())
     }
 }

@@ -115,7 +115,8 @@ impl Packed {
 
 impl From<Znode<'_>> for Packed {
     fn from(znode: Znode<'_>) -> Self {
-        let (bytes, long) = (SmallVec::from_slice(znode.bytes), znode.long.cloned());
+        let bytes = SmallVec::from_slice(znode.bytes);
+        let long = znode.long.cloned();
         Self { bytes, long }
     }
 }
@@ -142,8 +143,10 @@ impl<'a> Znode<'a> {
         long: Option<&'a Bytes>,
     ) -> Option<Self> {
         let mut rest = Some(*all).filter(|all| !all.is_empty())?;
-        let (name, after_name) = (take(&mut rest) as usize, take(&mut rest) as usize);
-        let (name, after_name) = (rest.split_off(..name)?, rest.split_off(..after_name)?);
+        let name = take(&mut rest) as usize;
+        let after_name = take(&mut rest) as usize;
+        let name = rest.split_off(..name)?;
+        let after_name = rest.split_off(..after_name)?;
         let bytes = all.split_off(..all.len() - rest.len())?;
         Some(Self {
             bytes,
@@ -166,7 +169,8 @@ impl<'a> Znode<'a> {
 
     #[inline(always)]
     pub(super) fn node(self) -> Node<'a> {
-        let (kind, mut rest) = (self.after_name[0], &self.after_name[FIXED_BYTES..]);
+        let kind = self.after_name[0];
+        let mut rest = &self.after_name[FIXED_BYTES..];
         let numbers = take_all(kind, &mut rest);
         Node {
             data: match self.long {
@@ -273,7 +277,8 @@ impl Varints<'_> {
 /// Reads the metadata of a znode. `groups` has the flags of the groups that are present.
 #[inline(always)]
 fn take_all(groups: u8, bytes: &mut &[u8]) -> Metadata {
-    let (czxid, ctime) = (Zxid(take(bytes)), take(bytes) as i64);
+    let czxid = Zxid(take(bytes));
+    let ctime = take(bytes) as i64;
     let mut numbers = Metadata::new(czxid, ctime, SessionId::default());
     if groups & OWNED != 0 {
         numbers.ephemeral_owner = SessionId(take(bytes) as i64);

@@ -50,7 +50,8 @@ impl Page {
     }
 
     fn new(bytes: &[u8], acl: &AclList, long: Option<&Bytes>) -> Self {
-        let (acl, data) = (acl.clone(), long.cloned().map(Box::new));
+        let acl = acl.clone();
+        let data = long.cloned().map(Box::new);
         let length = bytes.len();
         Self(ThinArc::from_header_and_slice(
             Header { acl, data, length },
@@ -66,7 +67,9 @@ impl Page {
     #[inline(always)]
     pub(super) fn znodes(&self) -> impl Iterator<Item = Znode<'_>> {
         self.prefetch();
-        let (mut rest, acl, long) = (self.bytes(), self.acl(), self.long());
+        let mut rest = self.bytes();
+        let acl = self.acl();
+        let long = self.long();
         std::iter::from_fn(move || Znode::take(&mut rest, acl, long))
     }
 
@@ -97,7 +100,8 @@ impl Page {
     /// Returns the offset at which a znode with this name would be inserted, and the znode before
     /// it. Returns `None` if the name exists.
     pub(super) fn gap(&self, name: &[u8]) -> Option<(usize, Option<Znode<'_>>)> {
-        let (mut previous, mut offset) = (0, 0);
+        let mut previous = 0;
+        let mut offset = 0;
         for znode in self.znodes() {
             match znode.name.cmp(name) {
                 Ordering::Less => (previous, offset) = (offset, offset + znode.bytes.len()),
@@ -165,7 +169,8 @@ impl Page {
     /// Replaces a byte range in place with a packed znode that is at least as long. Returns `false`
     /// if the znode is shorter, or if the page is shared, lacks capacity or has out-of-line data.
     pub(super) fn splice(&mut self, range: Range<usize>, znode: &[u8]) -> bool {
-        let (length, end) = (self.bytes().len(), range.start + znode.len());
+        let length = self.bytes().len();
+        let end = range.start + znode.len();
         let new_length = length - range.len() + znode.len();
         if !(length..=self.0.slice.len()).contains(&new_length) || self.long().is_some() {
             return false;

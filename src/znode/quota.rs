@@ -39,7 +39,8 @@ impl StatsTrack {
         let text = String::from_utf8_lossy(data);
         let pairs = text.split([',', ';']).filter_map(|pair| {
             let mut parts = pair.split('=');
-            let (name, value) = (parts.next()?, parts.next()?);
+            let name = parts.next()?;
+            let value = parts.next()?;
             let value = if value.is_empty() { "-1" } else { value };
             Some((name.to_owned(), value.parse().ok()?))
         });
@@ -109,7 +110,10 @@ pub struct QuotaViolation {
 
 impl fmt::Display for QuotaViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (path, what, there, limit) = (&self.path, self.what, self.there, self.limit);
+        let path = &self.path;
+        let what = self.what;
+        let there = self.there;
+        let limit = self.limit;
         let kind = if self.is_hard { "hard" } else { "soft" };
         write!(f, "{path} has {there} {what}; its {kind} limit is {limit}")
     }
@@ -178,7 +182,8 @@ impl Tree {
         };
         let mut track = StatsTrack::default();
         let mut ahead: Vec<String> = vec![prefix.to_owned()];
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(path) = ahead.pop() {
             if let Some(node) = self.node(&path) {
                 count += 1;
@@ -227,7 +232,9 @@ mod tests {
 
     fn apply(tree: &mut Tree, body: TxnBody) {
         let zxid = Zxid(tree.last_zxid().0.max(Zxid::new(Epoch(1), 0).0) + 1);
-        let (session, cxid, time) = (SessionId(1), 0, 0);
+        let session = SessionId(1);
+        let cxid = 0;
+        let time = 0;
         let txn = Txn {
             session,
             cxid,
@@ -275,7 +282,9 @@ mod tests {
         create(&mut tree, "/a/b/c", "6789");
         create(&mut tree, "/ab", "elsewhere");
         assert_eq!(stats(&tree), "count=3,bytes=9");
-        let (path, data, version) = ("/a/b".into(), Data::default(), 1);
+        let path = "/a/b".into();
+        let data = Data::default();
+        let version = 1;
         apply(
             &mut tree,
             TxnBody::SetData {

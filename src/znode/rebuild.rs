@@ -145,7 +145,8 @@ impl TreeBuilder {
         self.sort();
         let mut tree = self.tree;
         let count = self.runs.iter().map(|run| run.count as usize).sum();
-        let (mut child_lists, mut faults) = (Vec::new(), Vec::new());
+        let mut child_lists = Vec::new();
+        let mut faults = Vec::new();
         let are_siblings = |one: &Run, other: &Run| one.hash == other.hash && one.key == other.key;
         for runs in self.runs.chunk_by_mut(are_siblings) {
             child_lists.push(child_list(runs, &mut faults));
@@ -191,7 +192,8 @@ impl TreeBuilder {
     /// Closes runs, starting with the deepest, while `is_done` is true for their prefix.
     fn close_while(&mut self, is_done: impl Fn(&str) -> bool) {
         while let Some(done) = self.open.pop_if(|open| is_done(&open.prefix)) {
-            let (key, above) = (Key::new(&done.prefix), self.open.last_mut());
+            let key = Key::new(&done.prefix);
+            let above = self.open.last_mut();
             self.runs.push(Run {
                 hash: key.hash(),
                 key,

@@ -267,7 +267,8 @@ fn equal_acls_are_kept_once() {
 fn a_znode_takes_few_bytes_beside_its_name_and_data() {
     const COUNT: u32 = 50_000;
     const NAME: usize = 10;
-    let (mut tree, mut read) = (Tree::default(), Tree::default());
+    let mut tree = Tree::default();
+    let mut read = Tree::default();
     let parent = format!("/{}", "a".repeat(100));
     let grown = allocation_counter::measure(|| {
         create(&mut tree, 1, &parent);

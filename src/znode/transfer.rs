@@ -75,7 +75,8 @@ impl<'de> Visitor<'de> for Received {
         while let Some((path, (data, acl, numbers))) =
             list.next_element::<(String, (Data, AclList, Metadata))>()?
         {
-            let (data, acl) = ((&data).into(), &acl);
+            let data = (&data).into();
+            let acl = &acl;
             self.0
                 .node(&path, Node { data, acl, numbers })
                 .map_err(Error::custom)?;

@@ -282,7 +282,8 @@ impl Tree {
             let digest = packed.fill(path, znode.name, &after);
             let others = self.digest.wrapping_sub(znode.digest());
             self.digest = others.wrapping_add(digest);
-            let (before, after) = (before.data.len(), after.data.len());
+            let before = before.data.len();
+            let after = after.data.len();
             self.data_size = self.data_size - before as u64 + after as u64;
             edited = Some((result, after as i64 - before as i64));
         });

@@ -36,7 +36,8 @@ impl Ensemble {
         let dir = tempfile::tempdir().unwrap();
         let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let line = |(index, client): (usize, &u16)| {
-            let (server, peer) = (index + 1, free_port());
+            let server = index + 1;
+            let peer = free_port();
             format!("server.{server}=127.0.0.1:{peer}:{peer};127.0.0.1:{client}")
         };
         let lines: Vec<String> = ports.iter().enumerate().map(line).collect();

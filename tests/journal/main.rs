@@ -254,10 +254,8 @@ fn wait_for_other(ensemble: &Ensemble, leader: usize) -> usize {
 }
 
 fn trace_is_exported(ensemble: &Ensemble, dirs: &[PathBuf]) {
-    let (json, svg) = (
-        ensemble.dir.path().join("run.json"),
-        ensemble.dir.path().join("run.svg"),
-    );
+    let json = ensemble.dir.path().join("run.json");
+    let svg = ensemble.dir.path().join("run.svg");
     let files = [json.to_str().unwrap(), svg.to_str().unwrap()];
     let (passed, text) = replay(
         dirs,
@@ -427,7 +425,9 @@ fn lost_durable_state_is_reported(ensemble: &Ensemble, dirs: &[PathBuf], restart
     };
     let header = read_header(content).unwrap();
     // The new file has a single record: a start with an empty disk.
-    let (replica, mut state, mut out) = (header.replica(), None, stateright::actor::Out::new());
+    let replica = header.replica();
+    let mut state = None;
+    let mut out = stateright::actor::Out::new();
     let mut file = Vec::new();
     journal::push_start(&mut file, &header);
     let input = Input::Start(Box::default());

@@ -32,7 +32,8 @@ fn small_protocols_are_safe_with_every_witness_and_have_the_recorded_counts() {
             bounds, outcome, ..
         } in &runs
         {
-            let (distinct, depth) = (outcome.distinct, outcome.depth);
+            let distinct = outcome.distinct;
+            let depth = outcome.depth;
             let row = format!("{name} | {bounds} | {distinct} | {depth}");
             unknown.extend((!record.lines().any(|line| line == row)).then_some(row));
         }

@@ -81,7 +81,8 @@ fn every_address_form_forms_an_ensemble() {
 fn a_server_whose_ports_are_changed_by_reconfig_listens_at_the_new_ones() {
     let mut ensemble = ensemble_to_reconfigure();
     for id in [2, 3] {
-        let (peer_port, client_port) = (free_port(), free_port());
+        let peer_port = free_port();
+        let client_port = free_port();
         let line = format!("server.{id}=127.0.0.1:{peer_port}:{peer_port};127.0.0.1:{client_port}");
         reconfigure(&mut ensemble, line);
         let server = &mut ensemble.servers[id - 1];
@@ -95,7 +96,8 @@ fn a_server_whose_ports_are_changed_by_reconfig_listens_at_the_new_ones() {
 #[test]
 fn changing_only_the_client_host_moves_the_listener() {
     let mut ensemble = ensemble_to_reconfigure();
-    let (peer_port, client_port) = (free_port(), ensemble.servers[1].port);
+    let peer_port = free_port();
+    let client_port = ensemble.servers[1].port;
     // Move from the wildcard address to a specific one, to another, and back to the wildcard.
     let hosts = ["127.0.0.21", "127.0.0.22", "0.0.0.0"];
     for (host, former) in hosts.into_iter().zip(["127.0.0.1", "127.0.0.21", ""]) {
@@ -114,7 +116,8 @@ fn moved_member_starts_at_its_new_ports_with_any_version_of_its_file() {
     let mut ensemble = ensemble_to_reconfigure();
     let file = ensemble.servers[1].dir.path().join("zoo.cfg");
     let original = fs::read_to_string(&file).unwrap();
-    let (peer_port, client_port) = (free_port(), free_port());
+    let peer_port = free_port();
+    let client_port = free_port();
     let line =
         format!("server.2=127.0.0.1:{peer_port}:{peer_port}:participant;127.0.0.1:{client_port}");
     reconfigure(&mut ensemble, line.clone());
@@ -170,7 +173,8 @@ fn reconfigured_ensemble_moves_to_the_addresses_in_its_files() {
         (1..).zip(ports).map(line).collect::<String>() + RECONFIGURABLE
     };
     let lists_all = |server: &Server, ports: &[u16; 3]| {
-        let (file, mut ports) = (dynamic_file(server), (1..).zip(ports));
+        let file = dynamic_file(server);
+        let mut ports = (1..).zip(ports);
         ports.all(|(id, port)| file.contains(&format!("server.{id}=127.0.0.1:{port}:")))
     };
     let [old, new] = [(); 2].map(|()| [(); 3].map(|()| free_port()));
@@ -236,7 +240,8 @@ fn ensemble_to_reconfigure() -> Ensemble {
 
 /// Replaces a member's `server.N` line with a `reconfig` request to the first server.
 fn reconfigure(ensemble: &mut Ensemble, joining: String) {
-    let (scheme, auth) = ("digest".to_owned(), b"super:test"[..].into());
+    let scheme = "digest".to_owned();
+    let auth = b"super:test"[..].into();
     let auth = Request::Auth { scheme, auth };
     let request = Request::Reconfig(Reconfiguration {
         joining,

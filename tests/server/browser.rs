@@ -36,7 +36,8 @@ fn the_browser_reveals_nothing_that_the_acls_forbid() {
         assert!(client.ask(&request).result.is_ok());
     }
     for path in ["/app", "/app/private", "/app/private/missing"] {
-        let (path, mode) = (path.to_owned(), 1);
+        let path = path.to_owned();
+        let mode = 1;
         assert!(client.ask(&Request::AddWatch { path, mode }).result.is_ok());
     }
     let id = client.session.id.to_string();

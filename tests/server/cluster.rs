@@ -61,7 +61,8 @@ fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
 #[test]
 fn an_expired_session_loses_its_ephemerals_and_cannot_resume() {
     let ensemble = start(3, &[]);
-    let (mut owner, mut other) = (connect(&ensemble, 1), connect(&ensemble, 2));
+    let mut owner = connect(&ensemble, 1);
+    let mut other = connect(&ensemble, 2);
     make(&mut owner, "/mine", CreateMode::Ephemeral);
     make(&mut other, "/other", CreateMode::Ephemeral);
     ensemble.expire_session(owner.session.id.0).unwrap();
@@ -89,8 +90,10 @@ fn a_dropped_or_blocked_connection_keeps_its_session() {
 #[test]
 fn a_dropped_response_belongs_to_the_first_selected_write_that_commits() {
     let ensemble = start(1, &[]);
-    let (mut client, mut other) = (connect(&ensemble, 1), connect(&ensemble, 1));
-    let (session, path) = (Some(client.session.id.0), Some("/a".to_owned()));
+    let mut client = connect(&ensemble, 1);
+    let mut other = connect(&ensemble, 1);
+    let session = Some(client.session.id.0);
+    let path = Some("/a".to_owned());
     let filter = WriteFilter { session, path };
     ensemble.drop_response(filter).unwrap();
     // These are a write of another session, a write elsewhere, a read, and two failed writes.
@@ -110,8 +113,10 @@ fn a_dropped_response_belongs_to_the_first_selected_write_that_commits() {
 #[test]
 fn a_delay_holds_back_only_the_responses_of_its_session() {
     let ensemble = start(1, &[]);
-    let (mut slow, mut other) = (connect(&ensemble, 1), connect(&ensemble, 1));
-    let (session, delay) = (Some(slow.session.id.0), SECOND / 10);
+    let mut slow = connect(&ensemble, 1);
+    let mut other = connect(&ensemble, 1);
+    let session = Some(slow.session.id.0);
+    let delay = SECOND / 10;
     ensemble.delay_responses(None, delay).unwrap();
     let start = Instant::now();
     slow.ask(&Request::Ping);
@@ -137,7 +142,8 @@ fn assert_is_silent(client: &mut Client) {
 fn advancing_the_clock_expires_ttl_znodes_and_sessions_without_a_connection() {
     let settings = ["extendedTypesEnabled=true", "maxSessionTimeout=300000"];
     let ensemble = start(3, &[&settings[..], &["minSessionTimeout=300000"]].concat());
-    let (mut gone, mut client) = (connect(&ensemble, 1), connect(&ensemble, 2));
+    let mut gone = connect(&ensemble, 1);
+    let mut client = connect(&ensemble, 2);
     make(&mut gone, "/gone", CreateMode::Ephemeral);
     make(&mut client, "/stays", CreateMode::Ephemeral);
     make(&mut client, "/ttl", CreateMode::Ttl(86_400_000));
@@ -157,7 +163,8 @@ fn advancing_the_clock_expires_the_sessions_of_a_paused_server() {
     let ensemble = start(3, &["minSessionTimeout=300000", "maxSessionTimeout=300000"]);
     let leader = ensemble.wait_for_leader().unwrap();
     let follower = leader % 3 + 1;
-    let (mut frozen, mut client) = (connect(&ensemble, follower), connect(&ensemble, leader));
+    let mut frozen = connect(&ensemble, follower);
+    let mut client = connect(&ensemble, leader);
     make(&mut frozen, "/frozen", CreateMode::Ephemeral);
     ensemble.pause(follower).unwrap();
     ensemble.advance_clock(3600 * SECOND).unwrap();

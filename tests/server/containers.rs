@@ -98,17 +98,16 @@ fn idle_and_incomplete_requests_do_not_starve_the_probes() {
 #[test]
 fn only_the_superuser_can_download_a_backup() {
     let dir = tempfile::tempdir().unwrap();
-    let (right, wrong) = (credentials(&dir, "right"), credentials(&dir, "wrong"));
+    let right = credentials(&dir, "right");
+    let wrong = credentials(&dir, "wrong");
     let (mut server, port) = with_admin_server(&format!("superDigestAuthFile={right}\n"));
     // Random data does not compress, so the archive needs several chunks.
     let mut data = vec![0; 300_000];
     let mut random = fs::File::open("/dev/urandom").unwrap();
     random.read_exact(&mut data).unwrap();
     assert!(server.client().ask(&create("/kept", &data)).result.is_ok());
-    let (url, file) = (
-        format!("http://127.0.0.1:{port}"),
-        format!("{right}.tar.gz"),
-    );
+    let url = format!("http://127.0.0.1:{port}");
+    let file = format!("{right}.tar.gz");
     let (_, error, code) = run(&["backup", &url, &file], "");
     assert!(code == 1 && error.contains("401"), "{error}");
     let (_, error, code) = run(&["backup", &url, &file, "--auth", &wrong], "");
@@ -154,11 +153,10 @@ fn restrictions_apply_to_backups_over_the_network() {
         tls("ca")
     );
     let (_server, port) = with_admin_server(&format!("superDigestAuthFile={auth}\n{https}"));
-    let (url, file) = (
-        format!("https://localhost:{port}"),
-        format!("{auth}.tar.gz"),
-    );
-    let (ca, cert) = (tls("ca"), tls("client"));
+    let url = format!("https://localhost:{port}");
+    let file = format!("{auth}.tar.gz");
+    let ca = tls("ca");
+    let cert = tls("client");
     let arguments = ["backup", &url, &file, "--auth", &auth, "--tls-ca", &ca];
     assert_eq!(run(&arguments, "").2, 1, "the client has no certificate");
     let arguments = [&arguments[..], &["--tls-cert", &cert]].concat();
@@ -228,7 +226,8 @@ fn an_ensemble_from_environment_variables_grows_and_shrinks_while_a_client_write
     assert!(code == 1 && error.contains("is not ready"), "{error}");
     assert_eq!(voters(&first), 3);
 
-    let (mut client, is_done) = (first.client(), AtomicBool::new(false));
+    let mut client = first.client();
+    let is_done = AtomicBool::new(false);
     let (_, error, code) = std::thread::scope(|scope| {
         // The client does not reconnect, so it fails if the change interrupts its connection.
         scope.spawn(|| {

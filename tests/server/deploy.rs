@@ -12,7 +12,8 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
         "by", "on", "and", "or", "unless", "offset", "ignoring", "without", "bool",
     ];
     // Remove label matchers and time ranges.
-    let (mut plain, mut inside) = (String::new(), None);
+    let mut plain = String::new();
+    let mut inside = None;
     for letter in expression.chars() {
         match (inside, letter) {
             (None, '{') => inside = Some('}'),
@@ -22,7 +23,8 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
             _ => {}
         }
     }
-    let (mut names, mut rest) = (BTreeSet::new(), plain.as_str());
+    let mut names = BTreeSet::new();
+    let mut rest = plain.as_str();
     while let Some(start) = rest.find(|letter: char| letter.is_ascii_alphabetic()) {
         let word = &rest[start..];
         let end = word.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -90,7 +92,8 @@ fn servers_export_every_metric_of_the_alerts_and_the_dashboard() {
         key_store.display()
     );
     let mut ensemble = Ensemble::start(|id, _| {
-        let (port, secure) = (ports[id - 1], free_port());
+        let port = ports[id - 1];
+        let secure = free_port();
         format!("{PROMETHEUS}metricsProvider.httpPort={port}\nsecureClientPort={secure}\n{tls}\n")
     });
     ensemble.all_serve();
@@ -125,7 +128,8 @@ fn every_alert_links_to_its_section_in_the_book() {
         let lines = rules.lines().filter_map(|line| line.split_once(start));
         lines.map(|(_, rest)| rest.to_owned()).collect()
     };
-    let (names, links) = (after("- alert: "), after("runbook_url: "));
+    let names = after("- alert: ");
+    let links = after("runbook_url: ");
     assert_eq!(names.len(), links.len());
     for (name, link) in names.iter().zip(links) {
         let section = format!("docs/src/operators/alerts.md#{}", name.to_lowercase());

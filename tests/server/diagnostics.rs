@@ -130,10 +130,8 @@ fn the_audit_log_records_writes() {
         "session=0x{:x}\tuser=127.0.0.1,ann\tip=127.0.0.1\toperation=create\tznode=/a\tznode_type=persistent",
         client.session.id.0
     );
-    let (done, rejected) = (
-        format!("{who}\tresult=success"),
-        format!("{who}\tresult=failure"),
-    );
+    let done = format!("{who}\tresult=success");
+    let rejected = format!("{who}\tresult=failure");
     server.wait_until(|server| server.log().contains(&rejected));
     let log = server.log();
     assert!(log.contains(&done), "{log}");

@@ -70,7 +70,9 @@ impl Ensemble {
     /// Restarts one server with `more` as its extra configuration.
     pub fn restart(&mut self, id: usize, more: &str) {
         let server = &mut self.servers[id - 1];
-        let (dir, port, lines) = (server.dir.path(), server.port, &self.lines);
+        let dir = server.dir.path();
+        let port = server.port;
+        let lines = &self.lines;
         let text = format!(
             "tickTime=200\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{lines}{more}",
             dir.display(),

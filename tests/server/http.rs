@@ -130,7 +130,8 @@ fn metric(text: &str, name: &str) -> f64 {
 
 #[test]
 fn prometheus_and_admin_commands_report_client_activity() {
-    let (admin, metrics) = (free_port(), free_port());
+    let admin = free_port();
+    let metrics = free_port();
     let keys =
         format!("admin.serverPort={admin}\nmetricsProvider.httpPort={metrics}\n{PROMETHEUS}");
     let mut server = Server::start(&keys);

@@ -80,10 +80,8 @@ fn a_kerberos_superuser_can_download_a_backup() {
         "admin.enableServer=true\nadmin.serverPort={port}\n"
     ));
     server.wait_until(|server| server.log().contains("started HTTP server"));
-    let (url, file) = (
-        format!("http://localhost:{port}"),
-        server.dir.path().join("backup"),
-    );
+    let url = format!("http://localhost:{port}");
+    let file = server.dir.path().join("backup");
     let backup = |ticket| {
         run(
             &server,

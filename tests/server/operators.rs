@@ -266,7 +266,8 @@ fn a_write_that_was_reported_as_not_connected_is_never_sent() {
     drop(server.client());
     server.signal(Signal::SIGSTOP);
     let hosts: ConnectString = format!("127.0.0.1:{}", server.port).parse().unwrap();
-    let (connector, timeout) = (Connector::default(), Duration::from_secs(1));
+    let connector = Connector::default();
+    let timeout = Duration::from_secs(1);
     let session = Session::open(&hosts.servers, connector, timeout, Box::new(drop)).unwrap();
     let results = session.call_all([create("/a", b""), create("/b", b"")]);
     for result in results {
@@ -362,7 +363,8 @@ fn a_corrupt_or_too_short_backup_is_rejected() {
     drop(server.client());
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (file, target) = (path("file"), path("new"));
+    let file = path("file");
+    let target = path("new");
     assert_eq!(
         run(&["backup", server.dir.path().to_str().unwrap(), &file], "").2,
         0

@@ -47,7 +47,8 @@ fn a_key_is_replaced_under_load_without_an_election() {
     });
     ensemble.all_serve();
     let mut client = ensemble.servers[0].client();
-    let (epoch, mut count) = (ensemble.epoch(), 0);
+    let epoch = ensemble.epoch();
+    let mut count = 0;
     for keys in [format!("{old}{new}"), format!("{new}{old}"), new] {
         for server in &ensemble.servers {
             fs::write(key_file(server.dir.path()), &keys).unwrap();
@@ -151,7 +152,8 @@ fn a_second_process_with_the_id_of_a_member_is_rejected_and_both_sides_log_it() 
     for server in &mut ensemble.servers {
         server.wait_until(|server| server.word("quor").matches(": up, RTT").count() == 2);
     }
-    let (epoch, mut client) = (ensemble.epoch(), ensemble.servers[2].client());
+    let epoch = ensemble.epoch();
+    let mut client = ensemble.servers[2].client();
     let original = fs::read_to_string(ensemble.servers[2].dir.path().join("zoo.cfg")).unwrap();
     let others = original.lines().filter(|line| line.starts_with("server."));
     let others: String = others.take(2).map(|line| format!("{line}\n")).collect();

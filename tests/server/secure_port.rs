@@ -30,7 +30,8 @@ fn connect(server: &Server) -> StreamOwned<ClientConnection, TcpStream> {
 }
 
 fn ruok(server: &Server) -> io::Result<String> {
-    let (mut stream, mut response) = (connect(server), String::new());
+    let mut stream = connect(server);
+    let mut response = String::new();
     stream.write_all(b"ruok")?;
     stream.read_to_string(&mut response).map(|_| response)
 }
@@ -104,14 +105,12 @@ fn a_wrong_password_prevents_the_start() {
         );
         fs::write(dir.path().join("zoo.cfg"), text).unwrap();
         let process = spawn(Command::new(PROGRAM), &dir);
-        let (mut server, start) = (
-            Server {
-                dir,
-                port: 0,
-                process,
-            },
-            Instant::now(),
-        );
+        let mut server = Server {
+            dir,
+            port: 0,
+            process,
+        };
+        let start = Instant::now();
         while server.process.try_wait().unwrap().is_none() {
             assert!(start.elapsed() < LIMIT, "{}", server.log());
             std::thread::sleep(Duration::from_millis(20));

@@ -7,7 +7,8 @@ use std::os::unix::net::UnixDatagram;
 
 /// Receives notifications until one has the line `expected`, and returns all of them.
 fn until(supervisor: &UnixDatagram, expected: &str) -> String {
-    let (mut all, mut buffer) = (String::new(), [0; 1024]);
+    let mut all = String::new();
+    let mut buffer = [0; 1024];
     let start = Instant::now();
     while !all.lines().any(|line| line == expected) {
         let length = supervisor.recv(&mut buffer);

@@ -24,7 +24,8 @@ fn from_view(server: &Server) -> u64 {
 /// Reads repeatedly under a persistent watch. Each read must show exactly as many writes as the
 /// client has received events.
 fn watch_and_read(client: &mut Client) {
-    let (mut events, read) = (0, get("/a"));
+    let mut events = 0;
+    let read = get("/a");
     while events < WRITES {
         (0..4).for_each(|_| client.send(&read));
         let mut xid = client.xid - 4;
@@ -51,10 +52,12 @@ fn reads_reflect_acknowledged_writes_and_never_precede_their_events() {
         let mut server = Server::start(&more);
         let [mut writer, mut watcher, mut reader] = [(); 3].map(|()| server.client());
         writer.ask(&create("/a", b"")).result.unwrap();
-        let (path, mode) = ("/a".to_owned(), 0);
+        let path = "/a".to_owned();
+        let mode = 0;
         let watch = Request::AddWatch { path, mode };
         watcher.ask(&watch).result.unwrap();
-        let (acknowledged, start) = (AtomicI32::new(0), Instant::now());
+        let acknowledged = AtomicI32::new(0);
+        let start = Instant::now();
         std::thread::scope(|scope| {
             scope.spawn(|| watch_and_read(&mut watcher));
             scope.spawn(|| {

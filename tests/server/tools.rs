@@ -24,7 +24,8 @@ fn a_benchmark_counts_its_responses_and_leaves_no_znode() {
     };
     let closed = bench(&["--clients", "3", "--outstanding", "4", "--reads", "75"]);
     let count = |results: &Value, kind: &str| results[kind]["count"].as_u64().unwrap();
-    let (reads, writes) = (count(&closed, "reads"), count(&closed, "writes"));
+    let reads = count(&closed, "reads");
+    let writes = count(&closed, "writes");
     assert!(writes > 0 && reads.abs_diff(3 * writes) <= 9, "{closed}");
     // The server counted the same reads. Its write count also includes sessions and setup.
     let mntr = server.word("mntr");
@@ -54,7 +55,9 @@ fn the_tools_use_tls_and_verify_the_server() {
     let mut server = Server::start(&keys);
     drop(server.client());
     let host = format!("localhost:{port}");
-    let (trust, own, other) = (pem("ca.pem"), pem("client.pem"), pem("other-ca.pem"));
+    let trust = pem("ca.pem");
+    let own = pem("client.pem");
+    let other = pem("other-ca.pem");
     let tls = ["--tls-ca", &trust, "--tls-cert", &own];
     let with =
         |command: &str, more: &[&str]| run(&[&[command], &tls[..], &[&host], more].concat(), "");
@@ -74,7 +77,8 @@ fn the_tools_use_tls_and_verify_the_server() {
     let password = server.dir.path().join("password").display().to_string();
     fs::write(&password, "secret\n").unwrap();
     for (trust, own) in [("trust.jks", "store.p12"), ("trust.p12", "store.jks")] {
-        let (trust, own) = (pem(trust), pem(own));
+        let trust = pem(trust);
+        let own = pem(own);
         let mut arguments = vec!["status", &host, "--tls-ca", &trust, "--tls-cert", &own];
         for option in ["--tls-ca-password-file", "--tls-cert-password-file"] {
             let (_, error, code) = run(&arguments, "");

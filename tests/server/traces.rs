@@ -16,7 +16,8 @@ type Sent = (String, Span);
 fn collect(stream: TcpStream, spans: &Sender<Sent>) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     loop {
-        let (mut path, mut length) = (String::new(), 0);
+        let mut path = String::new();
+        let mut length = 0;
         if reader.read_line(&mut path)? == 0 {
             return Ok(());
         }

@@ -13,7 +13,8 @@ use types::Zxid;
 impl World {
     /// Stops each member and checks its data directory.
     pub(super) fn examine_disks(&mut self) {
-        let (members, last) = (self.members(), self.oracle.last());
+        let members = self.members();
+        let last = self.oracle.last();
         for sid in members.servers().keys().map(|id| id.0 as u8) {
             self.stop(sid);
             let machine = &self.machines[&sid];

@@ -259,7 +259,8 @@ pub fn exhaust_zxids(seed: u64, epochs: u32, flush: Duration) -> Result<Rollover
         if let Some(leader) = machines.find(|machine| machine.leads()) {
             leader.flush = flush;
         }
-        let (begun, last) = (world.now, world.oracle.epoch().0 + epochs);
+        let begun = world.now;
+        let last = world.oracle.epoch().0 + epochs;
         world.wait_until("the epochs end", |world| world.oracle.epoch().0 >= last);
         let slowest = world.slowest(begun, 0, 100);
         // A slow disk can still cause an election, which takes longer than the session timeout
@@ -294,7 +295,8 @@ pub fn sweep_power_loss(seed: u64, step: usize) -> Result<(usize, usize), Failur
     let moments = calls
         .into_iter()
         .flat_map(|(sid, calls)| (0..calls).map(move |call| (sid, call)));
-    let (mut runs, mut holes) = (0, 0);
+    let mut runs = 0;
+    let mut holes = 0;
     for (sid, call) in moments.step_by(step) {
         let act = |world: &mut World| {
             world.power_fails_with_disk = true;

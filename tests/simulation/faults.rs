@@ -73,7 +73,8 @@ impl World {
     pub(super) fn draw_kinds(&mut self) -> Vec<FaultKind> {
         // With few kinds, each of them occurs often and is rarely interrupted by another.
         let rarity = [3, 6][self.plan.below(2) as usize];
-        let (reconfigures, has_key) = (self.settings.reconfigures, self.settings.has_key);
+        let reconfigures = self.settings.reconfigures;
+        let has_key = self.settings.has_key;
         loop {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
                 FaultKind::Reconfiguration => reconfigures,
@@ -160,10 +161,8 @@ impl World {
     /// they are in flight at a fault. A heavy load is therefore reduced in the middle of the gap,
     /// unless the run needs a steady load.
     fn await_next_fault(&mut self, gap: Duration) {
-        let (usual, quiet) = (
-            self.think_time_ms,
-            gap.saturating_sub(LOAD_AFTER + LOAD_BEFORE),
-        );
+        let usual = self.think_time_ms;
+        let quiet = gap.saturating_sub(LOAD_AFTER + LOAD_BEFORE);
         let after = gap.min(LOAD_AFTER);
         self.advance(after);
         if !self.has_steady_load {
@@ -208,9 +207,11 @@ impl World {
         }
         match kind {
             FaultKind::DegradedNetwork => {
-                let (loss, repetition) = (self.rng.below(300), self.rng.below(200));
+                let loss = self.rng.below(300);
+                let repetition = self.rng.below(200);
                 let corruption = self.rng.below(20);
-                let (delay, jitter) = (self.millis(0, 40), self.millis(0, 150));
+                let delay = self.millis(0, 40);
+                let jitter = self.millis(0, 150);
                 let bandwidth = BANDWIDTHS[self.rng.below(4) as usize];
                 self.note(|| format!("per 1,000 datagrams: {loss} lost, {repetition} repeated, {corruption} corrupted; delay {delay:?} + {jitter:?}; {bandwidth:?} bytes/s"));
                 self.network = Network {
@@ -369,7 +370,8 @@ impl World {
             }
             FaultKind::NonReadingClient | FaultKind::HalfRequest | FaultKind::GreedyClient => {
                 let number = self.rng.below(self.clients.len() as u64) as usize;
-                let (until, reads) = (self.now + lasts, self.rng.below(2) == 0);
+                let until = self.now + lasts;
+                let reads = self.rng.below(2) == 0;
                 self.note(|| format!("{kind:?}: client {number}, for {lasts:?}"));
                 let client = &mut self.clients[number];
                 match kind {

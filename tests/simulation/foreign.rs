@@ -91,7 +91,8 @@ impl World {
     /// Gives another ensemble's data to `member` or, at random, to a new server that is configured
     /// to contact this ensemble.
     pub(super) fn add_foreign_server(&mut self, member: u8) {
-        let (seed, replaces_member) = (self.rng.next_u64(), self.rng.below(2) == 0);
+        let seed = self.rng.next_u64();
+        let replaces_member = self.rng.below(2) == 0;
         let copy = self.root.path().join(format!("foreign-{seed}"));
         // Use the same directory layout, so that the server finds the copied data.
         let options = Options {
@@ -113,7 +114,8 @@ impl World {
     /// Restarts a member or a new server with a copy of another ensemble's data.
     pub(super) fn start_with_foreign_data(&mut self, sid: u8, copy: &Path, foreign: Foreign) {
         self.note(|| format!("server {sid} has the data of another ensemble: {foreign:?}"));
-        let (members, own) = (self.members(), line(sid, false));
+        let members = self.members();
+        let own = line(sid, false);
         self.install(sid, &members, &own);
         self.kill(sid);
         self.forget_datagrams(sid);

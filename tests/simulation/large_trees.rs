@@ -140,7 +140,8 @@ impl World {
         let quiet = self.now;
         self.advance(FAULT_WINDOW);
         let before = self.slowest(quiet, 0, 99);
-        let ([sid, _], measured_from) = (self.followers(), self.now + Duration::from_secs(1));
+        let [sid, _] = self.followers();
+        let measured_from = self.now + Duration::from_secs(1);
         self.inject_fault(FaultKind::EmptyDisk, sid, FAULT_WINDOW);
         let took = self.await_sync(sid);
         self.advance(FAULT_WINDOW.saturating_sub(took));
@@ -159,7 +160,8 @@ impl World {
     /// Waits until a server serves, and returns the time taken. Fails the run if the server and its
     /// leader disconnect during synchronization.
     pub(super) fn await_sync(&mut self, sid: u8) -> Duration {
-        let (since, mut has_joined) = (self.now, false);
+        let since = self.now;
+        let mut has_joined = false;
         self.within(
             Duration::from_secs(60),
             "a member has received the snapshot",

@@ -531,7 +531,8 @@ impl World {
             let machine = self.machine(to);
             machine.buffered = machine.buffered.saturating_sub(bytes.len());
         }
-        let (now, nanos) = (self.now, (self.now - self.began).as_nanos() as u64);
+        let now = self.now;
+        let nanos = (self.now - self.began).as_nanos() as u64;
         let summary = nanos ^ (bytes.len() as u64) << 40 ^ u64::from(from) << 56;
         self.fingerprint = self.fingerprint.rotate_left(5) ^ summary;
         run_log::set_moment(now - self.began, to);
@@ -545,7 +546,8 @@ impl World {
 
     /// Runs one iteration of a server's event loop, checks its state, and schedules its outputs.
     fn iterate(&mut self, sid: u8, act: impl FnOnce(&mut EventLoop<Around>)) {
-        let (now, elapsed) = (self.now, self.now - self.began);
+        let now = self.now;
+        let elapsed = self.now - self.began;
         run_log::set_moment(elapsed, sid);
         let Some(machine) = self.machines.get_mut(&sid) else {
             return;
@@ -569,10 +571,8 @@ impl World {
             .div_ceil(1_000_000);
         process.wake = self.began + Duration::from_millis(wake_ms as u64);
         let io = &mut server.io;
-        let (sent, outputs) = (
-            std::mem::take(&mut io.sockets.sent),
-            std::mem::take(&mut io.outputs),
-        );
+        let sent = std::mem::take(&mut io.sockets.sent);
+        let outputs = std::mem::take(&mut io.outputs);
         let saves = std::mem::take(&mut io.saves);
         if let (None, Some(violation)) = (&self.unrefined, io.unrefined.0.take()) {
             let what = format!("refinement is violated: {violation}");
@@ -581,7 +581,8 @@ impl World {
         }
         let snapshots = io.sent_snapshots.drain(..);
         self.limits.sent_snapshots.extend(snapshots);
-        let (process_id, flush) = (process.process_id, machine.flush);
+        let process_id = process.process_id;
+        let flush = machine.flush;
         let writes = process.queue(saves);
         if writes && flush > FLUSH {
             machine.slow_flush_ends = now + flush;
@@ -649,7 +650,8 @@ impl World {
         };
         self.remember(route, &sent.bytes);
         let distance = Duration::from_millis(self.settings.distance_ms);
-        let (link, rng) = ((from, route.to), &mut self.rng);
+        let link = (from, route.to);
+        let rng = &mut self.rng;
         let arrivals = self.network.carry(self.now, rng, link, sent.bytes);
         for (after, bytes) in arrivals.into_iter().flatten() {
             let event = Event::Datagram {
@@ -664,7 +666,8 @@ impl World {
     }
 
     fn start(&mut self, sid: u8) {
-        let (now, elapsed) = (self.now, self.now - self.began);
+        let now = self.now;
+        let elapsed = self.now - self.began;
         run_log::set_moment(elapsed, sid);
         let Some(machine) = self.machines.get_mut(&sid) else {
             return;

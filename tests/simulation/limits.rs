@@ -66,9 +66,11 @@ impl Limits {
     ) -> Result<(), String> {
         self.check_ensemble(sid, state)?;
         self.check_divergence(sid, state)?;
-        let (zab, observed) = (state.zab(), self.servers.entry(sid).or_default());
+        let zab = state.zab();
+        let observed = self.servers.entry(sid).or_default();
         let history = &zab.storage().history;
-        let (last, snapshot) = (history.last_zxid(), history.snapshot().zxid);
+        let last = history.last_zxid();
+        let snapshot = history.snapshot().zxid;
         let retained_bytes =
             || log_bytes.saturating_add(ZooKeeper::snapshot_weight(&history.snapshot().state));
         let is_same_process = observed.process_id == process_id;
@@ -185,7 +187,8 @@ impl World {
         // (`spec/service/service.md`).
         let lost = CHECK_INTERVAL.max(Duration::from_millis(self.settings.tick_ms / 2));
         let slack = LEASE_SLACK.max(lost * (self.limits.lease_leaders.len() as u32 + 1));
-        let (ttl, age) = (Duration::from_millis(LEASE_MS as u64), self.limits.lease.1);
+        let ttl = Duration::from_millis(LEASE_MS as u64);
+        let age = self.limits.lease.1;
         if is_stable && age > ttl + slack {
             self.fail(format!(
                 "a znode outlives its TTL of {ttl:?}: the ensemble has served for {age:?} since its last change"

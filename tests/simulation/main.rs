@@ -248,8 +248,10 @@ fn run_batch(arguments: &Arguments, options: &Options) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     outln!("seeds {} to {}", seeds.start, seeds.end - 1);
-    let (next, began) = (AtomicU64::new(seeds.start), Instant::now());
-    let (reports, failures) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let next = AtomicU64::new(seeds.start);
+    let began = Instant::now();
+    let reports = Mutex::new(Vec::new());
+    let failures = Mutex::new(Vec::new());
     let threads = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         for _ in 0..threads {

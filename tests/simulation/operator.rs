@@ -225,7 +225,8 @@ impl World {
     /// All other servers must be up to date in the latest epoch. A server with old data has lost
     /// its promises and acknowledgements, and no server can detect that.
     fn restore(&mut self, sid: u8) -> bool {
-        let (epoch, last) = (self.oracle.epoch(), self.oracle.last());
+        let epoch = self.oracle.epoch();
+        let last = self.oracle.last();
         // A former member that has missed its removal could form a quorum with the old copy.
         let may_vote = |it: &&Machine| self.is_member(it.sid) || (it.has_data && !it.is_retired);
         let mut servers = self.machines.values().filter(may_vote);
@@ -379,7 +380,8 @@ impl World {
     pub(super) fn install(&mut self, sid: u8, members: &Members, own: &str) {
         let list = with_itself(members, sid, own);
         if !self.machines.contains_key(&sid) {
-            let (root, journals) = (self.root.path(), self.journals.as_deref());
+            let root = self.root.path();
+            let journals = self.journals.as_deref();
             let machine =
                 Machine::new(sid, &self.settings, String::new(), root, journals, self.now);
             self.machines.insert(sid, machine);

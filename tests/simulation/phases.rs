@@ -212,7 +212,8 @@ impl World {
 
     /// Checks that all members have applied the whole history.
     fn check_servers(&self) -> Result<(), String> {
-        let (last, members) = (self.oracle.last(), self.members());
+        let last = self.oracle.last();
+        let members = self.members();
         for (sid, machine) in &self.machines {
             if !members.servers().contains_key(&ServerId(u64::from(*sid))) {
                 continue;

@@ -71,7 +71,8 @@ impl World {
 
     /// Serves the next request, or schedules it if the server is busy.
     pub(super) fn serve(&mut self, sid: u8) {
-        let (now, is_paused) = (self.now, self.remaining_pause(sid).is_some());
+        let now = self.now;
+        let is_paused = self.remaining_pause(sid).is_some();
         let Some(process) = &mut self.machine(sid).process else {
             return;
         };
@@ -107,7 +108,8 @@ impl World {
         };
         let port = &mut process.port;
         if port.scheduler.is_ready() && !std::mem::replace(&mut port.is_due, true) {
-            let (rest, process_id) = (port.free.saturating_duration_since(now), process.process_id);
+            let rest = port.free.saturating_duration_since(now);
+            let process_id = process.process_id;
             self.schedule(rest, Event::Free { sid, process_id });
         }
     }

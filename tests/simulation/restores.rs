@@ -43,8 +43,10 @@ impl World {
         let Some(process) = &self.machines[&members[0]].process else {
             return;
         };
-        let (service, seen) = (process.event_loop.state().service(), self.oracle.seen);
-        let (session, zxid) = (service.tree().sessions().keys().next(), service.applied());
+        let service = process.event_loop.state().service();
+        let seen = self.oracle.seen;
+        let session = service.tree().sessions().keys().next();
+        let zxid = service.applied();
         if let Some(session) = session.copied() {
             self.fail(format!("session {session} survives a restore"));
         } else if zxid <= seen {

@@ -122,7 +122,8 @@ impl Routes {
             }
             _ => (own, destination),
         };
-        let (to, port) = (machine_at(target), target.port());
+        let to = machine_at(target);
+        let port = target.port();
         (target == self.address(to, port)).then_some(Route {
             from,
             to,

@@ -50,12 +50,10 @@ impl World {
         let bytes = message.as_ref().map_or(0, Vec::len);
         let held = if is_deferred { 0 } else { bytes };
         known.unread_bytes += held;
-        let (client, sid, process_id, unread_bytes) = (
-            known.client,
-            known.sid,
-            known.process_id,
-            known.unread_bytes,
-        );
+        let client = known.client;
+        let sid = known.sid;
+        let process_id = known.process_id;
+        let unread_bytes = known.unread_bytes;
         if let Some(port) = self.port(sid, process_id) {
             let responses = usize::from(is_response);
             port.scheduler
@@ -92,7 +90,9 @@ impl World {
         let Some((message, held)) = known.responses.pop_front() else {
             return;
         };
-        let (number, sid, process_id) = (known.client, known.sid, known.process_id);
+        let number = known.client;
+        let sid = known.sid;
+        let process_id = known.process_id;
         let Some(message) = message else {
             if is_there {
                 client.lose_connection();
@@ -206,7 +206,9 @@ impl World {
         let Some(known) = self.streams.get(&stream) else {
             return;
         };
-        let (client, sid, process_id) = (known.client, known.sid, known.process_id);
+        let client = known.client;
+        let sid = known.sid;
+        let process_id = known.process_id;
         if !self.is_running(sid, process_id) {
             return; // The process has exited, and the client is about to find out.
         }

@@ -161,7 +161,8 @@ impl World {
             let index = self.rng.below(voters.len() as u64) as usize;
             victims.insert(voters.swap_remove(index));
         }
-        let (root, number) = (self.root.path().to_owned(), self.sequence);
+        let root = self.root.path().to_owned();
+        let number = self.sequence;
         let original = |sid: u8| root.join(format!("unmounted-{number}-{sid}"));
         for sid in victims.iter().map(|id| id.0 as u8) {
             self.kill(sid);

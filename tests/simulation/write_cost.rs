@@ -66,7 +66,9 @@ struct Ensemble {
 /// # Errors
 /// Fails if the ensemble makes no progress, or a write fails.
 pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
-    let (root, mut rng, now) = (scratch(), Rng::new(1), Instant::now());
+    let root = scratch();
+    let mut rng = Rng::new(1);
+    let now = Instant::now();
     let settings = Settings::PROFILED;
     let mut servers = Vec::new();
     for sid in 1..=settings.servers {
@@ -105,7 +107,8 @@ pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
             password: Bytes::from_static(&[0; 16]),
             read_only: None,
         };
-        let (from, auth_ids) = (Ipv4Addr::LOCALHOST.into(), Vec::new());
+        let from = Ipv4Addr::LOCALHOST.into();
+        let auth_ids = Vec::new();
         ensemble.submit(
             client,
             ClientInput::Connect {
@@ -181,7 +184,8 @@ impl Ensemble {
         }
         let saved = process.write_log().map_err(|error| error.to_string())?;
         let server = &mut process.event_loop;
-        let (now, time) = (self.now, BEGINNING + self.elapsed);
+        let now = self.now;
+        let time = BEGINNING + self.elapsed;
         (server.io.now, server.io.wall, server.io.true_time) = (now, time, time);
         for (route, bytes) in datagrams.drain(..) {
             let sockets = &server.io.sockets;
@@ -210,10 +214,8 @@ impl Ensemble {
         }
         let sockets = &mut server.io.sockets;
         sockets.resolve(now, &mut server.link_layer.transport(), &self.routes);
-        let (sent, outputs) = (
-            std::mem::take(&mut server.io.sockets.sent),
-            std::mem::take(&mut server.io.outputs),
-        );
+        let sent = std::mem::take(&mut server.io.sockets.sent);
+        let outputs = std::mem::take(&mut server.io.outputs);
         let saves = std::mem::take(&mut server.io.saves);
         process.queue(saves);
         for sent in sent {

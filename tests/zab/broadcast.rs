@@ -44,7 +44,9 @@ fn counter_rollover_starts_a_new_epoch_without_an_outage() {
     };
     let mut sim = Sim::established(config, 1);
     let leader = sim.leader().expect("all servers serve");
-    let (mut written, mut waited_since, mut longest) = (0, None, 0);
+    let mut written = 0;
+    let mut waited_since = None;
+    let mut longest = 0;
     while written < 31 {
         if sim.write(written + 1) {
             written += 1;

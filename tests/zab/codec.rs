@@ -314,7 +314,8 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
             }
         }
         let after = cow.into_owned();
-        let (old, new) = (state.committed(), after.committed());
+        let old = state.committed();
+        let new = after.committed();
         assert!(
             new >= old,
             "{input:?} lowered the commit point of {state:?}"

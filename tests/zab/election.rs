@@ -264,8 +264,10 @@ fn messages_from_an_invalid_server_id_are_ignored() {
 fn actor_methods_run_the_handlers() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(1));
-    let (zab, me) = (&cluster.zab, s(1).into());
-    let (mut state, mut out) = (Cow::Borrowed(cluster.state(s(1))), Out::new());
+    let zab = &cluster.zab;
+    let me = s(1).into();
+    let mut state = Cow::Borrowed(cluster.state(s(1)));
+    let mut out = Out::new();
     zab.on_timeout(me, &mut state, &Timer::Heartbeat, &mut out);
     assert_eq!(
         out.len(),

@@ -40,7 +40,8 @@ fn hold_election(cluster: &mut Cluster) {
 }
 
 fn send(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Effects {
-    let (src, dst) = (s(from), s(to));
+    let src = s(from);
+    let dst = s(to);
     cluster.deliver(&Envelope { src, dst, message })
 }
 
@@ -299,7 +300,8 @@ fn prospective_leader_without_an_epoch_gives_way_to_a_later_round_at_once() {
 
 #[test]
 fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
-    let (first, later) = (Round::first(Epoch(0)), Round::first(Epoch(5)));
+    let first = Round::first(Epoch(0));
+    let later = Round::first(Epoch(5));
     let gives_way =
         |cluster: &mut Cluster, round| starts(&send(cluster, 1, 3, asking(round)), Timer::Abandon);
     assert!(!gives_way(&mut established(), later));
@@ -327,7 +329,8 @@ fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
             has_membership,
             penalty: zab::Penalty::NONE,
         };
-        let (round, peer_state) = (Round::first(Epoch(5)), PeerState::Looking(vote));
+        let round = Round::first(Epoch(5));
+        let peer_state = PeerState::Looking(vote);
         let message = Message::Notification(Notification { round, peer_state });
         starts(&send(cluster, 4, 3, message), Timer::Abandon)
     };
@@ -343,7 +346,8 @@ fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() 
     let mut config = config(3, 0);
     config.flow_control = Some(zab::FlowControl::default());
     let mut cluster = Sim::established(config, 1).cluster;
-    let (round, established) = (Round::first(Epoch(1)), false);
+    let round = Round::first(Epoch(1));
+    let established = false;
     let rival = Message::Notice(Notice::Leading { round, established });
     assert!(!starts(
         &send(&mut cluster, 1, 3, rival.clone()),
@@ -363,7 +367,8 @@ fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() 
 fn former_followers_end_the_epoch_of_a_replaced_leader() {
     let mut cluster = established();
     let commit = |epoch| {
-        let (zxid, counts) = (types::Zxid::ZERO, true);
+        let zxid = types::Zxid::ZERO;
+        let counts = true;
         Message::Commit(zab::Commit {
             epoch,
             zxid,
@@ -426,7 +431,8 @@ fn learner_responds_to_a_rival_for_a_leader_that_may_lack_a_quorum() {
     let responds = |voters, leader, rival| {
         let mut cluster = Cluster::new(config(voters, 0));
         cluster.start(s(1));
-        let (round, established) = (cluster.state(s(1)).role.round(), false);
+        let round = cluster.state(s(1)).role.round();
+        let established = false;
         let peer_state = PeerState::Leading { has_quorum: false };
         let notification = Message::Notification(Notification { round, peer_state });
         send(&mut cluster, leader, 1, notification);

@@ -138,7 +138,8 @@ impl Naive {
 
     /// Returns the active and the proposed membership after `count` transactions.
     fn voter_config(&self, count: usize) -> (Membership, Option<(Zxid, Membership)>) {
-        let (mut now, mut next) = (configured(), None);
+        let mut now = configured();
+        let mut next = None;
         for entry in &self.all[..count] {
             match Numbers::change(&entry.txn) {
                 Some(Change::Propose(membership)) => {
@@ -292,7 +293,8 @@ proptest! {
     #[test]
     fn history_is_rebuilt_only_from_consistent_parts(changes in vec(change(), 0..40)) {
         let (_, history) = build(&changes);
-        let (start, entries) = (history.start(), history.entries().clone());
+        let start = history.start();
+        let entries = history.entries().clone();
         let rebuilt = History::from_parts(start, entries.clone(), history.snapshot().clone());
         prop_assert_eq!(rebuilt, Some(history.clone()));
         if entries.len() >= 2 {
@@ -334,7 +336,8 @@ proptest! {
     ) {
         let (shared, history) = build(&common);
         // The learner has a part of the common prefix, followed by transactions of an old epoch.
-        let (mut a_naive, mut a) = (shared.clone(), history.clone());
+        let mut a_naive = shared.clone();
+        let mut a = history.clone();
         let count = a_naive.snapshot + behind % (a_naive.all.len() - a_naive.snapshot + 1);
         a.truncate(a_naive.zxid(count));
         a_naive.all.truncate(count);
@@ -347,7 +350,8 @@ proptest! {
         for i in 0..only_a {
             a.append(Zxid(dead.0 + u64::from(i)), 7);
         }
-        let (mut b_naive, mut b) = (shared.clone(), history);
+        let mut b_naive = shared.clone();
+        let mut b = history;
         apply(&mut b_naive, &mut b, &Edit::Append { epoch_up: true });
         apply(&mut b_naive, &mut b, &Edit::Append { epoch_up: true });
         for change in &only_b {

@@ -297,7 +297,8 @@ fn leader(id: u64, voters: u64, disk: Storage<Numbers>, of: &[(u64, Epoch)]) -> 
 }
 
 fn deliver_from(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Effects {
-    let (src, dst) = (s(from), s(to));
+    let src = s(from);
+    let dst = s(to);
     cluster.deliver(&Envelope { src, dst, message })
 }
 

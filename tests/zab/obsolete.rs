@@ -103,8 +103,10 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
 fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
     let outcome = |envelope: &Envelope| {
         let before = walk.cluster.nodes[&envelope.dst].state.as_ref()?;
-        let (mut state, mut out) = (Cow::Borrowed(before), Out::new());
-        let (to, from) = (envelope.dst.into(), envelope.src.into());
+        let mut state = Cow::Borrowed(before);
+        let mut out = Out::new();
+        let to = envelope.dst.into();
+        let from = envelope.src.into();
         let msg = Msg::Peer(envelope.message.clone());
         let zab = &walk.cluster.zab;
         zab.on_msg(to, &mut state, from, msg, &mut out);
@@ -122,7 +124,8 @@ fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
         envelope.dst == server && matches!(envelope.message, Message::Notification(_))
     };
     let to_it: Vec<&Envelope> = walk.sent.iter().filter(to_it).collect();
-    let (to, zab) = (peer(walk, server), &walk.cluster.zab);
+    let to = peer(walk, server);
+    let zab = &walk.cluster.zab;
     let mut all = Vec::new();
     for one in &to_it {
         let others = to_it.iter().filter(|other| other.src == one.src);
@@ -134,7 +137,8 @@ fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
 }
 
 fn check_all(start: impl Fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
-    let (mut obsolete_seen, mut sent) = (0, 0);
+    let mut obsolete_seen = 0;
+    let mut sent = 0;
     with_seeds("obsolete", seeds, |seed| {
         let mut walk = start(seed);
         let mut obsolete: HashSet<Envelope> = HashSet::new();

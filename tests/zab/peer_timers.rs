@@ -24,8 +24,10 @@ struct Outcome {
 
 fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
     let before = walk.cluster.nodes[&envelope.dst].state.as_ref()?;
-    let (mut state, mut out) = (Cow::Borrowed(before), Out::<Numbers>::new());
-    let (to, from) = (envelope.dst.into(), envelope.src.into());
+    let mut state = Cow::Borrowed(before);
+    let mut out = Out::<Numbers>::new();
+    let to = envelope.dst.into();
+    let from = envelope.src.into();
     let msg = Msg::Peer(envelope.message.clone());
     walk.cluster.zab.on_msg(to, &mut state, from, msg, &mut out);
     let restarted_timers = out.iter().filter_map(|command| match command {
@@ -75,7 +77,8 @@ fn recent(walk: &Walk) -> &[Envelope] {
 
 #[test]
 fn learner_accepts_only_its_leader_and_restarts_its_timer() {
-    let (mut ignored, mut taken) = (0, 0);
+    let mut ignored = 0;
+    let mut taken = 0;
     at_each_step("learner_accepts_only", |walk, server| {
         let state = walk.cluster.nodes[&server].state.as_ref();
         let Some(leader) = state.and_then(|state| state.following()) else {

@@ -68,21 +68,24 @@ fn fetch(sim: &mut Sim, epoch: u32, after: u32) -> Effects {
         through: z(1, 99),
         window_bytes: usize::MAX,
     });
-    let (src, dst) = (s(1), LEADER);
+    let src = s(1);
+    let dst = LEADER;
     sim.cluster.deliver(&Envelope { src, dst, message })
 }
 
 #[test]
 fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
     let mut sim = ensemble();
-    let (zxid, txn) = (z(1, 1), 7);
+    let zxid = z(1, 1);
+    let txn = 7;
     let message = Message::Propose(zab::Proposal {
         epoch: Epoch(1),
         after: z(1, 2),
         batch: zab::Entry { zxid, txn }.into(),
         disks: None,
     });
-    let (src, dst) = (LEADER, s(1));
+    let src = LEADER;
+    let dst = s(1);
     sim.cluster.deliver(&Envelope { src, dst, message });
     write(&mut sim, 3);
     sim.until("the learner has the real writes", |sim| {

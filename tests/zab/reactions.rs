@@ -64,7 +64,8 @@ fn check_all(file: &str, situations: &[Situation]) {
 /// Describes the effects of a message. The first line has the outcome, the timers, the changes and
 /// the saves. Each further line has a message that was sent.
 fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Vec<String> {
-    let (src, dst) = (s(from), s(to));
+    let src = s(from);
+    let dst = s(to);
     let before = facts(cluster.state(dst));
     let effects = cluster.deliver(&Envelope { src, dst, message });
     let mut words = vec![effects.outcome.to_string()];
@@ -134,7 +135,8 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
         Role::Looking(_) => "has no leader".to_owned(),
         Role::Following(follower) => {
             let has = follower.leader_summary;
-            let (epoch, zxid) = (has.current_epoch, has.last_zxid);
+            let epoch = has.current_epoch;
+            let zxid = has.last_zxid;
             let promised = if follower.promised { "promised, " } else { "" };
             format!("{promised}its leader has {epoch}/{zxid}")
         }

@@ -107,7 +107,8 @@ fn leaves_behind_exempts_only_a_removed_voter() {
     };
     // Find the leader's step that removes server 1 from the voters.
     let (before, first_sent) = loop {
-        let (before, first_sent) = (sim.cluster.state(leader).clone(), sim.sent.len());
+        let before = sim.cluster.state(leader).clone();
+        let first_sent = sim.sent.len();
         sim.step();
         assert!(
             sim.now < 30_000_000,
@@ -225,15 +226,18 @@ fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
     sim.until("1 is looking", |sim| {
         matches!(sim.cluster.state(s(1)).role, zab::Role::Looking(_))
     });
-    let (cluster, round) = (&mut sim.cluster, types::Round::first(Epoch(8)));
+    let cluster = &mut sim.cluster;
+    let round = types::Round::first(Epoch(8));
     cluster.input(s(1), Msg::Links([s(2), s(3)].into_iter().collect()));
     let mut abandons = |from: u64, message| {
-        let (src, dst) = (s(from), s(1));
+        let src = s(from);
+        let dst = s(1);
         let timers = cluster.deliver(&Envelope { src, dst, message }).timers;
         (timers.iter()).any(|(timer, delay)| *timer == Timer::Abandon && delay.is_some())
     };
     let notification = |peer_state| Message::Notification(zab::Notification { round, peer_state });
-    let (leading, asking) = (PeerState::Leading { has_quorum: false }, PeerState::Asking);
+    let leading = PeerState::Leading { has_quorum: false };
+    let asking = PeerState::Asking;
     assert!(!abandons(3, notification(leading)));
     assert!(
         !abandons(2, notification(asking)),
@@ -287,7 +291,8 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         cluster.start(s(2));
         cluster.input(s(2), Msg::Elected(s(2)));
         let deliver_from = |cluster: &mut Cluster, from: u64, message| {
-            let (src, dst) = (s(from), s(2));
+            let src = s(from);
+            let dst = s(2);
             cluster.deliver(&Envelope { src, dst, message });
         };
         let accepted_epoch = Epoch(1);
@@ -391,7 +396,8 @@ fn pending_removal_does_not_release_a_voter_from_its_promise() {
         retain: 0,
         ..config(4, 0)
     };
-    let (cluster, in_flight) = (Cluster::new(config).with_non_members(&[5]), Vec::new());
+    let cluster = Cluster::new(config).with_non_members(&[5]);
+    let in_flight = Vec::new();
     let mut script = Script { cluster, in_flight };
     let any = |_: &Message<Numbers>| true;
 

@@ -159,7 +159,8 @@ fn server_ids_inside_a_message_are_renamed() {
         penalty: zab::Penalty::NONE,
     };
     let names = |id: ServerId| ServerId(id.0 + 1);
-    let (a, b) = (ServerId(1), ServerId(2));
+    let a = ServerId(1);
+    let b = ServerId(2);
     for (before, after) in [
         (PeerState::Looking(vote(a)), PeerState::Looking(vote(b))),
         (PeerState::Following(a), PeerState::Following(b)),

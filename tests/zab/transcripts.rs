@@ -110,7 +110,8 @@ impl Stage {
         if !self.step(*dst, |cluster| cluster.deliver(envelope)) {
             return;
         }
-        let (head, tail) = (format!("{src} -> "), format!(": {message}"));
+        let head = format!("{src} -> ");
+        let tail = format!(": {message}");
         let same = |line: &String| line.starts_with(&head) && line.ends_with(&tail);
         match at.checked_sub(1).filter(|last| same(&self.lines[*last])) {
             Some(last) => {
@@ -129,7 +130,8 @@ impl Stage {
     fn settle(&mut self) {
         for _ in 0..MAX_SETTLE_ROUNDS {
             self.deliver_all();
-            let (before, lines) = (self.states(), self.lines.len());
+            let before = self.states();
+            let lines = self.lines.len();
             for id in self.cluster.ids() {
                 if self.cluster.up(id) {
                     self.step(id, |cluster| cluster.fire(id, Timer::Heartbeat));
@@ -167,7 +169,8 @@ impl Stage {
         let [src, "->", dst, name] = words else {
             panic!("expected a message such as `1 -> 3 NewEpoch`, not {words:?}");
         };
-        let (src, dst) = (server(src), server(dst));
+        let src = server(src);
+        let dst = server(dst);
         let wanted =
             |e: &Envelope| e.src == src && e.dst == dst && e.message.to_string().starts_with(name);
         let found = self.sent.iter().position(wanted);
@@ -182,7 +185,8 @@ impl Stage {
                 None => format!("{id} is down"),
                 Some(state) => format!("{id} is {}", state.role()),
             };
-            let (snapshot, entries) = (disk.history.snapshot().zxid, disk.history.entries());
+            let snapshot = disk.history.snapshot().zxid;
+            let entries = disk.history.entries();
             let _ = write!(
                 line,
                 "; epoch {}, accepted {}; ",
@@ -232,7 +236,8 @@ impl Stage {
                 self.sent.remove(self.find(datagram));
             }
             ["write", id, number] => {
-                let (id, number) = (server(id), number.parse().expect("a number"));
+                let id = server(id);
+                let number = number.parse().expect("a number");
                 self.step(id, |cluster| cluster.input(id, Msg::Propose(vec![number])));
             }
             ["reconfigure", id, "to", ref ids @ ..] => {
@@ -248,7 +253,8 @@ impl Stage {
                 }
             }
             [id, "misses", peer] => {
-                let (id, peer) = (server(id), server(peer));
+                let id = server(id);
+                let peer = server(peer);
                 self.step(id, |cluster| cluster.fire(id, Timer::Peer(peer)));
             }
             [id, "times", "out"] => {
@@ -287,7 +293,9 @@ fn servers<'a>(words: &'a [&'a str]) -> impl Iterator<Item = ServerId> + 'a {
 fn ensemble(line: &str) -> Stage {
     let parts = line.strip_prefix("ensemble:");
     let parts = parts.unwrap_or_else(|| panic!("the first line names the ensemble, not {line}"));
-    let (mut voters, mut observers, mut rest) = (3, 0, Vec::new());
+    let mut voters = 3;
+    let mut observers = 0;
+    let mut rest = Vec::new();
     for part in parts.split(',') {
         let words: Vec<_> = part.split_whitespace().collect();
         let number = |word: &str| word.parse().expect("a number");

@@ -69,7 +69,8 @@ pub fn check(random: &mut Random) -> Verdict {
 
 /// Returns the description and the files of a random directory.
 pub fn generate(random: &mut Random, model: &Model) -> (Directory, FileSystem) {
-    let (mut dir, (mut files, _)) = (Directory::default(), model.initial_files());
+    let mut dir = Directory::default();
+    let (mut files, _) = model.initial_files();
     model.dirs.iter().for_each(|dir| files.add_dir(dir));
     // Some histories cross a zxid at which the names of files get another digit.
     let mut zxid = Zxid(random.pick(&[1, 0x1_0000_0001, 0xf_0000_0001, 0xe, 0xffff_fffe]));
@@ -88,7 +89,8 @@ pub fn generate(random: &mut Random, model: &Model) -> (Directory, FileSystem) {
     }
     for length in 0..=dir.history.len() {
         if random.one_in(3) {
-            let (snapshot, mut bytes) = (snapshot(dir.history[..length].to_vec()), Vec::new());
+            let snapshot = snapshot(dir.history[..length].to_vec());
+            let mut bytes = Vec::new();
             let is_readable =
                 !random.one_in(4) && model.format.write_snapshot(&snapshot, &mut bytes).is_ok();
             let name = format!(
@@ -179,7 +181,8 @@ fn logs(random: &mut Random, history: &[Entry]) -> Vec<LogFile> {
 
 /// Encodes a log with records of any size, and may corrupt it at any byte.
 fn encode_and_corrupt(random: &mut Random, log: &mut LogFile, is_last: bool) -> Vec<u8> {
-    let (mut bytes, mut starts) = (LOG_HEADER.to_vec(), vec![0, LOG_HEADER.len()]);
+    let mut bytes = LOG_HEADER.to_vec();
+    let mut starts = vec![0, LOG_HEADER.len()];
     for entry in &log.records {
         let to_boundary = 2 * SECTOR_BYTES - (bytes.len() + MIN_RECORD_BYTES) % SECTOR_BYTES;
         let paddings = [
@@ -193,7 +196,8 @@ fn encode_and_corrupt(random: &mut Random, log: &mut LogFile, is_last: bool) -> 
     }
     // Part 0 is the header of the file, and the other parts are the records.
     let part = random.below(starts.len() - 1);
-    let (start, end) = (starts[part], starts[part + 1]);
+    let start = starts[part];
+    let end = starts[part + 1];
     let offsets = [
         start + random.below(12),
         start + random.below(end - start),
@@ -249,7 +253,8 @@ fn metadata(random: &mut Random, dir: &mut Directory) -> Vec<(&'static str, Vec<
         DiskState::Wiped,
     ];
     for (index, name, choices) in [(0, "acceptedEpoch", 6), (1, "currentEpoch", 4)] {
-        let (epoch, has_checksum) = (random.pick(&epochs[..choices]), random.one_in(2));
+        let epoch = random.pick(&epochs[..choices]);
+        let has_checksum = random.one_in(2);
         if !random.one_in(4) {
             dir.epochs[index] = Some((epoch, has_checksum));
             let line = epoch.to_string();
@@ -264,11 +269,9 @@ fn metadata(random: &mut Random, dir: &mut Directory) -> Vec<(&'static str, Vec<
         }
     }
     if random.one_in(2) {
-        let (accepted, zxid, state) = (
-            random.pick(&epochs),
-            random.pick(&zxids),
-            random.pick(&states),
-        );
+        let accepted = random.pick(&epochs);
+        let zxid = random.pick(&zxids);
+        let state = random.pick(&states);
         let current = random.pick(&epochs).min(accepted);
         dir.mark = (accepted, current, zxid, state);
         let line = format!(

@@ -11,7 +11,8 @@ pub const MIN_RECORD_BYTES: usize = 25;
 
 /// Returns a log record. Its padding looks like end markers.
 pub fn record(entry: &Entry, padding: usize) -> Vec<u8> {
-    let (zxid, txn) = (entry.zxid.0.to_be_bytes(), entry.txn.to_be_bytes());
+    let zxid = entry.zxid.0.to_be_bytes();
+    let txn = entry.txn.to_be_bytes();
     let body = [&zxid[..], &txn, &vec![b'B'; padding]].concat();
     let header = [0, adler32(&&body[..]), body.len() as u32].map(u32::to_be_bytes);
     [header.as_flattened(), &body, b"B"].concat()
@@ -30,7 +31,8 @@ pub fn disk_state(state: DiskState) -> &'static str {
 }
 
 pub fn lineage(state: DiskState, lineage: &Lineage) -> String {
-    let (mut line, id) = (disk_state(state).to_owned(), lineage.ensemble());
+    let mut line = disk_state(state).to_owned();
+    let id = lineage.ensemble();
     if id != EnsembleId::NONE {
         line += &format!(" ensemble={}/{}", id.epoch, id.founder);
     }

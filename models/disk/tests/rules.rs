@@ -40,7 +40,8 @@ impl Directory {
         let (marked_accepted, marked_current, marked, state) = self.mark;
         let (mut disk_state, lineage) = self.lineage.clone().unwrap_or((state, Lineage::default()));
         let history = self.recovered_history(&lineage)?;
-        let (last, is_intact) = (history.last_zxid(), disk_state == DiskState::Intact);
+        let last = history.last_zxid();
+        let is_intact = disk_state == DiskState::Intact;
         let [accepted, current] = self.epochs.map(|file| file.map(|(epoch, _)| epoch));
         let current = current.or(is_intact.then_some(last.epoch()));
         let current_epoch = current.unwrap_or_default().max(marked_current);

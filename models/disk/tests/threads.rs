@@ -23,9 +23,11 @@ pub fn check(random: &mut Random) -> Verdict {
     use Change::{Accept, Append, Compact, Replace, Truncate};
     let scratch = scratch_dir()?;
     let layout = Layout::new(scratch.path(), scratch.path());
-    let (dir, (sender, events)) = (DataDir::open(layout.clone(), Slow)?, channel());
-    let (mut storage, mut saves, mut replaced) =
-        (dir.storage().clone(), Saves::default(), Zxid::ZERO);
+    let dir = DataDir::open(layout.clone(), Slow)?;
+    let (sender, events) = channel();
+    let mut storage = dir.storage().clone();
+    let mut saves = Saves::default();
+    let mut replaced = Zxid::ZERO;
     let writer = LogWriter::spawn(dir, move |event| drop(sender.send(event)))?;
     let choices = [
         Append,

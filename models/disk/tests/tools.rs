@@ -23,14 +23,16 @@ const DEFAULT_EPOCH: Epoch = Epoch(ACCEPTED + 100_000);
 
 pub fn check(random: &mut Random) -> Verdict {
     let scratch = scratch_dir()?;
-    let (root, steps) = (scratch.path(), generate(random, 18, 300, &[Some(0)]));
+    let root = scratch.path();
+    let steps = generate(random, 18, 300, &[Some(0)]);
     let mut layout = Layout::new(
         &root.join("data"),
         &root.join(random.pick(&["data", "logs"])),
     );
     (layout.compression, layout.purge) = (random.pick(COMPRESSIONS), Purge::Never);
     write(random, &layout, &steps)?;
-    let (file, last) = (root.join("backup"), &steps[steps.len() - 1]);
+    let file = root.join("backup");
+    let last = &steps[steps.len() - 1];
     let range = backup(&layout, &file)?;
     require!(
         (range.first, range.last) == (Zxid::ZERO, last.tree.zxid),
@@ -120,7 +122,8 @@ fn check_concurrent_backup(random: &mut Random, mut layout: Layout) -> Verdict {
         LogWriter::spawn(dir, drop)?.save(storage);
         Ok(())
     };
-    let (elections, mut result) = (random.pick(&[0, 1]), Ok(()));
+    let elections = random.pick(&[0, 1]);
+    let mut result = Ok(());
     let copied = backup_to_stream(
         &layout,
         &mut Interrupted(Some(|| result = run_server(elections))),
@@ -150,7 +153,8 @@ fn recover(layout: &Layout) -> Verdict<Storage<ZooKeeper>> {
 
 /// Saves the steps with the threads of the log writer. No rule depends on how they are scheduled.
 fn write(random: &mut Random, layout: &Layout, steps: &[Step]) -> Verdict {
-    let ((sender, events), mut saves) = (channel(), Saves::default());
+    let (sender, events) = channel();
+    let mut saves = Saves::default();
     let dir = DataDir::open(layout.clone(), CODEC)?;
     let writer = LogWriter::spawn(dir, move |event| drop(sender.send(event)))?;
     for dir in [&layout.data_dir, &layout.log_dir] {
@@ -186,7 +190,8 @@ fn check_replaced_files(random: &mut Random, root: &Path, steps: &[Step]) -> Ver
     let mut log = storage::testing::Log::new(DataDir::open(Layout::new(root, root), CODEC)?);
     let mut saves = steps.iter().map(|step| step.storage.clone().into());
     log.save(saves.by_ref().take(random.below(4)))?;
-    let (dir, moved) = (root.join("version-2"), root.join("old"));
+    let dir = root.join("version-2");
+    let moved = root.join("old");
     fs::rename(&dir, &moved)?;
     fs::create_dir(&dir)?;
     let count = random.pick(&[0, usize::MAX]);
@@ -215,7 +220,8 @@ fn check_restore(random: &mut Random, archive: &[u8], dir: &Path, steps: &[Step]
     let missing = usize::from(random.one_in(8));
     let step = steps.get(counter.unwrap_or(steps.len()) - 1);
     let step = step.filter(|_| missing == 0 && epoch.is_none_or(|it| valid.contains(&it.0)));
-    let (target, point) = (Layout::new(dir, dir), RestorePoint { to, epoch });
+    let target = Layout::new(dir, dir);
+    let point = RestorePoint { to, epoch };
     match (
         restore(
             &mut &archive[..archive.len() - missing],
@@ -243,7 +249,8 @@ fn check_new_ensemble(
     epoch: Epoch,
     voter: ServerId,
 ) -> Verdict {
-    let (tree, empty) = (&new.history.snapshot().state, Tree::default());
+    let tree = &new.history.snapshot().state;
+    let empty = Tree::default();
     let kept = old
         .tree
         .state

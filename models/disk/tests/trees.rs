@@ -31,11 +31,13 @@ pub fn generate(
     max_bytes: usize,
     errors: &[Option<u64>],
 ) -> Vec<Step> {
-    let (mut storage, mut state) = (Storage::<ZooKeeper>::default(), Tree::default());
+    let mut storage = Storage::<ZooKeeper>::default();
+    let mut state = Tree::default();
     (storage.accepted_epoch, storage.current_epoch) = (Epoch(EPOCH.0 + 1), EPOCH);
     storage.lineage = Lineage::new_ensemble(epoch_record(EPOCH, Zxid::ZERO));
     let step = |counter| {
-        let (zxid, session) = (Zxid::new(EPOCH, counter), SessionId(random.pick(&[7, 8])));
+        let zxid = Zxid::new(EPOCH, counter);
+        let session = SessionId(random.pick(&[7, 8]));
         let data = vec![counter as u8; random.below(max_bytes)].into();
         let create = |path, data, lifetime| TxnBody::Create {
             path,
@@ -65,7 +67,8 @@ pub fn generate(
         };
         let _ = state.apply(zxid, &txn);
         txn.digest = random.pick(errors).map(|error| state.digest() ^ error);
-        let (txn, state) = (Arc::new(txn), state.clone());
+        let txn = Arc::new(txn);
+        let state = state.clone();
         let tree = Snapshot { zxid, state };
         storage.history.append(zxid, Arc::clone(&txn));
         if random.one_in(4) {
@@ -114,7 +117,8 @@ pub fn check(random: &mut Random) -> Verdict {
         }
         files.set(&path, Some(bytes));
     }
-    let (base, is_foreign) = (snapshots.pop().unwrap_or_default(), random.one_in(2));
+    let base = snapshots.pop().unwrap_or_default();
+    let is_foreign = random.one_in(2);
     if is_foreign {
         files.set(&model.dirs[0].join("keepright.lineage"), None);
     }
@@ -160,7 +164,9 @@ fn write(random: &mut Random, layout: &Layout, codec: ZooKeeperCodec, steps: &[S
     dir.set_disk_state(DiskState::Wiped)?;
     let state = DataDir::open(layout.clone(), codec)?.storage().disk_state;
     require!(state == DiskState::Wiped, "the disk state is not stored");
-    let (mut log, mut saves, mut logged) = (Log::new(dir), Saves::default(), usize::MAX);
+    let mut log = Log::new(dir);
+    let mut saves = Saves::default();
+    let mut logged = usize::MAX;
     for Step { storage, tree, txn } in steps {
         if random.one_in(6) {
             let mut dir = DataDir::open(layout.clone(), ZooKeeperCodec { digests: false })?;

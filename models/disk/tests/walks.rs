@@ -23,10 +23,12 @@ pub fn check(random: &mut Random) -> Verdict {
     bounds.disk_errors = random.pick(&[0, 0, 9]);
     let mut model = Model::new(bounds, None);
     model.has_provisional_snapshots = random.one_in(2);
-    let (mut state, mut steps) = (initial_state(random, &model), Vec::new());
+    let mut state = initial_state(random, &model);
+    let mut steps = Vec::new();
     for _ in 0..STEPS {
         if state.phase == Phase::Down {
-            let (usual, periodic) = (Purge::WithSnapshots, Purge::Every(Duration::MAX));
+            let usual = Purge::WithSnapshots;
+            let periodic = Purge::Every(Duration::MAX);
             model.layout.purge = random.pick(&[usual, usual, usual, periodic, Purge::Never]);
             model.layout.retain = random.pick(&[2, 3, 4]);
             model.layout.compression = random.pick(COMPRESSIONS);
@@ -121,7 +123,8 @@ fn check_step(model: &Model, before: &State, action: &Action, state: &State) -> 
     let (&Action::Run(task), Phase::Up(_) | Phase::Down) = (action, &state.phase) else {
         return Ok(());
     };
-    let (files, view) = (&state.files, &state.expected.allowed[0]);
+    let files = &state.files;
+    let view = &state.expected.allowed[0];
     let last = view.history.last().map_or(0, |entry| entry.zxid.0);
     let path = model.log_dir().join("keepright.flushed");
     let marker = (task != Task::Stop).then(|| checksummed(&format!("{last:016x}")));
@@ -141,7 +144,8 @@ fn check_step(model: &Model, before: &State, action: &Action, state: &State) -> 
         "the high-water mark violates S10"
     );
     if task == Task::Snapshot {
-        let (snapshots, mut needed) = (model.snapshots(files), logs(model, before));
+        let snapshots = model.snapshots(files);
+        let mut needed = logs(model, before);
         let purges =
             model.layout.purge == Purge::WithSnapshots && snapshots.len() >= model.layout.retain;
         while purges && needed.get(1).is_some_and(|next| *next <= snapshots[0].0) {

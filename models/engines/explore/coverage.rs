@@ -113,7 +113,9 @@ impl Coverage {
 
     /// Returns the line above `header`, with the name of each group above its first state.
     fn group_header(&self, header: &str) -> String {
-        let (mut line, mut previous_group, mut offset) = (String::new(), "", 0);
+        let mut line = String::new();
+        let mut previous_group = "";
+        let mut offset = 0;
         for (group, name) in self.axes.states {
             offset += header[offset..].find(name).unwrap_or_default();
             if *group != previous_group {
@@ -152,7 +154,8 @@ mod tests {
         assert_eq!(coverage.snapshot().missing(), ["crash"]);
         let table = coverage.table();
         let mut lines = table.lines().skip(1);
-        let (groups, header) = (lines.next().unwrap(), lines.next().unwrap());
+        let groups = lines.next().unwrap();
+        let header = lines.next().unwrap();
         assert_eq!(groups.find("leads"), header.find("discov."), "{table}");
         assert!(table.contains("987k/0") && table.contains("0/1"), "{table}");
     }

@@ -39,7 +39,8 @@ pub struct AnyAction(Arc<dyn Erasable>);
 impl AnyModel {
     /// Erases the type of `model`.
     pub fn of(model: impl Checked + Send + 'static) -> Self {
-        let (mut invariants, mut witnesses) = (Vec::new(), Vec::new());
+        let mut invariants = Vec::new();
+        let mut witnesses = Vec::new();
         for property in model.properties() {
             match property.expectation {
                 Expectation::Always => invariants.push(property),
@@ -181,7 +182,8 @@ impl<M: Checked + Send> Erased for WithProperties<M> {
     }
 
     fn successors(&self, state: &AnyState) -> Vec<AnyState> {
-        let (state, mut actions) = (inner(&state.state), Vec::new());
+        let state = inner(&state.state);
+        let mut actions = Vec::new();
         self.model.actions(state, &mut actions);
         let next = |action| self.model.next_state(state, action);
         let next = actions.into_iter().filter_map(next);

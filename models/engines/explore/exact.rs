@@ -82,7 +82,8 @@ pub fn compare<M: Checked>(mut model: M, limits: Limits) -> Comparison {
 
 /// Visits every state of a model, comparing full states.
 fn search<M: Checked>(model: &M, limits: Limits) -> ExactCount {
-    let (mut states, mut indices) = (Vec::<M::State>::new(), HashTable::<(u64, u32)>::new());
+    let mut states = Vec::<M::State>::new();
+    let mut indices = HashTable::<(u64, u32)>::new();
     let mut collisions = 0;
     let mut add = |states: &mut Vec<M::State>, state: M::State| {
         let hash = fingerprint(&state);
@@ -99,7 +100,9 @@ fn search<M: Checked>(model: &M, limits: Limits) -> ExactCount {
     for state in model.init_states() {
         add(&mut states, state);
     }
-    let (mut next, mut actions, mut complete) = (0, Vec::new(), true);
+    let mut next = 0;
+    let mut actions = Vec::new();
+    let mut complete = true;
     let out_of_memory = || {
         limits
             .max_memory

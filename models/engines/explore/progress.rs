@@ -220,7 +220,8 @@ impl LevelSizes {
         if ratio >= 1.0 {
             return None;
         }
-        let (mut size, mut total) = (*sizes.last()?, *self.totals.back()? as f64);
+        let mut size = *sizes.last()?;
+        let mut total = *self.totals.back()? as f64;
         while size >= 1.0 {
             ratio *= change;
             size *= ratio;

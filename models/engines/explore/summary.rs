@@ -109,7 +109,9 @@ pub fn remarks(runs: &[Run]) -> String {
             notes.push(message.clone());
         }
         if matches!(outcome.end, End::Stopped | End::OutOfMemory) {
-            let (name, bounds, frontier) = (run.name, &run.bounds, grouped(outcome.queue));
+            let name = run.name;
+            let bounds = &run.bounds;
+            let frontier = grouped(outcome.queue);
             notes.push(format!(
                 "{name} {bounds}: {frontier} states were still to be explored"
             ));
@@ -181,7 +183,9 @@ impl InvariantStatus {
 /// Returns the result for each invariant, in order of first appearance.
 pub fn invariant_results(runs: &[Run]) -> Vec<InvariantResult> {
     let result_of = |id| {
-        let (mut witness, mut found_in, mut complete) = ("", BTreeSet::new(), true);
+        let mut witness = "";
+        let mut found_in = BTreeSet::new();
+        let mut complete = true;
         for run in runs {
             for invariant in run.invariants.iter().filter(|invariant| invariant.id == id) {
                 witness = invariant.witness_id;
@@ -290,7 +294,8 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
     } else {
         let results = invariant_results(runs);
         let vacuous = results.iter().filter(|result| result.found_in.is_empty());
-        let (vacuous, all) = (vacuous.count(), results.len());
+        let vacuous = vacuous.count();
+        let all = results.len();
         let reason = format!(
             "nothing is violated, but these bounds do not test {vacuous} of {all} invariants (vacuous)"
         );

@@ -176,7 +176,8 @@ impl TraceReport {
 
     /// Formats the report.
     pub fn text(&self, palette: Palette) -> String {
-        let (command, address) = (&self.command, &self.address);
+        let command = &self.command;
+        let address = &self.address;
         format!(
             "{}{}\nTo step through it in a browser, run\n{}\nthen open\n  http://localhost:3000/#/steps/{address}\n\n",
             self.trace.text(&self.trace.title(), palette),
@@ -223,7 +224,8 @@ pub fn diagram<M: Checked>(
     lanes: Vec<String>,
     mut fill: impl FnMut(&mut Row, &M::State, Option<(&M::State, &M::Action)>),
 ) -> Diagram {
-    let (mut rows, mut taken) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut taken = None;
     for (number, (state, next)) in (0..).zip(path) {
         let text = taken.map(|(_, action)| model.format_action(action));
         let mut row = Row {

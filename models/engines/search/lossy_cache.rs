@@ -192,7 +192,8 @@ mod tests {
         let keys: Vec<u64> = (0..KEYS).filter(in_one_line).take(2 * SLOTS).collect();
         std::thread::scope(|scope| {
             for thread in 1..=3 {
-                let (keys, cache) = (&keys, &cache);
+                let keys = &keys;
+                let cache = &cache;
                 scope.spawn(move || {
                     for step in 0..1_000_000 {
                         let key = keys[step * thread % keys.len()];

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn a_program_uses_some_memory_and_may_use_more() {
-        let (used, limit) = (used().expect("known"), limit().expect("known"));
+        let used = used().expect("known");
+        let limit = limit().expect("known");
         assert!(0 < used && used < limit, "{used} of {limit}");
         let peak = peak().expect("known");
         // The system measures the current and the peak value differently.

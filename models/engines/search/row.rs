@@ -29,7 +29,8 @@ impl<V: Copy> Row<V> {
         let mut compute = Some(compute);
         // In multiplicative hashing (Knuth), the high bits are the best mixed.
         let hash = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize;
-        let (mut row, mut size) = (self, FIRST);
+        let mut row = self;
+        let mut size = FIRST;
         loop {
             let page = row.0.get_or_init(|| {
                 Box::new(Page {

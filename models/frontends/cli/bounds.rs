@@ -235,7 +235,8 @@ impl AllBounds {
             crashes: shared.crashes,
             ..DEFAULT
         };
-        let (name, first) = (kind.info.name, kind.info.bounds[0]);
+        let name = kind.info.name;
+        let first = kind.info.bounds[0];
         let (size, is_valid_size) = if first.servers > 0 {
             (accepted.servers, accepted.writes) = (shared.servers, shared.writes);
             let size = protocols::bounds::Bounds::servers(shared.servers).writes(shared.writes);

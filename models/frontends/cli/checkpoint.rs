@@ -65,7 +65,8 @@ impl CheckpointOptions {
 /// Fails unless `directory` has a checkpoint of one of the `planned` searches. The error lists the
 /// differences.
 fn check_resumable(directory: &Path, planned: &[String], processes: usize) -> Result<()> {
-    let (all, path) = (CheckpointInfo::all_in(directory), directory.display());
+    let all = CheckpointInfo::all_in(directory);
+    let path = directory.display();
     let mut of_planned = all
         .iter()
         .filter(|info| planned.contains(&info.description));
@@ -88,7 +89,8 @@ fn check_resumable(directory: &Path, planned: &[String], processes: usize) -> Re
     let [theirs, ours] = [saved.processes, processes].map(|count| count.to_string());
     compare("processes", &theirs, &ours);
     if let [planned] = planned {
-        let (theirs, ours) = (options(&saved.description), options(planned));
+        let theirs = options(&saved.description);
+        let ours = options(planned);
         for name in BTreeSet::from_iter(theirs.keys().chain(ours.keys())) {
             let [theirs, ours] = [&theirs, &ours].map(|all| all.get(name).map_or("unset", |v| *v));
             compare(name, theirs, ours);

@@ -27,7 +27,8 @@ pub struct Controls {
 impl Controls {
     /// Searches the unmodified protocol in each distinct configuration of `cases`.
     pub fn unmodified<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limits) -> Self {
-        let (mut controls, mut seen) = (Self::default(), BTreeSet::new());
+        let mut controls = Self::default();
+        let mut seen = BTreeSet::new();
         for case in cases.filter(|case| seen.insert(case.configuration())) {
             let configuration = case.configuration();
             let title = format!("unmodified {configuration}");
@@ -42,7 +43,8 @@ impl Controls {
         let mut controls = Self::default();
         for Search { name, case, .. } in searches {
             for case in case.smaller_cases() {
-                let (invariant, configuration) = (case.invariant(), case.configuration());
+                let invariant = case.invariant();
+                let configuration = case.configuration();
                 let title = format!("{name} in {configuration}");
                 let failure = format!("{name}: {invariant} is also violated in {configuration}");
                 controls.search(&title, case.exploration(), limits, failure);
@@ -77,7 +79,9 @@ impl Controls {
 
     /// Returns the verdict. `subject` describes the searches.
     pub fn conclusion(&self, subject: &str) -> Conclusion {
-        let (planned, passed, failed) = (self.planned, self.passed, self.failed.len());
+        let planned = self.planned;
+        let passed = self.passed;
+        let failed = self.failed.len();
         if failed > 0 {
             let reason = format!("{failed} of {planned} searches of {subject} found a violation");
             Conclusion::new(Verdict::Failed, reason)

@@ -15,7 +15,8 @@ pub fn run(plan: Plan, limits: Limits) -> Result<bool> {
         let problem = "--claim does not apply to check exact; use check run";
         return Err(Error::usage(problem));
     }
-    let (mut any_differ, mut equal) = (false, 0);
+    let mut any_differ = false;
+    let mut equal = 0;
     for model in plan.runs {
         let started = Instant::now();
         let comparison = model.compare(limits);

@@ -61,7 +61,8 @@ pub fn run(paths: &[PathBuf], port: Option<u16>, output: &OutputFiles) -> Result
     for path in paths {
         let (exploration, report) = file(path)?;
         report.print();
-        let (path, steps) = (path.display(), counted(report.trace.steps.len(), "step"));
+        let path = path.display();
+        let steps = counted(report.trace.steps.len(), "step");
         match &report.trace.invariant {
             Some(id) => outln!("{path}: {id} is violated after {steps}, as recorded"),
             None => outln!("{path}: {steps}, as recorded"),

@@ -107,9 +107,11 @@ impl CaseOptions {
         selected: Vec<Named>,
         with_traces: bool,
     ) -> (Vec<Search>, Vec<TraceReport>) {
-        let (table, limits) = (cases::table(title, &selected), self.limits.get());
+        let table = cases::table(title, &selected);
+        let limits = self.limits.get();
         self.print(&format!("{}\n{}", cases::LEGEND, table.header()));
-        let (mut searches, mut traces) = (Vec::new(), Vec::new());
+        let mut searches = Vec::new();
+        let mut traces = Vec::new();
         for named in selected {
             let (search, trace) = Search::run(named, limits, with_traces);
             self.print(&table.row(search.row()));
@@ -163,7 +165,8 @@ impl CaseOptions {
 /// incomplete.
 pub fn caught(searches: &[&Search], planned: usize, noun: &str) -> Conclusion {
     let count = |end| searches.iter().filter(|s| s.outcome.end == end).count();
-    let (caught, survived) = (count(End::Violation), count(End::Complete));
+    let caught = count(End::Violation);
+    let survived = count(End::Complete);
     if survived > 0 {
         let reason = format!("{survived} of {planned} {noun} were not caught");
         Conclusion::new(Verdict::Failed, reason)

@@ -126,17 +126,21 @@ struct Prover<'a> {
 impl Prover<'_> {
     /// Prints each counterexample. Returns a conclusion if some obligation is not proved.
     fn prove(&self, version: &str) -> Option<Conclusion> {
-        let (started, name, all) = (Instant::now(), self.solver.name(), self.spec.obligations());
+        let started = Instant::now();
+        let name = self.solver.name();
+        let all = self.spec.obligations();
         let failures = collect(&all, |query| match self.solver.prove(query, self.timeout) {
             Response::Unsatisfiable => None,
             response => Some((response, self.counterexample(query))),
         });
-        let (proved, time) = (all.len() - failures.len(), seconds(started.elapsed()));
+        let proved = all.len() - failures.len();
+        let time = seconds(started.elapsed());
         outln!(
             "{name} {version} proves {proved} of {} obligations in {time}.",
             all.len()
         );
-        let (mut refuted, mut undecided) = (Vec::new(), Vec::new());
+        let mut refuted = Vec::new();
+        let mut undecided = Vec::new();
         for (query, failure) in failures {
             match failure {
                 (Response::Unknown(output), None) => {
@@ -161,8 +165,9 @@ impl Prover<'_> {
     /// Checks that the axioms are satisfiable, that each action is reachable, and that the proof
     /// needs each guard.
     fn check_vacuity(&self) -> Conclusion {
-        let (started, examples, guards) =
-            (Instant::now(), self.spec.examples(), self.spec.weakenings());
+        let started = Instant::now();
+        let examples = self.spec.examples();
+        let guards = self.spec.weakenings();
         let impossible = collect(&examples, |it| self.impossible_part(it));
         let needless = collect(&guards, |it| self.refuted(it).is_none().then_some(()));
         outln!(

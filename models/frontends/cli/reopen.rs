@@ -28,7 +28,8 @@ struct Flags {
 /// Builds the model that `trace` names, with its bounds, mutant and invariant.
 pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
     let flags = Flags::try_parse_from(trace.bounds.split_whitespace()).map_err(|error| {
-        let (bounds, error) = (&trace.bounds, error.to_string());
+        let bounds = &trace.bounds;
+        let error = error.to_string();
         let first = error.lines().next().unwrap_or_default();
         Error::usage(format!("cannot parse the bounds {bounds:?}: {first}"))
     })?;

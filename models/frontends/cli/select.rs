@@ -173,7 +173,8 @@ pub fn open_zab(spec: &Spec, mutant: Option<&str>, bounds: Option<Bounds>) -> Re
     if of_model().all(|case| case.bounds != bounds) {
         spec.validate(bounds)?;
     }
-    let (setting, ids) = (spec.setting, Vec::from_iter(ids));
+    let setting = spec.setting;
+    let ids = Vec::from_iter(ids);
     Ok(cases::environment(
         setting,
         bounds,

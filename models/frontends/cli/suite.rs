@@ -169,7 +169,9 @@ mod tests {
 
     #[test]
     fn quick_suite_covers_every_model_with_a_quarter_of_the_recorded_states() {
-        let (mut all_states, mut quick_states, mut quick) = (0, 0, Vec::new());
+        let mut all_states = 0;
+        let mut quick_states = 0;
+        let mut quick = Vec::new();
         for model in Plan::recorded(model_names())
             .expect("the models exist")
             .runs

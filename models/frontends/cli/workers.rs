@@ -91,7 +91,8 @@ impl WorkerOptions {
     /// Returns the limits of this process. Local workers split the memory limit. They also split
     /// the cores, unless `--threads` is given.
     fn limits(&self, limits: &SearchLimits) -> Limits {
-        let (all, workers) = (limits.get(), self.workers.unwrap_or(1));
+        let all = limits.get();
+        let workers = self.workers.unwrap_or(1);
         let share = all.threads.div_ceil(workers.into());
         Limits {
             threads: limits.basic.threads.unwrap_or(share),

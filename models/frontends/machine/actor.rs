@@ -155,7 +155,8 @@ impl Replicated {
     /// Starts the servers with empty disks, and delivers their messages in order until none is left.
     pub fn establish(&mut self, setup: &Arc<Setup>) {
         self.setup = Some(Arc::clone(setup));
-        let (mut servers, mut queue) = (Vec::new(), VecDeque::new());
+        let mut servers = Vec::new();
+        let mut queue = VecDeque::new();
         // The last server starts first, so its vote is the first that the others receive.
         for me in (1..=self.size).rev().map(|id| ServerId(id.into())) {
             let (server, effects) = self.start(me, Disk::default());
@@ -216,7 +217,8 @@ impl Replicated {
             violation: None,
         };
         machine.check();
-        let (replica, mut effects) = (self.replica(me), Vec::new());
+        let replica = self.replica(me);
+        let mut effects = Vec::new();
         let started = replica.start(storage, &mut machine, &mut effects);
         let failure = started.as_ref().err().map(ToString::to_string);
         // A failure ends the search, so the trace only needs some state to show.
@@ -232,7 +234,8 @@ impl Replicated {
     }
 
     fn step(&self, me: ServerId, server: &mut Server, input: Input) -> Vec<Effect> {
-        let (state, mut effects) = (&mut server.replica, Vec::new());
+        let state = &mut server.replica;
+        let mut effects = Vec::new();
         let result = (self.replica(me)).step(state, &mut server.machine, input, &mut effects);
         if let Err(failure) = result {
             server.failure.get_or_insert(failure.to_string());
@@ -243,7 +246,8 @@ impl Replicated {
 
     /// Completes the saves and the wait for better votes at once. Returns the remaining effects.
     fn settle(&self, me: ServerId, server: &mut Server, effects: Vec<Effect>) -> Vec<Effect> {
-        let (mut remaining, mut inputs) = (Vec::new(), Vec::new());
+        let mut remaining = Vec::new();
+        let mut inputs = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Save(_) => inputs.push(Input::Report(zab::Msg::Saved(1))),

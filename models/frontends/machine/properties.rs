@@ -35,7 +35,8 @@ impl Protocol for Replicated {
             prose: "The given invariant holds after each command and each restored snapshot.",
             broken: |_, world| {
                 world.up().find_map(|(id, server)| {
-                    let (id, state) = (number(id), server.machine.violation.as_ref()?);
+                    let id = number(id);
+                    let state = server.machine.violation.as_ref()?;
                     Some(format!("it is false on server {id}, for {state:?}"))
                 })
             },
@@ -139,7 +140,8 @@ fn mismatch(actor: &Replicated, log: &Log, server: &Server) -> Option<String> {
     if server.failure.is_some() {
         return server.failure.clone();
     }
-    let (zxid, state) = (server.replica.applied(), &server.machine.subject);
+    let zxid = server.replica.applied();
+    let state = &server.machine.subject;
     let expected = expected(actor, log, zxid);
     (state != expected).then(|| {
         let commands = log.range(..=zxid).map(|(_, it)| actor.describe(&it.0));
@@ -161,7 +163,8 @@ impl Describe for Replicated {
             Role::Following(_) => Follows,
             Role::Leading(_) => Leads,
         };
-        let (state, zxid) = (&server.machine.subject, server.replica.applied());
+        let state = &server.machine.subject;
+        let zxid = server.replica.applied();
         let restored = server
             .machine
             .was_restored
@@ -175,7 +178,8 @@ impl Describe for Replicated {
     }
 
     fn disk((storage, _): &Disk) -> String {
-        let (snapshot, last) = (storage.history.snapshot().zxid, storage.history.last_zxid());
+        let snapshot = storage.history.snapshot().zxid;
+        let last = storage.history.last_zxid();
         format!("a snapshot at {snapshot}, a log up to {last}")
     }
 

@@ -82,7 +82,8 @@ pub enum Error {
 
 impl Error {
     pub(super) fn corrupt(location: impl ToString, problem: impl ToString) -> Self {
-        let (location, problem) = (location.to_string(), problem.to_string());
+        let location = location.to_string();
+        let problem = problem.to_string();
         Self::Corrupt { location, problem }
     }
 }

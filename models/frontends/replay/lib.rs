@@ -200,7 +200,8 @@ impl Run {
             // The server was down before this start, for an unknown time.
             self.observer.on_down(number, id, &server.disk);
         }
-        let (at, is_last) = (record.at, record.is_last);
+        let at = record.at;
+        let is_last = record.is_last;
         let links = match record.input {
             Input::Links(ref links) => Some(links.clone()),
             _ => None,
@@ -261,11 +262,14 @@ impl Run {
                 (None, None) => "vacuous",
             };
             let seen = finding.witnessed_in.map(|step| format!("in step {step}"));
-            let (id, witness) = (finding.invariant.id, finding.invariant.witness_id);
+            let id = finding.invariant.id;
+            let witness = finding.invariant.witness_id;
             table.add_row([id, result, witness, seen.as_deref().unwrap_or("never")]);
         }
-        let (elections, window) = (self.observer.elections, &self.observer.window);
-        let (evaluated, states) = (self.observer.evaluated, self.observer.states);
+        let elections = self.observer.elections;
+        let window = &self.observer.window;
+        let evaluated = self.observer.evaluated;
+        let states = self.observer.states;
         let epochs = window.record.leaders.iter();
         let epochs: Vec<_> = epochs.map(|(epoch, _)| epoch.to_string()).collect();
         let totals = format!(
@@ -359,7 +363,8 @@ fn outgoing(from: ServerId, out: &Out<Replica>) -> impl Iterator<Item = (Message
 
 /// Rejects journals from different ensembles.
 fn check_same_ensemble(a: &Server, b: &Server) -> Result<(), Error> {
-    let (one, other) = (&a.replica.zab().config, &b.replica.zab().config);
+    let one = &a.replica.zab().config;
+    let other = &b.replica.zab().config;
     // With reconfiguration, a joining server has a different configuration than the original
     // members.
     let replaced = a.replica.config().reconfig || b.replica.config().reconfig;

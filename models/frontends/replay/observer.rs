@@ -37,7 +37,8 @@ impl ObservedServer {
         let Some(state) = &self.state else {
             return format!("s{id} down; {durable}");
         };
-        let (role, current) = (state.role(), summary(state.storage()));
+        let role = state.role();
+        let current = summary(state.storage());
         let mut line = format!("s{id} {role}; {current}; committed {}", state.committed());
         if current != durable {
             line += &format!("; on disk {durable}");
@@ -307,7 +308,8 @@ fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
 
 /// Returns the bounds of a stored history. The history changes only if they do.
 fn extent(storage: &Storage<ZooKeeper>) -> (DurableMark, Zxid, Zxid) {
-    let (start, snapshot) = (storage.history.start(), storage.history.snapshot());
+    let start = storage.history.start();
+    let snapshot = storage.history.snapshot();
     (DurableMark::from(storage), start, snapshot.zxid)
 }
 
@@ -319,7 +321,8 @@ fn outline(state: &State<ZooKeeper>) -> impl PartialEq {
 
 /// Summarizes the epochs (current/accepted) and the history.
 fn summary(storage: &Storage<ZooKeeper>) -> String {
-    let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+    let current = storage.current_epoch;
+    let accepted = storage.accepted_epoch;
     let last = storage.history.last_zxid();
     let snapshot = match storage.history.snapshot().zxid {
         Zxid::ZERO => String::new(),

@@ -27,13 +27,16 @@ const LABEL_SPACING: f64 = 80.0;
 pub fn html(recorder: &Recorder, conclusion: &Conclusion, report: &str) -> String {
     let timeline = &recorder.timeline;
     let start = explore::display::page::static_start("Ensemble timeline");
-    let (summary, verdict) = (escape(&timeline.summary()), escape(&conclusion.to_string()));
+    let summary = escape(&timeline.summary());
+    let verdict = escape(&conclusion.to_string());
     let class = if conclusion.is_passed() {
         "card verdict"
     } else {
         "card verdict violated"
     };
-    let (lanes, legend, report) = (lanes(timeline), legend(), escape(report));
+    let lanes = lanes(timeline);
+    let legend = legend();
+    let report = escape(report);
     let events: String = timeline.events.iter().map(item).collect();
     let mut periods: String = recorder.leaderless.iter().map(leaderless_period).collect();
     if !periods.is_empty() {
@@ -50,15 +53,18 @@ pub fn html(recorder: &Recorder, conclusion: &Conclusion, report: &str) -> Strin
 
 fn item(event: &Event) -> String {
     let Event { step, impact, .. } = event;
-    let (time, text) = (clock(event.at), escape(&event.text));
+    let time = clock(event.at);
+    let text = escape(&event.text);
     format!(
         "<li class='{impact:?}'><time>{time}</time><span>{text}</span><small>step {step}</small></li>\n"
     )
 }
 
 fn leaderless_period(period: &LeaderlessPeriod) -> String {
-    let ((first, last), diagram) = (period.steps, &period.diagram);
-    let (since, time) = (clock(period.from), format_duration(period.from, period.to));
+    let (first, last) = period.steps;
+    let diagram = &period.diagram;
+    let since = clock(period.from);
+    let time = format_duration(period.from, period.to);
     format!(
         "<details><summary>{since}, for {time}: steps {first} to {last}</summary><div class='scroll'>{diagram}</div></details>\n"
     )
@@ -91,7 +97,8 @@ fn positions(timeline: &Timeline) -> BTreeMap<u64, f64> {
     let intervals = timeline.intervals.iter();
     let changes = intervals.flat_map(|interval| [interval.from, interval.to]);
     let mut positions: BTreeMap<_, _> = events.chain(changes).map(|time| (time, 0.0)).collect();
-    let (mut before, mut length) = (None, 0.0);
+    let mut before = None;
+    let mut length = 0.0;
     for (&time, position) in &mut positions {
         let elapsed = time - before.replace(time).unwrap_or(time);
         length += (elapsed as f64 / LINEAR_NS).ln_1p();
@@ -122,9 +129,13 @@ fn lanes(timeline: &Timeline) -> String {
         height + 20.0
     );
     for interval in &timeline.intervals {
-        let (server, from, to) = (interval.server, interval.from, interval.to);
-        let (status, y) = (format!("{:?}", interval.status), top(server) + 3.0);
-        let (since, until) = (clock(from), clock(to));
+        let server = interval.server;
+        let from = interval.from;
+        let to = interval.to;
+        let status = format!("{:?}", interval.status);
+        let y = top(server) + 3.0;
+        let since = clock(from);
+        let until = clock(to);
         let title = format!("server {server}: {status} from {since} to {until}");
         drawing += &bar((from, to), y, LANE_HEIGHT - 6.0, &status, &title);
     }
@@ -136,7 +147,8 @@ fn lanes(timeline: &Timeline) -> String {
         let y = top(server) + 17.0;
         drawing += &format!("<text x='0' y='{y}'>server {server}</text>");
     }
-    let (mut free, y) = (NAMES_WIDTH, height + 14.0);
+    let mut free = NAMES_WIDTH;
+    let y = height + 14.0;
     for (&time, &x) in &positions {
         if (free..=WIDTH - LABEL_SPACING).contains(&x) {
             let time = clock(time);

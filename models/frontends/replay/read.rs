@@ -25,7 +25,9 @@ pub struct Location {
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (file, record, offset) = (self.file.display(), self.record, self.offset);
+        let file = self.file.display();
+        let record = self.record;
+        let offset = self.offset;
         write!(f, "{file}: record {record} at offset {offset}")
     }
 }
@@ -131,7 +133,8 @@ impl Journal {
             let Some((file, header)) = File::open(path, &mut self.notes)? else {
                 continue;
             };
-            let (found, expected) = (header.server(), self.header.server());
+            let found = header.server();
+            let expected = self.header.server();
             if found != expected {
                 let path = file.path.to_path_buf();
                 return Err(Error::MixedServers(path, found, expected));
@@ -142,7 +145,8 @@ impl Journal {
 }
 
 fn is_valid(history: &History<ZooKeeper>) -> bool {
-    let (entries, snapshot) = (history.entries().clone(), history.snapshot().clone());
+    let entries = history.entries().clone();
+    let snapshot = history.snapshot().clone();
     History::<ZooKeeper>::from_parts(history.start(), entries, snapshot).is_some()
 }
 
@@ -206,7 +210,9 @@ impl File {
             Frame::Corrupt(problem) => return Err(Error::corrupt(location, problem)),
         };
         let record = read_record(content).map_err(|error| Error::corrupt(&location, error))?;
-        let (at, digests, input) = (record.at, record.digests, record.input);
+        let at = record.at;
+        let digests = record.digests;
+        let input = record.input;
         let before = self.digests.after_input(at, record.bytes);
         if before.inputs != digests.inputs {
             return Err(Error::InputMismatch {

@@ -93,7 +93,8 @@ impl Server {
             }
             _ => {}
         }
-        let (mut out, received) = (Out::new(), record.input.protocol_message());
+        let mut out = Out::new();
+        let received = record.input.protocol_message();
         record.input.run(&self.replica, &mut self.state, &mut out);
         let digests = record.before.after_actions(&out, &mut self.scratch);
         if digests != record.after {

@@ -102,7 +102,8 @@ fn delivering_the_same_transactions_later_violates_nothing() {
 
 #[test]
 fn commit_point_without_a_commit_violates_refinement() {
-    let (disk, mut observer) = (Storage::default(), new_observer());
+    let disk = Storage::default();
+    let mut observer = new_observer();
     let mut state = actor().on_start(FIRST.into(), &Some(disk.clone()), &mut Out::new());
     state.committed = zxid(1);
     let verdict = Monitor::new(FIRST, disk).check(&actor(), None, &state, &[], &[]);

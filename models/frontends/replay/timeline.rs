@@ -252,7 +252,8 @@ impl Timeline {
             if peer == info.server || matches!(now.status, Status::Down | Status::Paused) {
                 continue;
             }
-            let (one, other) = (peer.min(info.server), peer.max(info.server));
+            let one = peer.min(info.server);
+            let other = peer.max(info.server);
             let is_up = has_link(one, other) && has_link(other, one);
             let was_up = self.pairs.get(&(one, other)).copied();
             if was_up.unwrap_or(false) == is_up {
@@ -373,7 +374,8 @@ impl Timeline {
         let (begin, end) = self.span();
         let writes = counted(self.writes, "write");
         let sessions = counted(self.sessions, "session");
-        let (first_day, last_day) = (date(begin), date(end));
+        let first_day = date(begin);
+        let last_day = date(end);
         let until = if first_day == last_day {
             clock(end)
         } else {
@@ -383,9 +385,11 @@ impl Timeline {
         let led = match self.gaps.iter().max_by_key(|(from, to)| to - from) {
             None => "The ensemble had a leader the whole time.".to_owned(),
             Some((from, to)) => {
-                let (since, longest) = (clock(*from), format_duration(*from, *to));
+                let since = clock(*from);
+                let longest = format_duration(*from, *to);
                 let all: u64 = self.gaps.iter().map(|(from, to)| to - from).sum();
-                let (all, count) = (format_duration(0, all), self.gaps.len());
+                let all = format_duration(0, all);
+                let count = self.gaps.len();
                 match count {
                     1 => format!(
                         "Writes were unavailable once because there was no leader: at {since}, for {longest}."
@@ -441,7 +445,8 @@ pub fn format_duration(from: u64, to: u64) -> String {
 /// Formats the UTC date. The calculation starts each year in March, so that a leap day comes last.
 fn date(nanoseconds: u64) -> String {
     let days = nanoseconds / 1_000_000_000 / 86_400 + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let of_era = days % 146_097;
     let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * of_year + 2) / 153;

@@ -180,7 +180,8 @@ impl Trace {
 
     fn diagram(&self, steps: &[Step]) -> Diagram {
         let row = |step: &Step| {
-            let (lane, mark) = (self.lane(step.server), step.mark.unwrap_or(Mark::Step));
+            let lane = self.lane(step.server);
+            let mark = step.mark.unwrap_or(Mark::Step);
             Row {
                 number: step.number,
                 clock: Some(clock(step.at)),
@@ -235,7 +236,9 @@ fn sent_in(steps: &[Step], received: &Received) -> Option<usize> {
 pub fn clock(nanoseconds: u64) -> String {
     let milliseconds = nanoseconds / 1_000_000;
     let seconds = milliseconds / 1000 % 86_400;
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let hour = seconds / 3600;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     let millisecond = milliseconds % 1000;
     format!("{hour:02}:{minute:02}:{second:02}.{millisecond:03}")
 }

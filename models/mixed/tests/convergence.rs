@@ -185,7 +185,8 @@ impl Simulation {
     }
 
     fn inject_fault(&mut self) {
-        let (id, other) = (self.any_server(), self.any_server());
+        let id = self.any_server();
+        let other = self.any_server();
         match self.below(6) {
             0 => {
                 self.log.push(format!("{:?} crash {id}", self.now));
@@ -258,7 +259,8 @@ fn ensemble_converges_whenever_a_quorum_runs() {
         if !it.world.servers.values().any(|it| it.is_keepright()) {
             continue; // The outcome would depend only on the ZooKeeper actor.
         }
-        let (deadline, mut stable) = (it.now + LIMIT, (None, 0));
+        let deadline = it.now + LIMIT;
+        let mut stable = (None, 0);
         while stable.0.is_none() || stable.1 < 10 {
             it.ensure(it.now < deadline, "no stable leader");
             it.write();

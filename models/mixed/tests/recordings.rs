@@ -19,11 +19,13 @@ fn replay(recording: &str, epoch_first: bool) -> String {
         snap: false,
         epoch_first,
     };
-    let (setup, mut world) = (Setup::new(zookeeper, None), World::default());
+    let setup = Setup::new(zookeeper, None);
+    let mut world = World::default();
     world.servers = SERVERS
         .map(|id| (id, Shared::new(Server::Down(Disk::default()))))
         .into();
-    let (mut run, mut text) = (Run::new(&setup, &mut world), String::new());
+    let mut run = Run::new(&setup, &mut world);
+    let mut text = String::new();
     for command in recording.lines().filter(|line| !line.starts_with(' ')) {
         let mut words = command.split(' ');
         let verb = words.next().unwrap();

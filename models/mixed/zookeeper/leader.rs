@@ -58,7 +58,8 @@ impl Server<'_> {
     }
 
     fn on_info(&mut self, from: ServerId, accepted: Epoch) {
-        let (me, own) = (self.me, self.state.disk.accepted);
+        let me = self.me;
+        let own = self.state.disk.accepted;
         let leader = self.leader();
         leader.learners.insert(from, Learner::Introduced(accepted));
         if let Some(epoch) = leader.epoch {
@@ -113,10 +114,8 @@ impl Server<'_> {
 
     /// Returns the packets for a learner whose history ends at `last`.
     fn synchronization(&mut self, last: Zxid, epoch: Epoch) -> Vec<Packet<Zxids>> {
-        let (started, snap) = (
-            self.state.started.max(self.state.disk.snapshot),
-            self.config.snap,
-        );
+        let started = self.state.started.max(self.state.disk.snapshot);
+        let snap = self.config.snap;
         let leader = self.leader();
         let (committed, outstanding) = leader.log.split_at(leader.committed);
         let newest = committed.last().copied().unwrap_or_default();

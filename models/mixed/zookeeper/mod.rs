@@ -331,7 +331,8 @@ impl Server<'_> {
     }
 
     fn on_notification(&mut self, from: ServerId, it: Notification) {
-        let (own, round) = ((self.state.summary(), self.me), self.state.round);
+        let own = (self.state.summary(), self.me);
+        let round = self.state.round;
         let is_looking = matches!(self.state.role, Role::Looking(_));
         if it.state == PeerState::Looking && (!is_looking || it.round < round) {
             self.out.send(from.into(), Msg::Notify(self.notification()));
@@ -440,7 +441,8 @@ impl Server<'_> {
         else {
             return;
         };
-        let (leader, start) = (Link::Leader(it.leader), Zxid::new(it.epoch, 0));
+        let leader = Link::Leader(it.leader);
+        let start = Zxid::new(it.epoch, 0);
         let log_and_ack = |zxid| [Step::Append(zxid), Step::Acknowledge(zxid)];
         match packet {
             Packet::LeaderInfo(epoch) if epoch < disk.accepted => self.look(),

@@ -571,7 +571,8 @@ impl Client {
     ) -> Result<Vec<Vec<u8>>, String> {
         if response.timeout_ms == 0 {
             if !oracle.is_over(self.session) {
-                let (number, session) = (self.number, self.session);
+                let number = self.number;
+                let session = self.session;
                 return Err(format!(
                     "client {number} was informed that its open session {session} has expired"
                 ));
@@ -722,7 +723,8 @@ mod tests {
     fn generated_requests_survive_encoding_and_decoding() {
         let client = Client::new(1, Duration::from_secs(1), Instant::now());
         let mut rng = Rng::new(1);
-        let (mut writes, mut reads) = (0, 0);
+        let mut writes = 0;
+        let mut reads = 0;
         for _ in 0..500 {
             let request = client.random_request(&mut rng);
             // Pings require this xid, and the other requests accept any.

@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn events_are_ordered_by_time_and_then_by_insertion() {
-        let (mut events, now) = (EventQueue::default(), Instant::now());
+        let mut events = EventQueue::default();
+        let now = Instant::now();
         for (number, after) in [30, 10, 20, 10, 10].into_iter().enumerate() {
             events.add(now + Duration::from_millis(after), number as u64, number);
         }

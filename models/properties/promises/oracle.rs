@@ -148,7 +148,8 @@ impl Oracle {
         let latest = self.commits.iter().rev().take(4);
         let latest = latest.map(|commit| {
             let txn = &commit.entry.txn;
-            let (zxid, time) = (commit.entry.zxid, txn.time);
+            let zxid = commit.entry.zxid;
+            let time = txn.time;
             format!(
                 "{zxid} at {time} ms of session {}: {}",
                 txn.session, txn.body
@@ -235,7 +236,8 @@ impl Oracle {
 
     fn check_commits(&mut self, sid: u64, state: &State) -> Result<(), String> {
         let zab = state.zab();
-        let (committed, history) = (zab.committed(), &zab.storage().history);
+        let committed = zab.committed();
+        let history = &zab.storage().history;
         let last_committed = self.server_commits.get(&sid).copied().unwrap_or(Zxid::ZERO);
         let ends = |history: &History<_>| (history.start(), history.last_zxid());
         let previous = self.histories.get(&sid);
@@ -265,7 +267,8 @@ impl Oracle {
             Zxid::ZERO => 0,
             after => {
                 1 + self.index(after).ok_or_else(|| {
-                    let (last, start) = (self.last(), history.start());
+                    let last = self.last();
+                    let start = history.start();
                     format!(
                         "server {sid}, whose history starts after {start}, continues from {after}, but the committed history ends at {last}"
                     )
@@ -339,13 +342,15 @@ impl Oracle {
             self.last_write = self.now;
         }
         self.indices.insert(entry.zxid, self.commits.len());
-        let (entry, at) = (entry.clone(), self.now);
+        let entry = entry.clone();
+        let at = self.now;
         self.commits.push(Commit { entry, tree, at });
     }
 
     /// Checks that the requests of a session are committed at most once and in order.
     fn check_order(&mut self, txn: &Txn) -> Result<(), String> {
-        let (session, xid) = (txn.session, txn.cxid);
+        let session = txn.session;
+        let xid = txn.cxid;
         match (xid > 0).then(|| self.last_xids.insert(session, xid)) {
             Some(Some(last)) if last >= xid => Err(format!(
                 "request {xid} of session {session} is committed after its request {last}"
@@ -479,7 +484,8 @@ impl Oracle {
             Ok(_) => false,
         };
         if let (Request::Reconfig(_), Ok(_)) = (request, &reply.result) {
-            let (path, watch) = (CONFIG.to_owned(), false);
+            let path = CONFIG.to_owned();
+            let watch = false;
             let list = read(tree, &Request::GetData { path, watch });
             if list.as_ref() != Some(&reply.result) {
                 return wrong(&format!("the members are {list:?}"));

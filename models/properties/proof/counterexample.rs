@@ -33,7 +33,9 @@ impl Spec {
                 truths: HashSet::new(),
             };
             let questions = model.questions(query);
-            let (script, limit, all) = (&query.script, self.size_limit(size), questions.join(" "));
+            let script = &query.script;
+            let limit = self.size_limit(size);
+            let all = questions.join(" ");
             let options = "(set-option :produce-models true)";
             let script = format!("{options}\n{script}{limit}(check-sat)\n(get-value ({all}))\n");
             let output = solver.run(&script, true, timeout);
@@ -49,7 +51,8 @@ impl Spec {
     pub(crate) fn size_limit(&self, size: usize) -> String {
         let mut script = String::new();
         for (id, sort) in self.sorts.iter().enumerate() {
-            let (name, element) = (&sort.name, |index| self.constant((id, index)));
+            let name = &sort.name;
+            let element = |index| self.constant((id, index));
             for index in 0..size {
                 script += &format!("(declare-const {} {name})\n", element(index));
                 if index > 0 && sort.least.is_some() {
@@ -137,7 +140,8 @@ impl Model<'_> {
                 .then(|| self.value(&self.spec.constant(*it), it.0))
         };
         let names: Vec<_> = tuple.iter().map(name).collect::<Option<_>>()?;
-        let (atom, names) = (self.atom(symbol, tuple), names.join(", "));
+        let atom = self.atom(symbol, tuple);
+        let names = names.join(", ");
         match self.spec.symbols[symbol].sort {
             Some(sort) if tuple.is_empty() => Some(self.value(&atom, sort)),
             Some(sort) => Some(format!("({names}) = {}", self.value(&atom, sort))),

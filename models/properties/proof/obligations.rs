@@ -191,7 +191,8 @@ impl Spec {
         }
         // The orders are well-founded, so a false statement has a least counterexample.
         if let Some(variable) = statement.proofs.iter().find_map(|proof| proof.induction) {
-            let (name, sort) = (&self.variables[variable].0, self.sort_name(variable));
+            let name = &self.variables[variable].0;
+            let sort = self.sort_name(variable);
             let claim = self.claim(statement);
             let smaller = format!("(or (le.{sort} {name} _0) (let (({name} _0)) {claim}))");
             assert(&mut query, &format!("(forall ((_0 {sort})) {smaller})"));
@@ -244,7 +245,8 @@ impl Spec {
         };
         for sort in &self.sorts {
             let Some(least) = sort.least else { continue };
-            let (s, least) = (&sort.name, &self.symbols[least].name);
+            let s = &sort.name;
+            let least = &self.symbols[least].name;
             query.script += &format!(
                 "(assert (forall ((x {s})) (le.{s} {least} x)))\n\
                  (assert (forall ((x {s}) (y {s})) (or (le.{s} x y) (le.{s} y x))))\n\
@@ -326,7 +328,8 @@ impl Spec {
                 let equal = |(slot, it)| format!("(= {slot} {})", self.formula(it, state));
                 let mut tests: Vec<_> = slots().zip(&effect.arguments).map(equal).collect();
                 if let Some((variable, formula)) = includes {
-                    let (name, last) = (&self.variables[*variable].0, tests.len() - 1);
+                    let name = &self.variables[*variable].0;
+                    let last = tests.len() - 1;
                     let bindings = self.bindings(&symbol.parameters, &effect.arguments, state);
                     let formula = self.formula(formula, state);
                     let is_included = format!("(let ({bindings} ({name} _{last})) {formula})");
@@ -344,7 +347,8 @@ impl Spec {
             let value = with_bindings(arguments, value);
             let sorted = |(slot, it): (_, &VariableId)| format!("({slot} {})", self.sort_name(*it));
             let parameters = join(slots().zip(&symbol.parameters).map(sorted));
-            let (name, result) = (&symbol.name, self.result(id));
+            let name = &symbol.name;
+            let result = self.result(id);
             query.script += &format!("(define-fun {name}{next} ({parameters}) {result} {value})\n");
         }
     }
@@ -431,7 +435,8 @@ impl Spec {
 
     fn definition(&self, id: SymbolId, state: &str, body: &str) -> String {
         let symbol = &self.symbols[id];
-        let (name, parameters) = (&symbol.name, self.binders(&symbol.parameters));
+        let name = &symbol.name;
+        let parameters = self.binders(&symbol.parameters);
         format!("(define-fun {name}{state} ({parameters}) Bool {body})\n")
     }
 

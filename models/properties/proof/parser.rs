@@ -88,7 +88,8 @@ impl<'a> Parser<'a> {
     }
 
     fn sort(&mut self) -> Result<()> {
-        let (name, mut letters) = (self.name()?.to_owned(), Vec::new());
+        let name = self.name()?.to_owned();
+        let mut letters = Vec::new();
         while self.peek().len() == 1 {
             letters.push(self.name()?.to_owned());
         }
@@ -186,10 +187,12 @@ impl<'a> Parser<'a> {
     }
 
     fn action(&mut self) -> Result<()> {
-        let (name, parameters) = (self.name()?.to_owned(), self.parameters()?);
+        let name = self.name()?.to_owned();
+        let parameters = self.parameters()?;
         let is_lower = !parameters.iter().any(|it| self.is_capital(*it));
         self.ensure(is_lower, "the parameters of an action must be lower case")?;
-        let (mut guards, mut effects) = (Vec::new(), Vec::new());
+        let mut guards = Vec::new();
+        let mut effects = Vec::new();
         while self.eat("require") {
             let name = self.name()?.to_owned();
             self.expect(":")?;
@@ -241,7 +244,8 @@ impl<'a> Parser<'a> {
     }
 
     fn statement(&mut self, role: Role) -> Result<()> {
-        let (start, name) = (self.next, self.name()?.to_owned());
+        let start = self.next;
+        let name = self.name()?.to_owned();
         let is_new = self.spec.statements.iter().all(|known| known.name != name);
         self.ensure(is_new, &format!("{name} is declared twice"))?;
         let parameters = self.parameters()?;
@@ -308,7 +312,8 @@ impl<'a> Parser<'a> {
 
     /// Rejects a proof that could establish a false statement.
     fn validate(&self, index: usize, proof: &Proof) -> Result<()> {
-        let (all, statement) = (&self.spec.statements, &self.spec.statements[index]);
+        let all = &self.spec.statements;
+        let statement = &self.spec.statements[index];
         let is_invariant = statement.role == Role::Invariant;
         let names_action = proof.action.is_some() == is_invariant;
         self.ensure(

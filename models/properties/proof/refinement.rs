@@ -112,7 +112,8 @@ impl<P: Payload> Monitor<P> {
     /// # Errors
     /// Fails if no sequence of writes that the specification allows results in `found`.
     pub fn check_recovery(&self, found: &Storage<P>) -> Verdict {
-        let (id, mut old) = (self.id, &self.disk);
+        let id = self.id;
+        let mut old = &self.disk;
         let mut newest = self.newest_snapshot;
         for save in &self.pending {
             if step::may_recover(id, old, save, found, newest) {

@@ -155,7 +155,8 @@ fn prefix_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// Witness: two servers have delivered different, nonzero numbers of transactions.
 fn two_have_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.pairs_of_running().any(|((_, a), (_, b))| {
-        let (a, b) = (delivered(a).len(), delivered(b).len());
+        let a = delivered(a).len();
+        let b = delivered(b).len();
         a > 0 && b > 0 && a != b
     })
 }
@@ -184,7 +185,8 @@ fn follower_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// Invariant: if one server delivers t and another delivers u, one of them has delivered both.
 fn agreement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for ((i, a), (j, b)) in e.pairs_of_running() {
-        let (a, b) = (delivered(a), delivered(b));
+        let a = delivered(a);
+        let b = delivered(b);
         let Some(t) = a.iter().find(|t| !b.contains(t)) else {
             continue;
         };
@@ -221,7 +223,8 @@ fn total_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         Ok(())
     };
     e.pairs_of_running().try_for_each(|((i, a), (j, b))| {
-        let (a, b) = (delivered(a), delivered(b));
+        let a = delivered(a);
+        let b = delivered(b);
         check(i, &a, j, &b).and(check(j, &b, i, &a))
     })
 }
@@ -291,7 +294,8 @@ fn two_epochs_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// server has delivered.
 fn primary_integrity<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, epoch, state) in proposing_leaders(e) {
-        let (entries, all) = (state.storage().history.entries(), delivered(state));
+        let entries = state.storage().history.entries();
+        let all = delivered(state);
         for t in e.delivered_before(epoch) {
             ensure!(
                 all.contains(&t),
@@ -373,7 +377,8 @@ fn history_identified<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 }
 
 fn agree<P: Recorded>(a: &Storage<P>, b: &Storage<P>) -> bool {
-    let (a, b): (Vec<_>, Vec<_>) = (whole(a).collect(), whole(b).collect());
+    let a: Vec<_> = whole(a).collect();
+    let b: Vec<_> = whole(b).collect();
     let common = a.iter().rposition(|x| b.iter().any(|y| x.zxid == y.zxid));
     common.is_none_or(|last| a.get(..=last) == b.get(..=last))
 }
@@ -418,7 +423,8 @@ fn history_adopted<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// Invariant: the current epoch never exceeds the accepted epoch, on disk or in memory.
 fn epochs_ordered<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, storage, location) in e.stored() {
-        let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+        let current = storage.current_epoch;
+        let accepted = storage.accepted_epoch;
         let is_ordered = current <= accepted;
         ensure!(
             is_ordered,

@@ -48,7 +48,8 @@ pub(crate) fn check_handler(
     received: Option<(ServerId, &Message<Writes>)>,
     (out, first): (&Out<Writes>, usize),
 ) -> Unrefined {
-    let (mut saves, mut sent) = (Vec::new(), Vec::new());
+    let mut saves = Vec::new();
+    let mut sent = Vec::new();
     for command in out.iter().skip(first) {
         match command {
             Command::Save(save) => saves.push(save),

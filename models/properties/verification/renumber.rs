@@ -246,7 +246,8 @@ impl Erased<'_> {
         let mut entries: Vector<_> = entries().filter_map(|entry| self.entry(entry)).collect();
         let mut start = self.new_zxid(history.start());
         if let Some(prefix) = self.prefix.filter(|_| history.start() == Zxid::ZERO) {
-            let (zxids, later) = (start.0 - u64::from(prefix.retained)..start.0, entries);
+            let zxids = start.0 - u64::from(prefix.retained)..start.0;
+            let later = entries;
             start = Zxid(zxids.start);
             let retained = zxids.map(|previous| Entry {
                 zxid: Zxid(previous + 1),
@@ -321,11 +322,13 @@ impl Erased<'_> {
         // A lineage that describes the whole history also describes the inserted transactions.
         let is_whole = records.first().map_or(last, |first| first.after) == Zxid::ZERO;
         if let Some(prefix) = self.prefix.filter(|_| is_whole) {
-            let (epoch, after) = (prefix.last.epoch(), Zxid::ZERO);
+            let epoch = prefix.last.epoch();
+            let after = Zxid::ZERO;
             match renumbered.first_mut() {
                 Some(first) if first.epoch == epoch => first.after = after,
                 _ => {
-                    let (id, voters) = (EpochId::NONE, ServerSet::EMPTY);
+                    let id = EpochId::NONE;
+                    let voters = ServerSet::EMPTY;
                     renumbered.insert(
                         0,
                         EpochRecord {

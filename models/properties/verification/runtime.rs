@@ -136,7 +136,8 @@ impl Runtime<'_> {
     /// state, sent a message or requested a save. A step without such an effect can still set
     /// timers. Returns `None` if the server is down.
     pub fn handle(&self, process: &Process, inputs: &[Input<'_>]) -> Option<(Step, bool)> {
-        let (mut state, mut out) = (Cow::Borrowed(process.state.as_ref()?), Out::new());
+        let mut state = Cow::Borrowed(process.state.as_ref()?);
+        let mut out = Out::new();
         let mut step = Step::of(Process {
             unsaved: process.unsaved.clone(),
             ..Process::down(process.disk.clone())
@@ -156,7 +157,8 @@ impl Runtime<'_> {
         state: &mut Cow<'_, State<Writes>>,
         out: &mut Out<Writes>,
     ) -> bool {
-        let (mut after, earlier) = (Cow::Borrowed(&**state), out.len());
+        let mut after = Cow::Borrowed(&**state);
+        let earlier = out.len();
         let _ = input.run(self.zab, self.id, &mut after, out);
         let mut commands = out.iter().skip(earlier);
         let has_effect = matches!(after, Cow::Owned(_))
@@ -189,7 +191,8 @@ impl Runtime<'_> {
         mut state: Cow<'_, State<Writes>>,
         mut out: Out<Writes>,
     ) -> Step {
-        let (src, mutant) = (self.id, self.zab.mutant());
+        let src = self.id;
+        let mutant = self.zab.mutant();
         loop {
             if self.zab.hooks.is_none() {
                 state.assert_valid();

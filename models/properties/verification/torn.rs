@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn transactions_are_appended_in_order_and_removed_in_reverse() {
-        let (one, three) = (storage(&[1]), storage(&[1, 2, 3]));
+        let one = storage(&[1]);
+        let three = storage(&[1, 2, 3]);
         assert_eq!(found(&one, &one), []);
         assert_eq!(found(&one, &storage(&[1, 2])), []);
         assert_eq!(found(&one, &three), [storage(&[1, 2])]);

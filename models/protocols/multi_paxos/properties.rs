@@ -32,7 +32,8 @@ impl Protocol for MultiPaxos {
             broken: |_, world| {
                 let (slot, one, other) =
                     in_same_slot(chosen(world)).find(|(_, one, other)| one.value != other.value)?;
-                let (one, other) = (for_slot(slot, one), describe_vote(other));
+                let one = for_slot(slot, one);
+                let other = describe_vote(other);
                 Some(format!(
                     "one majority accepted {one}, and another accepted {other}"
                 ))
@@ -63,7 +64,8 @@ impl Protocol for MultiPaxos {
                 world.up().find_map(|(id, state)| {
                     let mut known = state.chosen.iter().map(|(slot, value)| (*slot, *value));
                     let (Slot(slot), value) = known.find(|pair| !is_chosen(*pair))?;
-                    let (name, value) = (model.protocol.name_of(id), describe_value(value));
+                    let name = model.protocol.name_of(id);
+                    let value = describe_value(value);
                     Some(format!(
                         "{name} wrongly considers {value} chosen in slot {slot}"
                     ))
@@ -103,7 +105,8 @@ impl Protocol for MultiPaxos {
             broken: |_, world| {
                 chosen(world).find_map(|(slot, was)| {
                     let later = newer(world, slot, was).find(|vote| vote.value != was.value)?;
-                    let (was, later) = (for_slot(slot, was), describe_vote(later));
+                    let was = for_slot(slot, was);
+                    let later = describe_vote(later);
                     Some(format!(
                         "{was} is chosen, but a leader later proposes {later}"
                     ))
@@ -160,7 +163,8 @@ impl Protocol for MultiPaxos {
             broken: |_, world| {
                 let mut pairs = in_same_slot(proposed(world));
                 let (Slot(slot), one, other) = pairs.find(|(_, a, b)| a.ballot == b.ballot)?;
-                let (one, other) = (describe_vote(one), describe_vote(other));
+                let one = describe_vote(one);
+                let other = describe_vote(other);
                 Some(format!("slot {slot} has the proposals {one} and {other}"))
             },
             witness_id: "slot_proposed_in_two_ballots",
@@ -249,7 +253,8 @@ fn proposed(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> + C
 
 /// Iterates over the votes that a majority has accepted, sorted by slot and ballot.
 fn chosen(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> + Clone {
-    let (votes, size) = (world.ghost.iter(), world.nodes.len());
+    let votes = world.ghost.iter();
+    let size = world.nodes.len();
     votes.filter_map(move |(vote, ids)| is_majority(ids.len(), size).then_some(*vote))
 }
 

@@ -21,7 +21,8 @@ pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {
         return None;
     }
     let steps = model.comes_back(world, shape)?;
-    let (count, steps) = (steps.len(), steps.join("; "));
+    let count = steps.len();
+    let steps = steps.join("; ");
     Some(format!(
         "after {count} more steps the state repeats with newer ballots, and no value is accepted: \
          {steps}"

@@ -30,7 +30,8 @@ impl Protocol for PrimaryBackup {
                 let primary = log(world, model.protocol.primary());
                 let mut backups = model.protocol.backups().iter();
                 let id = *backups.find(|id| !primary.starts_with(log(world, **id)))?;
-                let (backup, primary) = (describe(log(world, id)), describe(primary));
+                let backup = describe(log(world, id));
+                let primary = describe(primary);
                 let name = model.protocol.name_of(id);
                 Some(format!(
                     "{name} has {backup}, but the primary has {primary}"
@@ -72,7 +73,8 @@ impl Protocol for PrimaryBackup {
                         return None;
                     };
                     let id = world.ids().find(|id| !log(world, *id).contains(command))?;
-                    let (number, name) = (command.0, model.protocol.name_of(id));
+                    let number = command.0;
+                    let name = model.protocol.name_of(id);
                     Some(format!("command {number} is done, but {name} lacks it"))
                 })
             },

@@ -12,7 +12,8 @@ impl Describe for Raft {
             Role::Candidate(votes) => (Idle, format!("is a candidate, votes: {}", votes.len())),
             Role::Leader(_) => (Leads, "leads".to_owned()),
         };
-        let (disk, Length(committed)) = (Self::disk(&state.disk), state.committed);
+        let disk = Self::disk(&state.disk);
+        let Length(committed) = state.committed;
         (lane, format!("{role}, {disk}; committed: {committed}"))
     }
 

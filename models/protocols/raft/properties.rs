@@ -101,7 +101,8 @@ impl Protocol for Raft {
                 let lacking = |(&(index, entry), term): (&(usize, Entry), &Term)| {
                     let mut leaders = later_leaders(world, *term);
                     let (id, disk) = leaders.find(|(_, d)| d.log.get(index - 1) != Some(&entry))?;
-                    let (name, log) = (model.protocol.name_of(id), describe(&disk.log));
+                    let name = model.protocol.name_of(id);
+                    let log = describe(&disk.log);
                     let leader = format!("{name} leads {} with {log}", disk.term);
                     Some(format!(
                         "{entry} as entry {index} is committed, and {leader}"
@@ -223,7 +224,8 @@ impl Protocol for Raft {
     fn update_ghost(&self, world: &World<Self>, ghost: &mut Self::Ghost) {
         for (index, node) in world.nodes.iter().enumerate() {
             let Some(state) = &node.state else { continue };
-            let (id, Disk { term, vote, log }) = (Id::from(index), &state.disk);
+            let id = Id::from(index);
+            let Disk { term, vote, log } = &state.disk;
             let is_current = |(voter, old, _): &(Id, Term, Id)| *voter != id || old >= term;
             ghost.votes.retain(is_current);
             if let Some(candidate) = vote {

@@ -13,7 +13,8 @@ pub fn split_votes(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<String
         return None;
     }
     let steps = model.comes_back(world, shape)?;
-    let (count, steps) = (steps.len(), steps.join("; "));
+    let count = steps.len();
+    let steps = steps.join("; ");
     Some(format!(
         "no candidate can win this term, and after {count} more steps the state repeats with a \
          newer term: {steps}"

@@ -73,7 +73,8 @@ impl Model {
         if let Some(next) = world.timely.front() {
             return all.push(Action::Timely(*next));
         }
-        let (scenario, budget) = (self.scenario(), world.budget);
+        let scenario = self.scenario();
+        let budget = world.budget;
         for (server, inbox) in world.servers.iter().zip(&world.inboxes) {
             let id = server.id;
             for envelope in self.deliveries(*server, *inbox) {
@@ -114,7 +115,8 @@ impl Model {
 
     fn enabled_for_client(&self, world: &World, client: usize, all: &mut Vec<Action>) {
         let scenario = self.scenario();
-        let (script, status) = (&scenario.workload.clients[client], world.status(client));
+        let script = &scenario.workload.clients[client];
+        let status = world.status(client);
         if status.has_ended {
             return;
         }
@@ -186,7 +188,9 @@ impl Model {
         let Some(state) = &server.state else {
             return vec![(Event::Start, None)];
         };
-        let (scenario, id, timers) = (self.scenario(), server.id, server.timers);
+        let scenario = self.scenario();
+        let id = server.id;
+        let timers = server.timers;
         let mut all = Vec::new();
         let mut fire = |is_enabled: bool, timer, fault| {
             all.extend(is_enabled.then(|| (Event::Input(Input::Timeout(timer)), fault)));
@@ -296,7 +300,8 @@ impl Model {
 
     /// Lets an event occur at its server, and passes the effects to the network and the observer.
     pub(crate) fn occur(&self, world: &mut World, envelope: Interned<Envelope>, network: Network) {
-        let (scenario, id) = (self.scenario(), envelope.to);
+        let scenario = self.scenario();
+        let id = envelope.to;
         let is_faulty = network == Network::OfScenario;
         if is_faulty && scenario.is_timed {
             self.pass_time(world, &envelope);
@@ -402,7 +407,8 @@ fn zab_message(envelope: &Envelope) -> Option<(ServerId, &Message<service::ZooKe
 
 /// Returns the failure detectors of the server `id` that can fire.
 pub fn timeouts(world: &World, id: ServerId, suspects: Suspects) -> SmallVec<[zab::Timer; 3]> {
-    let (mut all, is_any) = (SmallVec::new(), suspects == Suspects::Any);
+    let mut all = SmallVec::new();
+    let is_any = suspects == Suspects::Any;
     let Some(zab) = world.state(id).map(State::zab) else {
         return all;
     };

@@ -256,7 +256,8 @@ pub const ALL: &[Scenario] = &[
         name: "bytes",
         about: "forwarded writes exceed the limits in bytes",
         configure: |service, _| {
-            let (window_bytes, burst_bytes) = (2 * WRITE_BYTES, WRITE_BYTES - 1);
+            let window_bytes = 2 * WRITE_BYTES;
+            let burst_bytes = WRITE_BYTES - 1;
             service.forwarding = Limits {
                 window_bytes,
                 burst_bytes,
@@ -683,7 +684,8 @@ pub const ALL: &[Scenario] = &[
 /// Configures the new address that server 1 has in [`MOVED`].
 fn move_server_1(config: &mut service::Config) {
     if let (Some(from), Some(to)) = (address(THREE, 1), address(MOVED, 1)) {
-        let (server, from) = (ServerId(1), vec![from]);
+        let server = ServerId(1);
+        let from = vec![from];
         config.moves.insert(Move { server, from, to });
     }
 }

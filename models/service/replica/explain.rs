@@ -77,15 +77,15 @@ pub fn to_json(action: &Action) -> Value {
 }
 
 fn server_line(world: &World, server: &Server) -> String {
-    let (id, on_disk) = (server.id, server.disk.history.last_zxid());
+    let id = server.id;
+    let on_disk = server.disk.history.last_zxid();
     let Some(state) = &server.state else {
         return format!("s{id} down; log to {on_disk}");
     };
-    let (zab, service) = (state.zab(), state.service());
-    let (epoch, last) = (
-        zab.storage().current_epoch,
-        zab.storage().history.last_zxid(),
-    );
+    let zab = state.zab();
+    let service = state.service();
+    let epoch = zab.storage().current_epoch;
+    let last = zab.storage().history.last_zxid();
     let mut line = match zab.role() {
         Role::Looking(_) => format!("s{id} LOOKING"),
         Role::Following(follower) => format!("s{id} FOLLOWING {}", follower.leader),
@@ -173,10 +173,8 @@ pub fn sent(before: &World, after: &World) -> Vec<String> {
 /// Returns the diagram of a trace, with a lane for each server and client.
 pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
     let scenario = model.scenario();
-    let (servers, clients) = (
-        usize::from(scenario.servers),
-        scenario.workload.clients.len(),
-    );
+    let servers = usize::from(scenario.servers);
+    let clients = scenario.workload.clients.len();
     let mut lanes = Vec::from_iter(scenario.ids().map(|id| format!("server {id}")));
     lanes.extend((1..=clients).map(|it| format!("client {it}")));
     let mut messages = Messages::default();
@@ -213,7 +211,9 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
                     (Request::Ping, _) => "ping".to_owned(),
                     _ => "connect".to_owned(),
                 };
-                let (from, to, since) = (servers + client, index(server), Some(number));
+                let from = servers + client;
+                let to = index(server);
+                let since = Some(number);
                 row.marks.push((from, Mark::Step));
                 row.arrow = Some(Arrow {
                     from,
@@ -227,7 +227,8 @@ pub fn diagram(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
         }
         for envelope in in_flight(world) {
             if let Some((from, message)) = envelope.message() {
-                let (key, label) = (key(&delivered, envelope), || describe_message(message));
+                let key = key(&delivered, envelope);
+                let label = || describe_message(message);
                 messages.record_in_flight(key, number, index(from), index(envelope.to), label);
             }
         }
@@ -240,10 +241,8 @@ fn server_lane(server: &Server) -> LaneState {
     let Some(state) = &server.state else {
         return LaneState::new(LaneRole::Down, "down");
     };
-    let (epoch, applied) = (
-        state.zab().storage().current_epoch,
-        state.service().applied(),
-    );
+    let epoch = state.zab().storage().current_epoch;
+    let applied = state.service().applied();
     match state.zab().role() {
         Role::Looking(_) => LaneState::new(LaneRole::Idle, "LOOKING"),
         _ if !state.service().is_serving() => LaneState::new(LaneRole::Idle, "not serving"),

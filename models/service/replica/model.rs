@@ -127,7 +127,8 @@ impl Expand for Model {
     }
 
     fn step_sequences(&self, world: &World) -> Option<Vec<Vec<World>>> {
-        let (steps, mut all) = (std::cell::RefCell::new(Vec::new()), Vec::new());
+        let steps = std::cell::RefCell::new(Vec::new());
+        let mut all = Vec::new();
         let mut visit = |world: &World| steps.borrow_mut().push(world.clone());
         self.transitions(world, &mut visit, &mut |_| all.push(steps.take()));
         Some(all)

@@ -106,7 +106,8 @@ impl Model {
         server: ServerId,
         request: Request,
     ) -> &'static Sent {
-        let (cache, workload) = (&self.observers, &self.scenario().workload);
+        let cache = &self.observers;
+        let workload = &self.scenario().workload;
         let code = match request {
             Request::Connect => 0,
             Request::Next => 1,
@@ -132,7 +133,8 @@ impl Model {
                     vec![input]
                 }
                 Request::Ping => {
-                    let (xid, request) = (PING_XID, jute::Request::Ping);
+                    let xid = PING_XID;
+                    let request = jute::Request::Ping;
                     vec![ClientInput::Request { xid, request }]
                 }
             };
@@ -173,7 +175,8 @@ impl Model {
         before: &Observer,
         step: &Step,
     ) -> (Interned<Observer>, &'static [Violation]) {
-        let (cache, mut found) = (&self.observers, Vec::new());
+        let cache = &self.observers;
+        let mut found = Vec::new();
         let mut violate = |id, why| found.push(Violation { id, why });
         let mut after = before.clone();
         let committed = step.effects.committed.iter();
@@ -215,7 +218,8 @@ impl Model {
         step: &Step,
         violate: &mut dyn FnMut(&'static str, String),
     ) -> Interned<Clients> {
-        let (workload, server) = (&self.scenario().workload, step.after.id);
+        let workload = &self.scenario().workload;
+        let server = step.after.id;
         let mut clients = observer.clients.get().clone();
         for (client, script) in workload.clients.iter().enumerate() {
             let status = clients.status(client);
@@ -233,7 +237,8 @@ impl Model {
                     if [PING_XID, SETUP_XID].contains(&reply.xid) {
                         continue;
                     }
-                    let (floor, zxid) = (clients.floor(client, reply.xid), reply.zxid);
+                    let floor = clients.floor(client, reply.xid);
+                    let zxid = reply.zxid;
                     if let Some(floor) = floor.filter(|it| zxid < *it && reply.result.is_ok()) {
                         let why =
                             format!("a sync that began after the commit of {floor} at {zxid}");
@@ -281,11 +286,13 @@ impl Model {
 
     /// Checks that the tree and the snapshot of a server result from the committed history.
     fn check_trees(&self, server: &Server, log: Interned<Log>) -> Option<String> {
-        let (id, state) = (server.id, server.state.as_ref()?);
+        let id = server.id;
+        let state = server.state.as_ref()?;
         if self.is_corrupt(id, state) {
             return None;
         }
-        let (service, snapshot) = (state.service(), state.zab().storage().history.snapshot());
+        let service = state.service();
+        let snapshot = state.zab().storage().history.snapshot();
         let trees = [
             ("tree", service.applied(), service.tree()),
             ("snapshot", snapshot.zxid, &snapshot.state),
@@ -345,7 +352,8 @@ fn check_response(client: Status, op: Op, reply: &Reply, log: &Log) -> Option<St
             format!("it is committed as {zxid}={}", txn.body)
         }
     };
-    let (op, zxid) = (describe_op(&op), reply.zxid);
+    let op = describe_op(&op);
+    let zxid = reply.zxid;
     let result = error.map_or("success".to_owned(), |error| format!("{error:?}"));
     Some(format!(
         "receives {result} at {zxid} for {op}, but {problem}"

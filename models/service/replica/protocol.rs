@@ -80,7 +80,8 @@ impl Model {
         if !self.checks(ZAB) {
             return None;
         }
-        let (log, record) = (world.observer.log, world.observer.record);
+        let log = world.observer.log;
+        let record = world.observer.record;
         let all = Vec::from_iter(world.servers.iter().map(|it| self.convert(*it, log)));
         let numbers = all.iter().map(|process| process.number());
         let numbers = numbers.chain([record.number()]);

@@ -146,7 +146,8 @@ impl Scenario {
             Some(members) => members.membership().clone(),
             None => Membership::majority(ServerSet::of(id)),
         };
-        let (listen, wait) = (Duration::ZERO, None);
+        let listen = Duration::ZERO;
+        let wait = None;
         let mut zab = zab::Config {
             peer_timeout: Duration::from_millis(SYNC_LIMIT_TICKS.into()),
             strict_reconfig: true,

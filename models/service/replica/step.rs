@@ -188,7 +188,8 @@ impl Run<'_> {
         for entry in storage.history.after(*zxid) {
             let _ = tree.apply(entry.zxid, &entry.txn);
         }
-        let (zxid, state) = (storage.history.last_zxid(), tree);
+        let zxid = storage.history.last_zxid();
+        let state = tree;
         self.handle(&Input::Start(Box::new(storage)));
         self.handle(&Input::Clock(NOW));
         if let Some(running) = &mut self.server.state {
@@ -198,7 +199,9 @@ impl Run<'_> {
 
     /// Passes one input to the replica, checks the transition and executes its commands.
     fn handle(&mut self, input: &Input) {
-        let (actor, mutant, server) = (self.actor(), self.model.mutant, &mut self.server);
+        let actor = self.actor();
+        let mutant = self.model.mutant;
+        let server = &mut self.server;
         match input {
             Input::Saved(count) => {
                 let count = server.unsaved.len().min(*count);
@@ -214,7 +217,8 @@ impl Run<'_> {
             Input::Timeout(timer) => server.timers.put(*timer, false),
             _ => {}
         }
-        let (before, mut received) = (server.state.clone(), input.clone());
+        let before = server.state.clone();
+        let mut received = input.clone();
         if let (Some(mutant), Some(state)) = (mutant, &before) {
             mutant.change_input(&mut received, server.id, state);
         }
@@ -239,7 +243,8 @@ impl Run<'_> {
     }
 
     fn execute(&mut self, output: Output) {
-        let (model, server) = (self.model, &mut self.server);
+        let model = self.model;
+        let server = &mut self.server;
         match output {
             Output::Peer(to, message) => {
                 if let PeerMsg::Zab(message) = &message
@@ -267,14 +272,16 @@ impl Run<'_> {
 
     /// Handles the inputs that follow at once in this scenario, and interns the result.
     fn finish(mut self, before: Interned<Server>) -> Step {
-        let (model, scenario) = (self.model, self.model.scenario());
+        let model = self.model;
+        let scenario = self.model.scenario();
         while !scenario.pending_saves && !self.server.unsaved.is_empty() {
             self.handle(&Input::Saved(self.server.unsaved.len()));
         }
         if !scenario.batches && self.server.timers.accept {
             self.handle(&Input::Timeout(Timer::Accept));
         }
-        let (actor, mut server) = (self.actor(), self.server);
+        let actor = self.actor();
+        let mut server = self.server;
         // With an empty outbox the timer has no effect, and the next write must set it again.
         let state = server.state.as_ref();
         server.timers.retransmit &= state.is_some_and(|state| state.service().unaccepted() > 0);
@@ -302,7 +309,8 @@ fn check_refinement(
     input: &Input,
     outputs: &[Output],
 ) -> Option<Violation> {
-    let (mut saves, mut sent) = (Vec::new(), Vec::new());
+    let mut saves = Vec::new();
+    let mut sent = Vec::new();
     for output in outputs {
         match output {
             Output::Save(save) => saves.push(save),

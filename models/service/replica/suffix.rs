@@ -80,7 +80,8 @@ impl Model {
 
     /// Elects a leader, connects the clients and creates the znodes.
     fn set_up(&self, world: &mut World) {
-        let (scenario, workload) = (self.scenario(), &self.scenario().workload);
+        let scenario = self.scenario();
+        let workload = &self.scenario().workload;
         for _ in 0..TIMEOUT_ROUNDS {
             self.run_servers(world, 0);
         }
@@ -315,7 +316,8 @@ impl Model {
             if !is_member || (id != leader && self.is_corrupt(id, state)) {
                 continue;
             }
-            let (service, applied) = (state.service(), state.service().applied());
+            let service = state.service();
+            let applied = state.service().applied();
             if service.leader(id) != Some(leader) {
                 return Some(format!("server {id} does not serve under server {leader}"));
             } else if applied != last {
@@ -333,12 +335,11 @@ impl Model {
         let (leader, state) = world
             .running()
             .find(|(_, it)| it.zab().is_leading() && it.serving())?;
-        let (tree, actor) = (
-            state.service().tree(),
-            self.actor(leader, world.server(leader).starts),
-        );
+        let tree = state.service().tree();
+        let actor = self.actor(leader, world.server(leader).starts);
         for (client, script) in self.scenario().workload.clients.iter().enumerate() {
-            let (status, name) = (world.status(client), client + 1);
+            let status = world.status(client);
+            let name = client + 1;
             let is_gone = status.connection.is_none() && !script.returns;
             let expires = usize::try_from(actor.config.max_session_timeout_ms)
                 .is_ok_and(|ticks| ticks < MAX_ROUNDS);

@@ -27,7 +27,8 @@ impl World {
 impl Model {
     /// Replaces the enabled actions by the next action of the walk.
     pub(crate) fn restrict_to_walk(&self, world: &World, all: &mut Vec<Action>) {
-        let (walk, enabled) = (world.walk, std::mem::take(all));
+        let walk = world.walk;
+        let enabled = std::mem::take(all);
         if walk.steps == 0 {
             all.extend((0..self.scenario().walks).map(Action::Seed));
         } else if walk.steps < STEPS && !enabled.is_empty() {

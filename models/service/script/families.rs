@@ -90,7 +90,8 @@ pub fn arguments() -> Vec<Scenario> {
         feature in [None, Some(Feature::Ttl)]
         => Scenario { sessions, feature, ..alone(&[create, Close]) }
     ));
-    let (path, watch) = (|| "/a".to_owned(), Watch("/a", Persistent));
+    let path = || "/a".to_owned();
+    let watch = Watch("/a", Persistent);
     let mut requests = vec![
         Request::WhoAmI,
         Request::Malformed(1),
@@ -353,12 +354,11 @@ fn watches_on(path: &'static str) -> [Op; 6] {
 
 /// Returns sequences of changes to watched znodes and their ACLs.
 fn changes() -> Vec<Vec<Op>> {
-    let (hide, show) = (|path| Permit(path, Restricted), |path| Permit(path, Public));
-    let (set, add, delete) = (
-        Set("/a/b", -1),
-        Create("/a/n", PERSISTENT),
-        Delete("/a/b", -1),
-    );
+    let hide = |path| Permit(path, Restricted);
+    let show = |path| Permit(path, Public);
+    let set = Set("/a/b", -1);
+    let add = Create("/a/n", PERSISTENT);
+    let delete = Delete("/a/b", -1);
     vec![
         vec![set, set],
         vec![add],
@@ -456,10 +456,8 @@ pub fn neighbors() -> Vec<Scenario> {
 
 /// Tests three forwarded writes with each limit. The leader queues a large write separately.
 pub fn windows() -> Vec<Scenario> {
-    let (small, large) = (
-        Set("/a", -1),
-        set_data("/a", vec![1; (64 << 10) + 1].into()),
-    );
+    let small = Set("/a", -1);
+    let large = set_data("/a", vec![1; (64 << 10) + 1].into());
     let forwarding = |feature, ops: &[Op]| Scenario {
         streams: true,
         feature,
@@ -585,8 +583,10 @@ pub fn sizes() -> Vec<Scenario> {
 /// undo or hide each other, or are far from the watched znode, so a comparison of trees can
 /// overlook them.
 pub fn skips() -> Vec<Scenario> {
-    let (add, delete) = (|path| Create(path, PERSISTENT), |path| Delete(path, -1));
-    let (hide, show) = (Permit("/a/b", Restricted), Permit("/a/b", Public));
+    let add = |path| Create(path, PERSISTENT);
+    let delete = |path| Delete(path, -1);
+    let hide = Permit("/a/b", Restricted);
+    let show = Permit("/a/b", Public);
     let branch = multi(&[add("/a/b/n"), add("/a/b/n/n")]);
     let mut changes = changes();
     changes.extend([
@@ -605,7 +605,8 @@ pub fn skips() -> Vec<Scenario> {
 /// Tests the requests of a held connection with each kind of session. They are in flight when the
 /// hold begins, or arrive during it.
 pub fn holds() -> Vec<Scenario> {
-    let (set, ephemeral) = (Set("/a", -1), Create("/a/n", EPHEMERAL));
+    let set = Set("/a", -1);
+    let ephemeral = Create("/a/n", EPHEMERAL);
     let scripts: [&[Op]; 5] = [
         &[set, Get("/a", true)],
         &[set, ephemeral],
@@ -621,7 +622,8 @@ pub fn holds() -> Vec<Scenario> {
 /// Tests that a hold leaves no trace on either of two connections. The first client waits for each
 /// response, so the hold can come before, during or between its requests.
 pub fn detours() -> Vec<Scenario> {
-    let (set, ephemeral) = (Set("/a", -1), Create("/a/n", EPHEMERAL));
+    let set = Set("/a", -1);
+    let ephemeral = Create("/a/n", EPHEMERAL);
     product!(sessions in SESSIONS, ops in [[ephemeral, set], [Get("/a", true), set]] => {
         let scripts = [&ops[..], &[set]].map(|ops| sending(without_reconnect(2, 1), ops));
         held(Scenario { sessions, ..of(scripts) })
@@ -693,7 +695,8 @@ fn writes_to(path: &'static str) -> Vec<Op> {
 }
 
 fn reads_of(path: &'static str, watch: bool) -> Vec<Op> {
-    let (kinds, owned) = (Kinds::All, || path.to_owned());
+    let kinds = Kinds::All;
+    let owned = || path.to_owned();
     let parts = [Get(path, watch), Children(path, watch), Get("/a/b", false)];
     let lists = [
         KeeperList::Filtered(Kinds::Persistent),
@@ -760,7 +763,9 @@ fn grant(perms: Perms, who: AuthId) -> Acl {
 
 /// Returns a create whose response includes the stat.
 fn create(path: &str, mode: CreateMode, acl: &[Acl], data: &[u8]) -> Op {
-    let (path, data, acl) = (path.into(), data.to_vec().into(), acl.to_vec());
+    let path = path.into();
+    let data = data.to_vec().into();
+    let acl = acl.to_vec();
     other(Request::Create {
         path,
         data,
@@ -771,7 +776,8 @@ fn create(path: &str, mode: CreateMode, acl: &[Acl], data: &[u8]) -> Op {
 }
 
 fn set_data(path: &str, data: Data) -> Op {
-    let (path, version) = (path.into(), -1);
+    let path = path.into();
+    let version = -1;
     other(Request::SetData {
         path,
         data,
@@ -780,7 +786,8 @@ fn set_data(path: &str, data: Data) -> Op {
 }
 
 fn set_acl(path: &str, acl: &[Acl], version: i32) -> Op {
-    let (path, acl) = (path.into(), acl.to_vec());
+    let path = path.into();
+    let acl = acl.to_vec();
     other(Request::SetAcl { path, acl, version })
 }
 
@@ -804,7 +811,9 @@ fn keeper(write: KeeperWrite) -> Op {
 }
 
 fn create_missing(path: &str, mode: CreateMode) -> Op {
-    let (path, data, acl) = (path.into(), vec![9].into(), Public.acl().to_vec());
+    let path = path.into();
+    let data = vec![9].into();
+    let acl = Public.acl().to_vec();
     keeper(KeeperWrite::CreateIfNotExists {
         path,
         data,

@@ -15,7 +15,8 @@ pub enum Access {
 impl Access {
     /// Returns the entries of the ACL.
     pub fn acl(self) -> AclList {
-        let (perms, who) = (Perms::ALL, privileged_id());
+        let perms = Perms::ALL;
+        let who = privileged_id();
         match self {
             Self::Public => acl::open_unsafe(),
             Self::Restricted => [Acl { perms, who }].into(),

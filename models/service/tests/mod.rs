@@ -112,7 +112,8 @@ fn default_bounds_cover_every_service_mutant() {
 #[test]
 fn linearizability_violation_names_the_deletion_of_an_unused_znode() {
     let model = unmodified(of("ttl"));
-    let (mut world, mut requests) = (model.init_states().remove(0), record::RequestLog::new(2));
+    let mut world = model.init_states().remove(0);
+    let mut requests = record::RequestLog::new(2);
     requests.sent(record::deletion(0));
     requests.sent(record::expiry(1));
     requests.sent(record::slot(0, 0));
@@ -129,10 +130,8 @@ fn linearizability_violation_names_the_deletion_of_an_unused_znode() {
 #[test]
 fn service_state_counts_do_not_depend_on_the_number_of_threads() {
     let bounds = of("watches").with(1, 0, 0, 0);
-    let (one, four) = (
-        explore(&unmodified(bounds), 1),
-        explore(&unmodified(bounds), 4),
-    );
+    let one = explore(&unmodified(bounds), 1);
+    let four = explore(&unmodified(bounds), 4);
     assert_eq!(
         (one.distinct, one.generated, one.depth),
         (four.distinct, four.generated, four.depth)

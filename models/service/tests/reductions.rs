@@ -125,7 +125,8 @@ fn observed(world: &World) -> String {
 fn observable(bounds: Bounds) -> BTreeSet<String> {
     let model = unmodified(bounds);
     let mut ahead = model.init_states();
-    let (mut known, mut all) = (HashSet::new(), BTreeSet::new());
+    let mut known = HashSet::new();
+    let mut all = BTreeSet::new();
     while let Some(world) = ahead.pop() {
         if !known.insert(fingerprint(&world)) {
             continue;
@@ -156,7 +157,8 @@ fn loses_unread(model: &Model, world: &World, action: &Action) -> bool {
 fn clients_observe_the_same_with_and_without_reductions() {
     let mut differences = Vec::new();
     for bounds in small() {
-        let (reduced, full) = (observable(bounds), observable(bounds.without_reductions()));
+        let reduced = observable(bounds);
+        let full = observable(bounds.without_reductions());
         outln!("{bounds}: {} and {}", reduced.len(), full.len());
         let only = reduced.symmetric_difference(&full).next();
         differences.extend(only.map(|observed| format!("{bounds}: {observed}")));

@@ -228,7 +228,8 @@ impl OutageOutcome {
         let bytes = (1..).zip(self.0.to_le_bytes());
         let up = bytes.filter(|(_, byte)| *byte != Self::DOWN);
         up.map(|(id, byte)| {
-            let (kept, torn) = (byte >> 4, byte & 15);
+            let kept = byte >> 4;
+            let torn = byte & 15;
             (ServerId(id), CrashOutcome { kept, torn })
         })
     }

@@ -141,7 +141,9 @@ fn saved(action: &Action) -> Value {
     };
     match action {
         Action::Deliver(envelope) => {
-            let (src, dst, message) = (envelope.src, envelope.dst, &envelope.message);
+            let src = envelope.src;
+            let dst = envelope.dst;
+            let message = &envelope.message;
             json!({ "deliver": { "from": src, "to": dst, "message": message } })
         }
         Action::Flush(server) => json!({ "flush": { "server": server } }),

@@ -34,7 +34,8 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
             },
         });
         for envelope in world.network() {
-            let (from, to) = (lane(envelope.src), lane(envelope.dst));
+            let from = lane(envelope.src);
+            let to = lane(envelope.dst);
             let words = || envelope.message.to_string();
             messages.record_in_flight(envelope.address(), row, from, to, words);
         }

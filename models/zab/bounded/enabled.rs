@@ -57,7 +57,8 @@ impl Environment {
             has_membership: false,
             penalty: zab::Penalty::NONE,
         };
-        let (round, peer_state) = (Round::first(Epoch(0)), PeerState::Looking(vote));
+        let round = Round::first(Epoch(0));
+        let peer_state = PeerState::Looking(vote);
         (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(move |i| Envelope {
             src: ServerId(u64::from(self.bounds.servers - i)),
             dst: ServerId(u64::from(1 + i)),

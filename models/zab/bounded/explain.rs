@@ -105,11 +105,13 @@ fn describe_crash_outcome(left: CrashOutcome) -> String {
 pub fn server_line(id: ServerId, process: &Process) -> String {
     let disk = &process.disk;
     let Some(state) = &process.state else {
-        let (epochs, history) = (describe_epochs(disk), describe_history(&disk.history));
+        let epochs = describe_epochs(disk);
+        let history = describe_history(&disk.history);
         return format!("s{id} down; {epochs}; {history}");
     };
     let storage = state.storage();
-    let (epochs, history) = (describe_epochs(storage), describe_history(&storage.history));
+    let epochs = describe_epochs(storage);
+    let history = describe_history(&storage.history);
     let mut line = format!("s{id} {}; {epochs}; {history}", state.role());
     if state.committed() > Zxid::ZERO {
         let _ = write!(line, "; committed {}", state.committed());
@@ -128,7 +130,8 @@ pub fn server_line(id: ServerId, process: &Process) -> String {
 }
 
 fn describe_epochs(storage: &Storage<Writes>) -> String {
-    let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+    let current = storage.current_epoch;
+    let accepted = storage.accepted_epoch;
     format!("epochs {current}/{accepted}")
 }
 
@@ -163,7 +166,8 @@ pub fn sent(before: &World, after: &World) -> Vec<String> {
     for src in after.ids() {
         let mut recipients: Vec<(String, String)> = Vec::new();
         for envelope in after.network().filter(|e| e.src == src && !old.contains(e)) {
-            let (dst, message) = (envelope.dst, envelope.message.to_string());
+            let dst = envelope.dst;
+            let message = envelope.message.to_string();
             match recipients.iter_mut().find(|(known, _)| *known == message) {
                 Some((_, to)) => *to += &format!(" and s{dst}"),
                 None => recipients.push((message, format!("s{dst}"))),

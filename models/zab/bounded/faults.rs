@@ -157,10 +157,8 @@ mod tests {
 
     #[test]
     fn outage_stores_one_crash_outcome_per_server() {
-        let (first, third) = (
-            CrashOutcome { kept: 0, torn: 0 },
-            CrashOutcome { kept: 2, torn: 1 },
-        );
+        let first = CrashOutcome { kept: 0, torn: 0 };
+        let third = CrashOutcome { kept: 2, torn: 1 };
         let outage = OutageOutcome::ALL_DOWN
             .with(ServerId(1), first)
             .with(ServerId(3), third);

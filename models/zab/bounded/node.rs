@@ -182,7 +182,8 @@ impl Environment {
             let slot = remote.to.0 as usize - 1;
             let node = world.nodes[slot];
             if !remote.is_repetition(&node.inbox) {
-                let (key, remote) = (Key::Effect(remote.number).of(node, rules), Some(remote));
+                let key = Key::Effect(remote.number).of(node, rules);
+                let remote = Some(remote);
                 all.push(Edit { slot, key, remote });
             }
         }
@@ -263,7 +264,8 @@ impl Environment {
         world: &World,
         rules: RemainingFaults,
     ) -> Interned<Node> {
-        let (to, mut inbox) = (peer(node.id, &process), Inbox::from_slice(&node.inbox));
+        let to = peer(node.id, &process);
+        let mut inbox = Inbox::from_slice(&node.inbox);
         self.drop_obsolete(&to, &mut inbox, &|id| world.server(id), rules);
         self.intern_node(node.id, process, inbox)
     }
@@ -324,7 +326,8 @@ impl Environment {
         }
         let is_vote = |e: &Interned<Envelope>| matches!(e.message, Message::Notification(_));
         let votes: Inbox = inbox.iter().copied().filter(is_vote).collect();
-        let (zab, faults) = (&self.zab, self.faults(rules));
+        let zab = &self.zab;
+        let faults = self.faults(rules);
         inbox.retain(|envelope| {
             let mut others = votes.iter().filter(|other| other.src == envelope.src);
             !others.any(|other| zab.is_superseded(to, &envelope.message, &other.message, faults))

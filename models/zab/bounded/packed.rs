@@ -59,8 +59,10 @@ fn at<T: Copy>(all: &[T], number: u32) -> Option<T> {
 
 /// Serializes a batch of states.
 pub fn pack(worlds: &[World]) -> Option<Vec<u8>> {
-    let (mut processes, mut envelopes) = (Parts::new(), Parts::new());
-    let (mut records, mut nodes) = (Parts::new(), Parts::new());
+    let mut processes = Parts::new();
+    let mut envelopes = Parts::new();
+    let mut records = Parts::new();
+    let mut nodes = Parts::new();
     let worlds = worlds.iter().map(|world| {
         let nodes = world.nodes.iter().map(|node| nodes.number(*node)).collect();
         (nodes, records.number(world.record), world.budget.code())
@@ -96,7 +98,8 @@ pub fn unpack(model: &Environment, bytes: &[u8]) -> Option<Vec<World>> {
     let nodes: Vec<_> = nodes.collect::<Option<_>>()?;
     let worlds = packed.worlds.into_iter().map(|(of_world, record, budget)| {
         let nodes = of_world.into_iter().map(|number| at(&nodes, number));
-        let (nodes, record) = (nodes.collect::<Option<_>>()?, at(&records, record)?);
+        let nodes = nodes.collect::<Option<_>>()?;
+        let record = at(&records, record)?;
         Some(World::new(nodes, record, Budget::from_code(budget)))
     });
     worlds.collect()

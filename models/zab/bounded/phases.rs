@@ -110,7 +110,8 @@ impl Environment {
         peer: ServerId,
     ) -> Option<World> {
         let leads = world.state(leader)?;
-        let (epoch, end) = (leads.epoch(), leads.summary().last_zxid);
+        let epoch = leads.epoch();
+        let end = leads.summary().last_zxid;
         let follows = |world: &World| {
             let follower = world.state(peer).and_then(|state| state.follower());
             follower.is_some_and(|it| it.leader == leader && it.epoch == epoch)

@@ -195,7 +195,8 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
 
     /// Returns the steps of a server that can be taken immediately.
     fn early_steps(&self, server: ServerId) -> impl Iterator<Item = &'static LocalStep> {
-        let (world, node) = (self.world(), self.world().node(server));
+        let world = self.world();
+        let node = self.world().node(server);
         let is_safe = || {
             self.model.setting.has_zab_por()
                 && disks_are_safe(world.budget)

@@ -197,7 +197,9 @@ impl Environment {
             let asked = self.scopes.0[scope as usize].and(asked);
             self.observe_part(nodes, record, |part| self.evaluate(asked, part))
         };
-        let (all, record, empty) = (&world.nodes, world.record.get(), Record::default());
+        let all = &world.nodes;
+        let record = world.record.get();
+        let empty = Record::default();
         let mut evaluation = ask(Scope::Record, &[], record).and(ask(Scope::Ensemble, all, record));
         for (index, &a) in all.iter().enumerate() {
             let key = ScopeKey::Server(a.id, a.process.number(), world.record.number());
@@ -318,8 +320,10 @@ mod tests {
 
     /// Compares whole and scoped evaluation in every state, for all predicates and for a subset.
     fn compare(environment: &Environment) {
-        let (of_all, of_few) = (EvaluationCache::default(), EvaluationCache::default());
-        let (invariant, witness) = (1, 1 << (environment.invariants.len() / 2));
+        let of_all = EvaluationCache::default();
+        let of_few = EvaluationCache::default();
+        let invariant = 1;
+        let witness = 1 << (environment.invariants.len() / 2);
         let few = Predicates {
             invariants: invariant,
             witnesses: witness,

@@ -295,7 +295,8 @@ impl Expand for Environment {
         touch(new_nodes.map(|node| node.images()[0]));
         let sums: SmallVec<[HashSums; 16]> = worlds.iter().map(HashSums::of).collect();
         for next in &mut found[first..] {
-            let (parent, state) = (next.parent, &mut next.state);
+            let parent = next.parent;
+            let state = &mut next.state;
             state.fingerprint = Self::fingerprint_after(&worlds[parent], &sums[parent], state);
             next.hash = engine::fingerprint(&state.fingerprint);
         }

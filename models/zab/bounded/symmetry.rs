@@ -52,7 +52,8 @@ impl Renamings {
     /// Returns the permutations that map each membership within `bounds` to itself, and therefore
     /// change no transaction. With weights or snapshots, the only permutation is the identity.
     pub fn of_memberships(bounds: &Bounds) -> Self {
-        let (size, initial) = (bounds.size(), bounds.membership());
+        let size = bounds.size();
+        let initial = bounds.membership();
         let is_symmetric = bounds.weights == Weights::EQUAL && bounds.snapshots == 0;
         let mut all = Self::of_voters(if is_symmetric { size } else { 0 }, size).all;
         let later = bounds
@@ -123,7 +124,8 @@ impl Renamings {
         };
         one.budget == other.budget
             && one.ids().all(|id| {
-                let (node, image) = (one.node(id), other.node(names(id)));
+                let node = one.node(id);
+                let image = other.node(names(id));
                 node.inbox.len() == image.inbox.len()
                     && node.process.process.renamed(&names) == image.process.process
                     && node.inbox.iter().all(|envelope| is_there(envelope))

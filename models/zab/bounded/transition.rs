@@ -124,7 +124,8 @@ impl Environment {
         action: Action,
         disk: &Storage<Writes>,
     ) -> Unrefined {
-        let (id, state) = (action.server(), process.state.as_ref());
+        let id = action.server();
+        let state = process.state.as_ref();
         match action {
             Action::Flush(_) => refinement::check_flush(
                 self.zab.mutant(),
@@ -143,7 +144,9 @@ impl Environment {
     }
 
     fn run_action(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
-        let (id, state, mutant) = (action.server(), process.state.as_ref(), self.zab.mutant());
+        let id = action.server();
+        let state = process.state.as_ref();
+        let mutant = self.zab.mutant();
         let local = |process: &Process, msg| self.step(id, process, &[Input::Local(msg)]);
         let fails = |fault: coverage::Input, disk| {
             fault.count(&self.coverage, state, true);
@@ -212,7 +215,8 @@ impl Environment {
     /// [`inputs`].
     pub(super) fn outcome(&self, process: &Process, action: Action) -> Option<StepOutcome> {
         let state = process.state.as_ref()?;
-        let (mut after, mut out) = (Cow::Borrowed(state), Out::new());
+        let mut after = Cow::Borrowed(state);
+        let mut out = Out::new();
         let id = action.server();
         let run = |input: Input<'_>| input.run(self.actor(id), id, &mut after, &mut out);
         let outcomes = inputs(action, state).into_iter().map(run);
@@ -222,7 +226,8 @@ impl Environment {
     /// Interns a step and computes its effects on the other servers.
     pub fn interned(&self, action: Action, before: &CachedProcess, step: Step) -> LocalStep {
         let server = action.server();
-        let (old, new) = (before.state.as_ref(), step.process.state.as_ref());
+        let old = before.state.as_ref();
+        let new = step.process.state.as_ref();
         let is_flagged = step.sent_before_durable || step.broke_promise || step.left_behind;
         let is_recorded = is_flagged || changes_record(old, new);
         let updates_record = is_recorded && new.is_some() || step.alone.is_some();

@@ -186,8 +186,10 @@ impl ConvergenceModel {
     /// Searches the model and measures the recovery time of each state. If all properties hold and
     /// `shows_slowest` is set, the outcome has the trace of the slowest recovery.
     pub fn check(&self, limits: Limits, shows_slowest: bool) -> Outcome {
-        let (model, info) = (&self.model, self.model.info());
-        let (name, recoveries) = (info.heading(), Mutex::default());
+        let model = &self.model;
+        let info = self.model.info();
+        let name = info.heading();
+        let recoveries = Mutex::default();
         let measure = |world: &World, depth| self.measure(world, depth, &recoveries);
         let search = run::explore(&format!("convergence of {name}"), model, limits, &measure);
         let recoveries = recoveries.into_inner().expect(NOT_POISONED);
@@ -199,8 +201,8 @@ impl ConvergenceModel {
             (None, Some(Recovery { slowest, .. })) if shows_slowest => {
                 let path = search.path_to(model, slowest.fingerprint);
                 let title = format!("the slowest state of {name}");
-                let (scheduler, rounds) =
-                    (self.under(slowest.schedule), slowest.length.rounds.into());
+                let scheduler = self.under(slowest.schedule);
+                let rounds = slowest.length.rounds.into();
                 Trace::of(model, &path, None).text(&title, Palette::of_stdout())
                     + &scheduler.describe(path.last(), rounds, rounds)
             }
@@ -220,7 +222,8 @@ impl ConvergenceModel {
 
     /// Adds the recovery times of a state to `recoveries`, whose keys are the rows of the report.
     fn measure(&self, world: &World, depth: usize, recoveries: &Mutex<BTreeMap<usize, Recovery>>) {
-        let (scheduler, fingerprint) = (self.under(Schedule::Restart), engine::fingerprint(world));
+        let scheduler = self.under(Schedule::Restart);
+        let fingerprint = engine::fingerprint(world);
         let results = scheduler.results(world);
         let has_faults = self.model.setting.links || self.model.setting.health;
         let of_faults = has_faults.then(|| scheduler.worst_fault(world));
@@ -404,7 +407,8 @@ impl Scheduler<'_> {
     /// Runs rounds until the state has a cached result, the state repeats, or [`MAX_ROUNDS`] is
     /// reached.
     pub fn walk(&self, start: RoundState) -> Walk {
-        let (mut rounds, mut walk) = (Vec::new(), None);
+        let mut rounds = Vec::new();
+        let mut walk = None;
         let run = schedule::follow(start, MAX_ROUNDS, |ensemble| {
             let key = self.key(ensemble);
             if let Some(cached) = self.cache.walks.find(key) {
@@ -450,7 +454,8 @@ impl Scheduler<'_> {
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
     /// server leads. With a faulty server, it is sufficient that another one has committed the write.
     pub fn is_converged(&self, ensemble: &RoundState) -> bool {
-        let (model, schedule) = (self.model, self.schedule);
+        let model = self.model;
+        let schedule = self.schedule;
         if let Some(faulty) = schedule.faulty() {
             return ensemble.up().any(|(id, state)| {
                 let is_committed = state.committed() == state.storage().history.last_zxid();
@@ -463,7 +468,8 @@ impl Scheduler<'_> {
         if cannot_start && !schedule.starts_no_server() {
             return false;
         }
-        let (graph, up) = (schedule.graph(), ensemble.those(|_, _| true));
+        let graph = schedule.graph();
+        let up = ensemble.those(|_, _| true);
         let connected = |id: ServerId| graph.links(id, up.clone()).union(&ServerSet::of(id));
         let can_lead = |id: ServerId, state: &State<Writes>| {
             graph == LinkGraph::COMPLETE || model.zab.voter_config(state).is_quorum(&connected(id))
@@ -578,7 +584,8 @@ fn new_quorums(world: &World) -> impl Iterator<Item = Links> {
     let record = world.record.get();
     let is_change = |entry: &&Entry<u8>| transaction::is_change(entry.txn);
     let mut changes = record.delivered.iter().rev().filter(is_change);
-    let (activation, proposal) = (changes.next(), changes.next());
+    let activation = changes.next();
+    let proposal = changes.next();
     let is_last = activation == record.proposed.iter().rfind(is_change);
     let is_active = is_last && activation.is_some_and(|it| it.txn == transaction::ACTIVATE);
     let voters = proposal
@@ -590,7 +597,8 @@ fn new_quorums(world: &World) -> impl Iterator<Item = Links> {
         .collect();
     let sets = 0..1u8 << world.nodes.len();
     voters.into_iter().flat_map(move |voters| {
-        let (size, running) = (voters.len() / 2 + 1, voters.intersection(&up));
+        let size = voters.len() / 2 + 1;
+        let running = voters.intersection(&up);
         let is_quorum =
             move |set: ServerSet| set.len() == size && set.difference(&running).is_empty();
         sets.clone()

@@ -218,7 +218,8 @@ fn print_rows(table: &StreamingTable, outcome: &Outcome) {
             ..
         } => {
             print(start_states, "all fair", ["-"; 3]);
-            let (states, steps) = (grouped(suffix_states), grouped(steps));
+            let states = grouped(suffix_states);
+            let steps = grouped(steps);
             outln!(
                 "\nThe graph of all fair runs has {states} fault-free states and {steps} steps."
             );

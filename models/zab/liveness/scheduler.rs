@@ -322,7 +322,8 @@ impl Scheduler<'_> {
 
     /// Returns a cache key that is equal for equal states under schedules with equal rounds.
     pub fn key(&self, ensemble: &RoundState) -> Key {
-        let (schedule, graph) = (self.schedule, self.schedule.graph());
+        let schedule = self.schedule;
+        let graph = self.schedule.graph();
         let hung = schedule
             .faulty()
             .map(|id| (id, schedule == Schedule::HungDisk(id)));
@@ -412,7 +413,8 @@ impl Scheduler<'_> {
             .filter(|(_, state)| state.next_zxid().is_some())
             .max_by_key(|(_, state)| state.epoch());
         let writer = leader.map(|(id, state)| (id, self.writes(state)));
-        let (up, graph) = (ensemble.those(|_, _| true), self.schedule.graph());
+        let up = ensemble.those(|_, _| true);
+        let graph = self.schedule.graph();
         let members = (1..).map(ServerId).zip(&ensemble.members);
         members.map(move |(id, member)| {
             let state = member.process.state.as_ref();
@@ -447,7 +449,8 @@ impl Scheduler<'_> {
     /// for a non-voter. This is a known limit (`spec/extensions/reconfiguration.md`), so the
     /// scheduler stops such a server, as an operator would.
     fn is_stranded(&self, id: ServerId, process: &Process, leader: &State<Writes>) -> bool {
-        let (zab, disk) = (&self.model.zab, &process.disk);
+        let zab = &self.model.zab;
+        let disk = &process.disk;
         Some(disk.accepted_epoch) > leader.epoch()
             && !zab.voter_config(leader).votes(id)
             && disk.history.voter_config(&zab.config.membership).votes(id)
@@ -616,7 +619,9 @@ impl<'a> RoundRunner<'a> {
 
     /// Runs the handler for an event. Nothing happens if the server is down and does not start.
     fn take(&mut self, event: Event) {
-        let (model, id, process) = (self.model, self.id, &self.process);
+        let model = self.model;
+        let id = self.id;
+        let process = &self.process;
         let hung = Runtime {
             zab: &model.zab,
             id,

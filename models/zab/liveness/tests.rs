@@ -135,7 +135,8 @@ fn lead_five(mutant: Mutant) -> Result<(u16, usize), String> {
     let within = |graph| checked.under(Schedule::Links(graph));
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let all: ServerSet = world.ids().collect();
-    let (mut worst, mut led) = (Length::default(), 0);
+    let mut worst = Length::default();
+    let mut led = 0;
     for hub in world.ids() {
         let star = LinkGraph::mutual(5, |one, other| one == hub || other == hub);
         let walk = within(star).walk(within(star).start_from(&world));
@@ -206,7 +207,8 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 /// has started.
 fn admits_third_server(mutant: Mutant) -> bool {
     let checked = checked("health", Bounds::new(3, 0, 0, 0), mutant);
-    let (model, waiting) = (&checked.model, checked.under(Schedule::Down));
+    let model = &checked.model;
+    let waiting = checked.under(Schedule::Down);
     let mut ensemble = waiting.start_from(&stateright::Model::init_states(model).remove(0));
     let empty = Storage {
         disk_state: zab::DiskState::Wiped,

@@ -48,7 +48,8 @@ impl Case {
 
     /// Builds the model of the mutant. It checks only the invariant of this case.
     pub fn environment(&self) -> Environment {
-        let (setting, ids) = (self.spec().setting, [self.invariant]);
+        let setting = self.spec().setting;
+        let ids = [self.invariant];
         environment(setting, self.bounds, self.mutant, &ids, false)
     }
 

@@ -34,7 +34,8 @@ fn is_about_safety(case: &Case) -> bool {
 
 #[test]
 fn refinement_rejects_every_safety_mutant() {
-    let (mut rejected, mut missed) = (Vec::new(), Vec::new());
+    let mut rejected = Vec::new();
+    let mut missed = Vec::new();
     for case in cases::all().filter(|case| is_about_safety(case)) {
         if rejected.contains(&case.mutant) {
             continue;

@@ -104,7 +104,8 @@ impl Playground {
                 appended(fault_free::steps(load(&mut lock(&self.run), &request)?))
             }
             Operation::Random { seed, count } => {
-                let (count, mut cache) = (count.min(MAX_RANDOM_STEPS), lock(&self.run));
+                let count = count.min(MAX_RANDOM_STEPS);
+                let mut cache = lock(&self.run);
                 appended(random_walk::steps(load(&mut cache, &request)?, seed, count))
             }
             Operation::Search => {
@@ -116,7 +117,8 @@ impl Playground {
             }
             Operation::Progress => {
                 let progress = lock(&self.search);
-                let (states, depth) = (&progress.distinct, &progress.depth);
+                let states = &progress.distinct;
+                let depth = &progress.depth;
                 json!({ "states": states.load(Relaxed), "depth": depth.load(Relaxed) })
             }
             Operation::Stop => {
@@ -134,7 +136,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Returns the run that consists of the request's scenario and steps. Reuses the run in `cache`.
 fn load<'a>(cache: &'a mut Option<Run>, request: &Request) -> Result<&'a mut Run, Error> {
-    let (name, steps) = (&request.scenario, step::read(&request.steps)?);
+    let name = &request.scenario;
+    let steps = step::read(&request.steps)?;
     let scenario = scenario::all().iter().find(|known| known.name == name);
     let scenario = scenario.ok_or_else(|| Error::UnknownScenario(name.clone()))?;
     cache.take_if(|run| run.scenario.name != name);

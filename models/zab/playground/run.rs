@@ -110,7 +110,8 @@ impl Run {
         count: usize,
         mut choose: impl FnMut(&Self) -> Option<Step>,
     ) -> Vec<Step> {
-        let (first, violated) = (self.frames.len(), self.last().violated.len());
+        let first = self.frames.len();
+        let violated = self.last().violated.len();
         while self.frames.len() - first < count && self.last().violated.len() <= violated {
             if choose(self).is_none_or(|step| self.push(step).is_err()) {
                 break;

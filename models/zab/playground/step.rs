@@ -96,17 +96,14 @@ impl FromStr for Step {
             let number = numbers.get(index).copied().unwrap_or_default();
             u8::try_from(number).map_err(|_| unknown())
         };
-        let (server, second) = (
-            ServerId(u64::from(number(0).unwrap_or_default())),
-            number(1)?,
-        );
-        let (kept, torn) = (second, number(2)?);
+        let server = ServerId(u64::from(number(0).unwrap_or_default()));
+        let second = number(1)?;
+        let kept = second;
+        let torn = number(2)?;
         let left = CrashOutcome { kept, torn };
-        let (leader, peer, links) = (
-            ServerId(u64::from(second)),
-            ServerId(u64::from(second)),
-            Links(second),
-        );
+        let leader = ServerId(u64::from(second));
+        let peer = ServerId(u64::from(second));
+        let links = Links(second);
         Ok(Self::Local(match kind {
             'i' => return Ok(Self::Initial(numbers[0].into())),
             'd' => return Ok(Self::Deliver(numbers[0].into())),

@@ -84,7 +84,8 @@ fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
     let action = transition.and_then(|transition| transition.action);
     let retransmits = before.is_some_and(|before| retransmits(run, before, frame));
     let before = before.map(|before| &before.world);
-    let (model, after) = (&run.model, &frame.world);
+    let model = &run.model;
+    let after = &frame.world;
     let mut json = explorer::step::to_json(model, before, action.as_ref(), after, &frame.violated);
     if retransmits {
         json["idle"] = false.into();

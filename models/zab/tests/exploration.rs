@@ -97,7 +97,9 @@ fn estimate_of_remaining_states_is_within_a_factor_of_four() {
     ] {
         let sizes = level_sizes(model, bounds);
         let all: usize = sizes.iter().sum();
-        let (mut levels, mut found, mut estimates) = (LevelSizes::default(), 0, 0);
+        let mut levels = LevelSizes::default();
+        let mut found = 0;
+        let mut estimates = 0;
         for (depth, size) in sizes.iter().enumerate() {
             // At the start of a level, all its states are known and none of the next level.
             found += size;

@@ -105,7 +105,8 @@ fn a_counterexample_does_not_depend_on_the_number_of_threads() {
 #[test]
 fn the_counts_do_not_depend_on_the_number_of_threads() {
     let environment = || zab().unmodified(Bounds::new(3, 1, 1, 0));
-    let (one, four) = (explore(&environment(), 1), explore(&environment(), 4));
+    let one = explore(&environment(), 1);
+    let four = explore(&environment(), 4);
     assert_eq!(
         (one.distinct, one.generated, one.depth),
         (four.distinct, four.generated, four.depth)
@@ -247,7 +248,8 @@ fn renaming_servers_hides_no_mutant() {
             let model = cases::environment(setting, case.bounds, case.mutant, ids, false);
             explore(&model, 2)
         };
-        let (reduced, full) = (explore_with(true), explore_with(false));
+        let reduced = explore_with(true);
+        let full = explore_with(false);
         assert_eq!(reduced.end, End::Violation, "{}", case.name);
         assert_eq!(
             reduced.depth, full.depth,
@@ -361,7 +363,8 @@ fn every_invariant_has_a_mutant_or_a_bug() {
 #[test]
 fn the_default_bounds_would_have_caught_every_mutant_and_every_bug() {
     for case in cases::all() {
-        let (name, spec) = (case.name, case.spec());
+        let name = case.name;
+        let spec = case.spec();
         let for_convergence = convergence::DEFAULT.iter();
         let mut for_convergence = for_convergence.filter(|(model, _)| *model == case.model);
         assert!(

@@ -27,7 +27,8 @@ use zab::{Message, State};
 /// Returns the setting with each reduction disabled in turn, and finally with all disabled.
 fn less_reduced_settings(reduced: Setting) -> [(&'static str, Setting); 4] {
     let keeps_obsolete = true;
-    let (symmetry, heartbeats) = (false, true);
+    let symmetry = false;
+    let heartbeats = true;
     [
         (
             "with obsolete datagrams",
@@ -133,7 +134,8 @@ impl Search<'_> {
 /// Returns small bounds for each optional kind of event.
 fn of_each_kind() -> [(&'static str, Bounds); 10] {
     let joining = Some(Reconfiguration::of_range(1, 2, 3));
-    let (one, two) = (Bounds::new(2, 1, 0, 0), Bounds::new(2, 2, 1, 0));
+    let one = Bounds::new(2, 1, 0, 0);
+    let two = Bounds::new(2, 2, 1, 0);
     let pending = one.with_pending_saves();
     let with = |bounds: Bounds, change: fn(&mut Bounds)| {
         let mut bounds = bounds;
@@ -290,10 +292,8 @@ fn por_preserves_reachable_storage_contents() {
         Bounds::new(2, 2, 2, 1),
         Bounds::new(2, 1, 1, 1).with_pending_saves(),
     ] {
-        let (all, por) = (
-            storage_contents(bounds),
-            storage_contents(bounds.with_por()),
-        );
+        let all = storage_contents(bounds);
+        let por = storage_contents(bounds.with_por());
         assert!(all.len() > 10, "{bounds}");
         println!("{bounds}: {} of {}", por.len(), all.len());
         assert_eq!(por, all, "{bounds}");
@@ -380,7 +380,8 @@ fn one_batch_and_one_delay_exercise_flow_control() {
 fn por_hides_no_mutant_or_bug() {
     let cases = cases::all().filter(|case| case.model == "zab");
     let spec = catalogue::find("zab").expect("it is in the catalogue");
-    let (mut compared, mut passed) = (0, 0);
+    let mut compared = 0;
+    let mut passed = 0;
     for case in cases {
         let name = case.name;
         let mut ids = spec.invariants();

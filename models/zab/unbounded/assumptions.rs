@@ -178,7 +178,8 @@ impl Assumptions {
             symmetry: false,
             ..environment.setting
         };
-        let (bounds, mutant) = (environment.bounds, environment.zab.mutant());
+        let bounds = environment.bounds;
+        let mutant = environment.zab.mutant();
         Self {
             repeater: checks(STEPS_MATCH)
                 .then(|| Environment::new(setting, bounds, mutant, &[], false)),
@@ -240,8 +241,10 @@ impl Assumptions {
         let image = |index| environment.renamings.name(index, id).0;
         self.once(OBSOLETE_IGNORED, process, &image, &|| {
             // Without faults the most messages are obsolete, and a new sender makes none obsolete.
-            let (to, faults) = (peer(id, &process), RemainingFaults::of(Budget::default()));
-            let (durable, follows) = (DurableMark::from(&Storage::<Writes>::default()), false);
+            let to = peer(id, &process);
+            let faults = RemainingFaults::of(Budget::default());
+            let durable = DurableMark::from(&Storage::<Writes>::default());
+            let follows = false;
             for message in probes(state) {
                 let mut envelope = Envelope {
                     src: id,
@@ -331,7 +334,8 @@ impl Assumptions {
                 }))
             })
         };
-        let (variants, expected) = (variants_of(process), step.after.map(variants_of));
+        let variants = variants_of(process);
+        let expected = step.after.map(variants_of);
         let inputs = match action {
             Action::Deliver(small) => {
                 let shifted = |shift: Shift| {
@@ -350,7 +354,8 @@ impl Assumptions {
             _ => [action; SHIFTS.len()],
         };
         for (index, shift) in SHIFTS.into_iter().enumerate() {
-            let (large, input) = (&variants.shifted[index], inputs[index]);
+            let large = &variants.shifted[index];
+            let input = inputs[index];
             let cut = prefix(shift).map_or(Zxid::ZERO, |prefix| prefix.last);
             let repeated = step.run(large, input);
             let back = shift.back(cut);
@@ -505,9 +510,12 @@ fn handle(
     state: &State<Writes>,
     envelope: &Envelope,
 ) -> (Option<Box<State<Writes>>>, bool, bool) {
-    let (id, mut after, mut out) = (envelope.dst, Cow::Borrowed(state), Out::new());
+    let id = envelope.dst;
+    let mut after = Cow::Borrowed(state);
+    let mut out = Out::new();
     let _ = Input::Deliver(envelope).run(environment.actor(id), id, &mut after, &mut out);
-    let (mut saves, mut sends) = (false, false);
+    let mut saves = false;
+    let mut sends = false;
     for command in out.iter() {
         match command {
             Command::Send(_, Msg::Peer(Message::Notice(_))) => {}
@@ -556,10 +564,8 @@ fn describe_step(before: &Process, action: Action, step: Option<Step>) -> String
     let result = step.map_or("nothing happens".to_owned(), |step| {
         let sent = step.sent.iter();
         let sent = sent.map(|e| format!(", and it sends {} to server {}", e.message, e.dst));
-        let (after, sent) = (
-            server_line(action.server(), &step.process),
-            String::from_iter(sent),
-        );
+        let after = server_line(action.server(), &step.process);
+        let sent = String::from_iter(sent);
         format!("the result is \"{after}\"{sent}")
     });
     format!(
@@ -584,7 +590,8 @@ mod tests {
             Bounds::new(3, 2),
             Bounds::new(2, 1).with_members(1, 1).with(SNAPSHOT),
         ] {
-            let (model, cache) = (unmodified(bounds), SearchCache::default());
+            let model = unmodified(bounds);
+            let cache = SearchCache::default();
             let servers = Mutex::new(HashSet::new());
             let visit = |world: &World, _| {
                 servers

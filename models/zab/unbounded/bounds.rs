@@ -182,7 +182,8 @@ impl Bounds {
 
     /// Formats the bounds as command-line flags.
     pub fn flags(&self) -> String {
-        let (servers, max_in_flight) = (self.shared.servers, self.max_in_flight);
+        let servers = self.shared.servers;
+        let max_in_flight = self.max_in_flight;
         let mut flags = format!("--servers {servers} --max-in-flight {max_in_flight}");
         if let Some(epochs) = self.epochs {
             flags += &format!(" --epochs {epochs}");

@@ -102,7 +102,8 @@ impl Checked for Unbounded {
     }
 
     fn remark(&self) -> Option<String> {
-        let (bounds, pruned) = (self.bounds, self.pruned_steps.load(Relaxed));
+        let bounds = self.bounds;
+        let pruned = self.pruned_steps.load(Relaxed);
         let steps = grouped(pruned as usize);
         (pruned > 0).then(|| {
             format!("{NAME} {bounds}: skipped {steps} steps that exceed the limit on epochs")
@@ -113,7 +114,8 @@ impl Checked for Unbounded {
     /// server or no writes), if wipes limit the total number of writes, or if the search skipped a
     /// step because of the limit on epochs.
     fn unbounded_claim(&self) -> Option<String> {
-        let (shared, max_in_flight) = (self.bounds.shared, self.bounds.max_in_flight);
+        let shared = self.bounds.shared;
+        let max_in_flight = self.bounds.max_in_flight;
         let servers = shared.servers;
         if self.bounds.election {
             return Some(format!(

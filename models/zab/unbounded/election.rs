@@ -56,7 +56,8 @@ fn send_everything(environment: &Environment, node: &Node, inboxes: &mut [Inbox]
     let index = |id: ServerId| id.0 as usize - 1;
     let inbox = inboxes[index(node.id)].clone();
     let budget = Budget::of(&environment.bounds);
-    let (mut seen, mut open) = (HashSet::from([node.process.number()]), vec![node.process]);
+    let mut seen = HashSet::from([node.process.number()]);
+    let mut open = vec![node.process];
     while let Some(process) = open.pop() {
         let deliver = |envelope: &Interned<Envelope>| environment.delivery(process, *envelope);
         let own_steps = environment.own_steps(node.id, process, &budget);

@@ -90,7 +90,8 @@ impl Quotient<'_> {
         process: Interned<CachedProcess>,
         steps: Vec<model::Action>,
     ) -> Vec<Action> {
-        let (budget, mut results) = (Budget::of(&self.environment.bounds), Vec::new());
+        let budget = Budget::of(&self.environment.bounds);
+        let mut results = Vec::new();
         let is_effective = |action: &model::Action| {
             let checked = self.checked_step(process, &budget, *action);
             let changes = checked.step.is_some_and(|step| {
@@ -113,15 +114,18 @@ impl Quotient<'_> {
 
     fn own_actions(&self, id: ServerId, process: Interned<CachedProcess>) -> &'static OwnActions {
         self.cache.own_actions.get(key(process, id.0), || {
-            let (environment, mut all) = (self.environment, Vec::new());
+            let environment = self.environment;
+            let mut all = Vec::new();
             environment.local_actions(id, &process, &Budget::of(&environment.bounds), &mut all);
             if self.bounds.election {
-                let (losses, steps) = (Vec::new(), self.effective(process, all));
+                let losses = Vec::new();
+                let steps = self.effective(process, all);
                 return leak(OwnActions { losses, steps });
             }
             let losses = self.role_losses(process, &all, id).into_iter();
             let losses = losses.map(|lost| (lost, self.is_quorum_alone(process, id, lost)));
-            let (losses, mut steps) = (losses.collect(), Vec::new());
+            let losses = losses.collect();
+            let mut steps = Vec::new();
             let broadcast = process.state.as_ref().and_then(State::broadcast);
             for step in all {
                 match (step, broadcast) {
@@ -163,7 +167,8 @@ impl Quotient<'_> {
         let is_saving = |id| self.is_sorted && draft.member(id).plain.has_pending_saves;
         let may_end = waiting.is_none() && !draft.ids().any(is_saving);
         for (index, member) in all.iter().enumerate() {
-            let (server, losses) = (id_at(index), member.own.losses.as_slice());
+            let server = id_at(index);
+            let losses = member.own.losses.as_slice();
             let separate_crash = |lost: RoleLoss| {
                 lost.filter(|lost| matches!(lost, model::Action::Crash { .. }) && is_saving(server))
             };

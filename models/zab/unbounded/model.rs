@@ -233,7 +233,8 @@ impl Expand for Unbounded {
         worlds: &[World],
         found: &mut Vec<Successor<World>>,
     ) {
-        let (quotient, mut actions) = (self.quotient(memory), Vec::with_capacity(64));
+        let quotient = self.quotient(memory);
+        let mut actions = Vec::with_capacity(64);
         // The liveness check has no invariants, and continues from the states that it visits.
         let may_rename =
             !self.environment.invariants.is_empty() && self.environment.renamings.len() > 1;
@@ -250,7 +251,8 @@ impl Expand for Unbounded {
             starts.clear();
             quotient.actions(&draft, Deliveries::Effective, &mut actions);
             for action in actions.as_slice() {
-                let (mut draft, mut action) = (draft, *action);
+                let mut draft = draft;
+                let mut action = *action;
                 if renames_starts {
                     action = quotient.put_leader_first(&mut draft, action);
                     // Servers in equal states start an epoch in the same way.

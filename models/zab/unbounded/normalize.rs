@@ -93,7 +93,8 @@ impl Quotient<'_> {
         }
         let latest = if self.is_sorted { latest } else { Epoch(0) };
         let is_between_epochs = draft.is_between_epochs();
-        let (mut leaders, mut hash) = (0, mix(latest.0.into(), is_between_epochs.into()));
+        let mut leaders = 0;
+        let mut hash = mix(latest.0.into(), is_between_epochs.into());
         for index in 0..draft.size {
             let is_latest = servers[index]
                 .led
@@ -162,7 +163,9 @@ impl Quotient<'_> {
             if process != old {
                 return self.plain(id, process);
             }
-            let (led, mark, state) = (led_epoch(&process), process.mark, process.state.as_ref());
+            let led = led_epoch(&process);
+            let mark = process.mark;
+            let state = process.state.as_ref();
             leak(Plain {
                 process,
                 accepted_epoch: mark.accepted_epoch,
@@ -198,7 +201,8 @@ impl Quotient<'_> {
     /// block a step.
     fn pruned(&self, member: Interned<Member>, active_epochs: &ActiveEpochs) -> Interned<Member> {
         self.changed_member(member, active_epochs.hash, || {
-            let (id, mut process) = (member.id, member.process);
+            let id = member.id;
+            let mut process = member.process;
             // A LOOKING server between epochs is about to promise a later epoch, and then ignores
             // the earlier ones. Only a non-voter can return to an earlier epoch.
             let moves_on = active_epochs.is_between_epochs
@@ -224,7 +228,8 @@ impl Quotient<'_> {
                 process = self.changed_process(process, by, &without_ended_phase);
             }
             // All promises for ended epochs are equivalent, so use the latest ended epoch.
-            let (mark, latest) = (process.mark, active_epochs.latest);
+            let mark = process.mark;
+            let latest = active_epochs.latest;
             if mark.current_epoch < mark.accepted_epoch
                 && mark.accepted_epoch < latest
                 && process.unsaved.is_empty()
@@ -242,14 +247,16 @@ impl Quotient<'_> {
         active_epochs: &ActiveEpochs,
         envelope: Interned<Envelope>,
     ) -> bool {
-        let (id, epoch) = (member.id, envelope.message.epoch());
+        let id = member.id;
+        let epoch = envelope.message.epoch();
         let theirs = active_epochs.of_epoch(envelope.src, epoch);
         let own = active_epochs.of_epoch(id, epoch);
         if self.is_sorted && theirs.or(own).is_none() {
             return false;
         }
         let is_handled = || {
-            let (action, budget) = (model::Action::Deliver(envelope), Budget::default());
+            let action = model::Action::Deliver(envelope);
+            let budget = Budget::default();
             let step = || self.checked_step(member.process, &budget, action).step;
             own.is_some_and(|own| own.has_started)
                 && step().is_none_or(|step| step.after == member.process)

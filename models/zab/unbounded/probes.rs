@@ -16,7 +16,8 @@ use zab::{Difference, DiskState, Entry, Lineage, Message, Snapshot, State};
 /// server's epoch or the one before it, and the end of its history or the position before that.
 pub fn probes(state: &State<Writes>) -> Vec<Message<Writes>> {
     let storage = state.storage();
-    let (history, lineage) = (&storage.history, &storage.lineage);
+    let history = &storage.history;
+    let lineage = &storage.lineage;
     let last = history.last_zxid();
     let logged = history.entries().last();
     let previous = history.newest_first(last).nth(1);
@@ -60,14 +61,16 @@ pub fn probes(state: &State<Writes>) -> Vec<Message<Writes>> {
             lineage: lineage.clone(),
             counts: true,
         }));
-        let (zxid, counts) = (last, true);
+        let zxid = last;
+        let counts = true;
         all.push(Message::Commit(zab::Commit {
             epoch,
             zxid,
             counts,
         }));
         all.push(Message::Ack(zab::Ack::new(epoch, last)));
-        let (after, entries) = (last, vec![next.clone()]);
+        let after = last;
+        let entries = vec![next.clone()];
         all.push(sync(Difference::Diff { after, entries }));
         if previous < last {
             all.push(Message::Ack(zab::Ack::new(epoch, previous)));

@@ -93,10 +93,8 @@ impl Quotient<'_> {
     /// Converts a state to its canonical form. Returns the numbering that produced it.
     pub fn canonical(&self, draft: &mut Draft, retain: Retain) -> Numbering {
         let numbering = self.numbering(draft, retain);
-        let (to, by) = (
-            numbering.numbers(),
-            mix(Change::Renumbering.with(numbering.epochs), numbering.cut.0),
-        );
+        let to = numbering.numbers();
+        let by = mix(Change::Renumbering.with(numbering.epochs), numbering.cut.0);
         if !numbering.is_canonical() {
             self.renumber_members(draft, &to, by);
         }
@@ -150,7 +148,8 @@ impl Quotient<'_> {
         by: u64,
         renumbered: &dyn Fn(&Record<u8>) -> Record<u8>,
     ) {
-        let (plain, old) = (draft.members[0].plain, draft.record);
+        let plain = draft.members[0].plain;
+        let old = draft.record;
         let members = || trimmed_change(&plain.process).cloned();
         let first = u64::from(plain.trimmed_change);
         draft.record = self.cache.records.get(key(old, by ^ first << 56), || {
@@ -168,7 +167,8 @@ impl Quotient<'_> {
 
     fn numbering(&self, draft: &Draft, retain: Retain) -> Numbering {
         let cut = self.cut(draft, retain);
-        let (mut epochs, mut promised) = (1u64, 1);
+        let mut epochs = 1u64;
+        let mut promised = 1;
         let mut later: [&[(Epoch, Epoch)]; MAX_SERVERS] = [&[]; MAX_SERVERS];
         for index in 0..draft.size {
             let member = draft.members[index];
@@ -333,7 +333,8 @@ type Recorder<'a> = Renumbering<&'a dyn Fn(Epoch) -> Epoch, &'a dyn Fn(Epoch) ->
 
 /// Returns the epochs after `cut` in the value that `renumber` passes to its argument.
 fn epoch_use(cut: Zxid, renumber: &dyn Fn(Recorder<'_>)) -> EpochUse {
-    let (epochs, promised) = (Cell::new(0), Cell::new(0));
+    let epochs = Cell::new(0);
+    let promised = Cell::new(0);
     let add = |all: &Cell<u64>, epoch: Epoch| {
         all.update(|all| all | 1 << epoch.0);
         epoch

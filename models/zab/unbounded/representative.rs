@@ -41,11 +41,13 @@ impl Quotient<'_> {
             return;
         }
         order[..voters].sort_by_key(progress);
-        let (mut ids, mut code) = ([ServerId(0); MAX_SERVERS], 0);
+        let mut ids = [ServerId(0); MAX_SERVERS];
+        let mut code = 0;
         for (new, old) in order.into_iter().enumerate() {
             (ids[old], code) = (id_at(new), code << 3 | old as u64);
         }
-        let (by, old) = (Change::Renaming.with(code), *draft);
+        let by = Change::Renaming.with(code);
+        let old = *draft;
         let names = |id| *ids.get(index_of(id)).unwrap_or(&id);
         let envelope = |old: &Interned<Envelope>| {
             let find = || {

@@ -25,7 +25,8 @@ impl Quotient<'_> {
         // The servers whose inboxes have changed since they last responded, as a bit mask.
         let mut prompted = u8::MAX;
         while prompted != 0 {
-            let (members, due) = (draft.members, std::mem::take(&mut prompted));
+            let members = draft.members;
+            let due = std::mem::take(&mut prompted);
             for (index, member) in members[..draft.size].iter().enumerate() {
                 let leads = matches!(member.plain.role, RoleSummary::Leading { .. });
                 if due >> index & 1 == 0 || (leads && !active_epochs.has_leader(member.id)) {
@@ -60,7 +61,8 @@ impl Quotient<'_> {
         let deliveries = member.inbox.iter().copied().map(Action::Deliver);
         let deliveries =
             deliveries.map(|action| self.checked_step(process, &Budget::default(), action));
-        let (mut responses, mut sent) = (Responses::default(), Inbox::new());
+        let mut responses = Responses::default();
+        let mut sent = Inbox::new();
         for checked in deliveries.chain(unprompted) {
             responses.broken = responses.broken.or(checked.broken);
             let Some(step) = checked.step.filter(|step| step.after == process) else {
@@ -128,7 +130,8 @@ impl Quotient<'_> {
         process: Interned<CachedProcess>,
         to: ServerId,
     ) -> Option<CheckedStep> {
-        let (environment, state) = (self.environment, process.state.as_ref()?);
+        let environment = self.environment;
+        let state = process.state.as_ref()?;
         let epoch = state.broadcast()?.epoch;
         if state.storage().history.snapshot().zxid == Zxid::ZERO {
             return None;

@@ -71,7 +71,8 @@ impl Quotient<'_> {
         server: ServerId,
         plan: Plan,
     ) -> &'static Sequence {
-        let (process, budget) = (draft.server(server), draft.budget);
+        let process = draft.server(server);
+        let budget = draft.budget;
         let key = key(process, plan.key(server, &budget));
         self.cache.sequences.get(key, || {
             let mut planner = Planner {
@@ -101,7 +102,8 @@ impl Quotient<'_> {
             return false;
         };
         let index = index_of(server);
-        let (member, record) = (draft.members[index], draft.record);
+        let member = draft.members[index];
+        let record = draft.record;
         if sequence.updates_record {
             draft.record = self.record_after(draft, server, sequence);
         }
@@ -129,7 +131,8 @@ impl Quotient<'_> {
         sequence: &'static Sequence,
     ) -> Interned<Record<u8>> {
         let find = || {
-            let (mut record, mut before) = (draft.record, draft.server(server));
+            let mut record = draft.record;
+            let mut before = draft.server(server);
             for step in &sequence.steps {
                 if step.updates_record {
                     let servers = |id| {
@@ -170,7 +173,8 @@ impl Quotient<'_> {
         self.changed_member(member, by, || {
             let inbox = self.changed_inbox(member.inbox, &mut |inbox| {
                 for step in sequence.steps.iter().filter(|step| step.view_changes) {
-                    let (to, senders) = (peer(member.id, &step.after), |id| draft.server(id));
+                    let to = peer(member.id, &step.after);
+                    let senders = |id| draft.server(id);
                     self.environment
                         .drop_obsolete(&to, inbox, &senders, self.faults());
                 }
@@ -228,7 +232,8 @@ struct Planner<'a> {
 impl Planner<'_> {
     /// Appends the steps of a plan. Returns `None` if the plan is not enabled.
     fn follow(&mut self, plan: Plan) -> Option<()> {
-        let (server, start) = (self.server, self.steps.len());
+        let server = self.server;
+        let start = self.steps.len();
         match plan {
             Plan::Step(action) => self.step(action)?,
             Plan::EndRole(lost) => {

@@ -135,7 +135,8 @@ impl Quotient<'_> {
         budget: &Budget,
         action: model::Action,
     ) -> &'static CheckedStep {
-        let (environment, server) = (self.environment, action.server());
+        let environment = self.environment;
+        let server = action.server();
         let key = key(process, action.key(server, budget));
         self.cache.steps.get(key, || {
             let step = environment.known_step(server, process, budget, action);

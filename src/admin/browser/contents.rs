@@ -147,7 +147,8 @@ impl Contents {
 /// Returns the first [`MAX_ENTRIES`] entries, the number of hidden entries (`None`) among them, and
 /// whether more entries follow.
 fn list(mut entries: impl Iterator<Item = Option<Value>>) -> Value {
-    let (mut shown, mut hidden) = (Vec::new(), 0_usize);
+    let mut shown = Vec::new();
+    let mut hidden = 0_usize;
     while shown.len() < MAX_ENTRIES
         && let Some(entry) = entries.next()
     {

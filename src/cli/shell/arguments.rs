@@ -384,7 +384,8 @@ pub struct Token<'a> {
 /// A token that starts with a quote extends to the matching quote. Quotes inside a token are data,
 /// so `set /a {"b":1}` needs no quoting.
 pub fn tokens(line: &str) -> Vec<Token<'_>> {
-    let (mut tokens, mut at) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut at = 0;
     loop {
         let rest = line[at..].trim_start();
         let start = line.len() - rest.len();

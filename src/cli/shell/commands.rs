@@ -58,7 +58,8 @@ impl Shell {
                 Ok(Output::new("Sync is OK", json!({"path": path})))
             }
             Command::Addauth { scheme, auth } => {
-                let (name, auth) = (scheme.clone(), auth.unwrap_or_default().into_bytes().into());
+                let name = scheme.clone();
+                let auth = auth.unwrap_or_default().into_bytes().into();
                 self.call(&name, Request::Auth { scheme, auth })?;
                 Ok(Output::new("", json!({"scheme": name})))
             }
@@ -199,7 +200,8 @@ impl Shell {
     /// Returns `root` and all its descendants, parents before children. Ignores znodes that are
     /// deleted during the traversal.
     pub(super) fn subtree(&self, root: String) -> Result<Vec<String>> {
-        let (mut all, mut listed) = (vec![root], 0);
+        let mut all = vec![root];
+        let mut listed = 0;
         while listed < all.len() {
             let batch = all[listed..].iter().take(BATCH_SIZE);
             for result in self.session.call_all(batch.map(requests::get_children)) {
@@ -294,7 +296,8 @@ impl Shell {
     }
 
     fn set_acl(&self, set: &arguments::SetAcl) -> Result<Output> {
-        let (acl, version) = (output::parse_acl(&set.acl)?, set.version);
+        let acl = output::parse_acl(&set.acl)?;
+        let version = set.version;
         let request = |path| {
             let acl = acl.clone();
             Request::SetAcl { path, acl, version }
@@ -308,7 +311,8 @@ impl Shell {
     }
 
     fn config(&self, options: &arguments::Config) -> Result<Output> {
-        let (path, watch) = (znode::CONFIG.to_owned(), options.watch);
+        let path = znode::CONFIG.to_owned();
+        let watch = options.watch;
         self.call_config(Request::GetData { path, watch }, options.stat, |config| {
             if !options.clients {
                 return config.to_owned();

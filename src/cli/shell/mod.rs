@@ -96,7 +96,8 @@ pub fn run(options: &Options) -> Result<()> {
     let (hosts, command) = split_hosts(&options.rest)?;
     // `--json` may also follow the servers.
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
-    let (json, command) = (options.json || json_flags > 0, &command[json_flags..]);
+    let json = options.json || json_flags > 0;
+    let command = &command[json_flags..];
     let connector = options.tls.connector()?;
     let connector = connector.with_kerberos(options.kerberos.initiator()?);
     // Help and usage errors do not need a connection.

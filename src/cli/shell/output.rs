@@ -20,7 +20,8 @@ pub struct Output {
 
 impl Output {
     pub fn new(text: impl Into<Vec<u8>>, json: impl Into<Value>) -> Self {
-        let (text, json) = (text.into(), json.into());
+        let text = text.into();
+        let json = json.into();
         Self { text, json }
     }
 
@@ -79,7 +80,8 @@ pub fn stat_fields(stat: &Stat) -> Map<String, Value> {
 
 /// Formats a watch event as `zkCli.sh` does.
 pub fn event(event: &WatchEvent) -> String {
-    let (kind, path) = (event_name(event), &event.path);
+    let kind = event_name(event);
+    let path = &event.path;
     format!("WATCHER::\nWatchedEvent state:SyncConnected type:{kind} path:{path}")
 }
 

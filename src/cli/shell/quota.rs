@@ -44,7 +44,8 @@ impl Shell {
     pub(super) fn list_quota(&self, path: &str) -> Result<Output> {
         let (quota_path, limits) = self.existing_quota(path)?;
         let stats = self.read(&path::join(&quota_path, STATS))?;
-        let (limits, stats) = (limits.to_string(), stats.map(|stats| stats.to_string()));
+        let limits = limits.to_string();
+        let stats = stats.map(|stats| stats.to_string());
         let mut text = format!("Output quota for {path} {limits}");
         if let Some(stats) = &stats {
             text += &format!("\nOutput stat for {path} {stats}");

@@ -60,8 +60,10 @@ impl Shell {
         self.call(root, requests::exists(&full_root))?;
         let mut paths = self.subtree(full_root.clone())?;
         paths.retain(|at| full_root != "/" || !is_reserved(at));
-        let (mut text, mut exported) = (String::new(), BTreeSet::new());
-        let (mut ephemerals, mut masked) = (0, 0);
+        let mut text = String::new();
+        let mut exported = BTreeSet::new();
+        let mut ephemerals = 0;
+        let mut masked = 0;
         for batch in paths.chunks(BATCH_SIZE) {
             let reads =
                 |at: &String| [requests::get_data(at), Request::GetAcl { path: at.clone() }];
@@ -116,7 +118,8 @@ impl Shell {
         let records = parse_export(&input, &root, options.no_acl)
             .map_err(|error| anyhow!("{}: {error}", options.file.display()))?;
         // Find conflicts first, so that they do not leave a partial import behind.
-        let (mut new, mut existing) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut existing = Vec::new();
         for batch in records.chunks(BATCH_SIZE) {
             let checks = batch.iter().map(|record| requests::exists(&record.path));
             for (record, result) in batch.iter().zip(self.session.call_all(checks)) {
@@ -145,7 +148,8 @@ impl Shell {
                 self.client_path(parent)
             );
         }
-        let (created, replaced) = (new.len(), existing.len());
+        let created = new.len();
+        let replaced = existing.len();
         Ok(Output::new(
             format!("Created {} and replaced {replaced}", znodes(created)),
             json!({"path": options.path, "created": created, "replaced": replaced}),
@@ -280,7 +284,8 @@ fn is_masked(entry: &Acl) -> bool {
 
 /// Parses an export, and places its paths below `root`.
 fn parse_export(input: &[u8], root: &str, ignores_acls: bool) -> Result<Vec<Record>> {
-    let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut records = Vec::new();
+    let mut seen = BTreeSet::new();
     for (number, line) in (1..).zip(input.split(|byte| *byte == b'\n')) {
         if line.trim_ascii().is_empty() {
             continue;

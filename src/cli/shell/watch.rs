@@ -125,7 +125,8 @@ impl Shell {
 
     /// Formats an event as one line. An event contains no data, so `with_data` costs a read.
     fn describe_event(&self, event: &WatchEvent, with_data: bool) -> Output {
-        let (name, path) = (output::event_name(event), self.client_path(&event.path));
+        let name = output::event_name(event);
+        let path = self.client_path(&event.path);
         let mut text = format!("{name} {path}").into_bytes();
         let mut fields = Map::new();
         fields.extend([("event".into(), json!(name)), ("path".into(), json!(path))]);

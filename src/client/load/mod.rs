@@ -106,7 +106,8 @@ impl LoadTest {
                 Worker::new(workload, target, connector, &path, index, pacer.clone())
             };
             let workers = (first..clients).step_by(thread_count).map(worker).collect();
-            let (phase, ready) = (phase.subscribe(), ready.clone());
+            let phase = phase.subscribe();
+            let ready = ready.clone();
             let completed = Arc::clone(&completed);
             let thread = thread::spawn(move || run(workers, &phase, &ready, completed));
             threads.push(thread);

@@ -39,7 +39,8 @@ impl Table {
             let all = ["", "/blocks", "/parts", "/log"].map(|name| create(child(name), data()));
             return (Request::Multi(all.into()), false);
         };
-        let (insert, watch) = (index / INSERT_REQUESTS, true);
+        let insert = index / INSERT_REQUESTS;
+        let watch = true;
         let request = match index % INSERT_REQUESTS {
             0 => create_with_mode(
                 child("/blocks/block-"),

@@ -123,7 +123,8 @@ impl Worker {
         let server = self.servers[self.next_server % self.servers.len()].clone();
         self.next_server += 1;
         let open = async {
-            let (connector, credentials) = (&self.connector, &mut self.credentials);
+            let connector = &self.connector;
+            let credentials = &mut self.credentials;
             let (mut stream, _) = connector
                 .open_session(&server, credentials, Zxid::ZERO)
                 .await?;
@@ -183,8 +184,10 @@ impl Worker {
     ) -> io::Result<()> {
         let (mut reader, mut writer) = split(stream);
         let pacer = self.pacer.clone();
-        let (mut received, mut unsent) = (BytesMut::new(), BytesMut::new());
-        let (mut is_sending, mut last_received) = (false, Instant::now());
+        let mut received = BytesMut::new();
+        let mut unsent = BytesMut::new();
+        let mut is_sending = false;
+        let mut last_received = Instant::now();
         loop {
             let stopping = *phase.borrow_and_update() == Phase::Stopping;
             if stopping && self.in_flight.is_empty() {

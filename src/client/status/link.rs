@@ -23,7 +23,9 @@ pub struct Link {
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (rtt, loss, mtu) = (self.rtt_ms, self.loss_percent, self.mtu);
+        let rtt = self.rtt_ms;
+        let loss = self.loss_percent;
+        let mtu = self.mtu;
         let state = if self.is_up { "up" } else { "down" };
         write!(f, "Link to server {}: {state}", self.peer)?;
         if self.is_up {

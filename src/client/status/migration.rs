@@ -182,7 +182,8 @@ fn compare(server: &ServerStatus, own: &Responses, leader: Option<&Responses>) -
     if own.quor.contains("DIFFERS") {
         return Some(false);
     }
-    let (own_log, leader_log) = (digest_log(&own.hash), digest_log(&leader?.hash));
+    let own_log = digest_log(&own.hash);
+    let leader_log = digest_log(&leader?.hash);
     let mut common = own_log.iter().rev();
     let latest = common.find_map(|(zxid, digest)| Some(leader_log.get(zxid)? == digest));
     let compares_itself = server.role == Role::Leader || own.quor.contains(", agrees");
@@ -197,7 +198,8 @@ fn digest_log(hash: &str) -> BTreeMap<u64, &str> {
 }
 
 fn obstacle(server: &MigratingServer) -> Option<String> {
-    let (status, name) = (&server.status, server.status.name());
+    let status = &server.status;
+    let name = server.status.name();
     Some(if server.digests_agree == Some(false) {
         format!("the tree of {name} differs from the leader's; stop it, and reset its data")
     } else if let Some(note) = &status.note {

@@ -626,7 +626,8 @@ fn restricting_keys_are_obeyed_or_rejected_as_documented() {
         let [line, _, outcome] = cells[..] else {
             panic!("{row}");
         };
-        let (line, outcome) = (line.trim_matches('`'), outcome.split([':', ',']).next());
+        let line = line.trim_matches('`');
+        let outcome = outcome.split([':', ',']).next();
         let problem = problem(&format!("{line}\n"));
         let key = line.split('=').next().unwrap_or_default();
         match outcome {

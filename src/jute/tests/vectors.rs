@@ -121,7 +121,8 @@ fn the_requests_of_clickhouse_are_read_where_they_are_served() {
         let path = path();
         Request::KeeperRead(KeeperRead { path, watch, list })
     };
-    let (stats, data) = (false, true);
+    let stats = false;
+    let data = true;
     let kinds = Kinds::Ephemeral;
     let remove = KeeperWrite::RemoveRecursive {
         path: path(),

@@ -18,7 +18,8 @@ fn decoder(bytes: &[u8]) -> Decoder {
 
 /// Decodes the packets from a leader, whose bytes arrive in pieces of this size.
 fn packets(bytes: &[u8], piece: usize) -> Result<Vec<Packet<ZooKeeper>>, WireError> {
-    let (mut decoder, mut packets) = (Decoder::default(), Vec::new());
+    let mut decoder = Decoder::default();
+    let mut packets = Vec::new();
     for bytes in bytes.chunks(piece) {
         decoder.extend(bytes);
         while let Some(frame) = decoder.frame(true)? {
@@ -34,7 +35,8 @@ fn packets(bytes: &[u8], piece: usize) -> Result<Vec<Packet<ZooKeeper>>, WireErr
 
 /// Returns one packet of each kind.
 fn examples() -> Vec<Packet<ZooKeeper>> {
-    let (epoch, zxid) = (Epoch(3), Zxid::new(Epoch(3), 2));
+    let epoch = Epoch(3);
+    let zxid = Zxid::new(Epoch(3), 2);
     let txn = |body| Txn {
         session: SessionId(7),
         cxid: 1,
@@ -42,7 +44,8 @@ fn examples() -> Vec<Packet<ZooKeeper>> {
         body,
         digest: None,
     };
-    let (perms, who) = (Perms::ALL, AuthId::new("ip", "10.0.0.1"));
+    let perms = Perms::ALL;
+    let who = AuthId::new("ip", "10.0.0.1");
     let create = txn(TxnBody::Create {
         path: "/a".to_owned(),
         data: b"/".to_vec().into(),

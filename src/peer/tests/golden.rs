@@ -346,7 +346,8 @@ fn messages() -> Vec<PeerMsg> {
 }
 
 fn client_address(host: &str) -> members::Address {
-    let (host, port) = (host.to_owned(), 2181);
+    let host = host.to_owned();
+    let port = 2181;
     members::Address::Clients(members::Endpoint { host, port })
 }
 

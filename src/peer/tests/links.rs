@@ -167,7 +167,8 @@ fn idle_link_and_dead_peer_cost_few_packets() {
     let mut net = Net::empty().connect();
     net.hosts.remove(&3);
     net.run(3000);
-    let (mut idle, mut dead) = (0, 0);
+    let mut idle = 0;
+    let mut dead = 0;
     for _ in 0..200 {
         net.run(5);
         let to_dead = net
@@ -185,10 +186,8 @@ fn one_correct_address_in_one_direction_is_enough() {
     let mut net = Net::empty();
     net.start(1, 1, keys(&[1]));
     net.start(9, 2, keys(&[1]));
-    let (unknown, several) = (
-        Err(Problem::Unresolved("no such name".to_owned())),
-        Ok([7, 8, 1].map(address).into()),
-    );
+    let unknown = Err(Problem::Unresolved("no such name".to_owned()));
+    let several = Ok([7, 8, 1].map(address).into());
     net.transport(1)
         .set_addresses(net.now, ServerId(3), unknown);
     net.transport(9)

@@ -48,7 +48,8 @@ async fn open(id: u64, host: &str, ports: [u16; 2]) -> Result<Server, OpenError>
 
 /// Runs a single loop iteration, in which the server dials server 2 at `port`.
 fn dial((layer, network): &Server, port: u16) {
-    let (mut transport, now) = (layer.transport(), Instant::now());
+    let mut transport = layer.transport();
+    let now = Instant::now();
     transport.set_members([(ServerId(2), String::new())].into());
     transport.set_addresses(now, ServerId(2), Ok(vec![([127, 0, 0, 1], port).into()]));
     transport.transmit(now, |datagrams| network.send(datagrams));

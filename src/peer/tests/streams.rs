@@ -52,10 +52,8 @@ fn snapshot(count: u32) -> PeerMsg {
         state.apply(entry.zxid, &entry.txn);
     }
     let zxid = state.last_zxid();
-    let (snapshot, entries) = (
-        Arc::new(Snapshot { zxid, state }),
-        vec![entry(count + 2, 9)],
-    );
+    let snapshot = Arc::new(Snapshot { zxid, state });
+    let entries = vec![entry(count + 2, 9)];
     PeerMsg::Zab(Message::Sync(zab::SyncStep {
         epoch: Epoch(1),
         step: Difference::Snap { snapshot, entries },
@@ -117,7 +115,8 @@ fn full_queue_drops_transactions_but_lets_other_messages_pass() {
 
 #[test]
 fn snapshot_is_overtaken_by_other_messages_and_a_repetition_is_not_progress() {
-    let (mut net, message) = (Net::empty().connect(), snapshot(10));
+    let mut net = Net::empty().connect();
+    let message = snapshot(10);
     for progress in [[ids([2]), ids([1])], [ids([]), ids([])]] {
         transfer(&mut net, &message);
         transfer(&mut net, &message);
@@ -169,8 +168,10 @@ fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
 
 #[test]
 fn invalid_frame_does_not_affect_the_next_one() {
-    let (mut decoder, mut found) = (Decoder::default(), Vec::new());
-    let (unknown, misplaced_end) = (vec![0, 0, 0, 1, 99], vec![0, 0, 0, 1, 5]);
+    let mut decoder = Decoder::default();
+    let mut found = Vec::new();
+    let unknown = vec![0, 0, 0, 1, 99];
+    let misplaced_end = vec![0, 0, 0, 1, 5];
     for byte in [unknown, misplaced_end, encode(&ack(1)).unwrap()].concat() {
         decoder.buffer.push(byte);
         decoder.decode(|received| found.push(received.finish()));

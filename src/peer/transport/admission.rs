@@ -34,7 +34,8 @@ impl Transport {
             self.counters.garbage += 1;
             return self.endpoint.ignore(incoming);
         }
-        let (mut config, mut out) = (self.identity.server.clone(), Vec::new());
+        let mut config = self.identity.server.clone();
+        let mut out = Vec::new();
         // Reserve half of the limit for senders that can receive at their source address.
         if pending >= MAX_PENDING_CONNECTIONS / 2 && incoming.may_retry() {
             let retry = self.endpoint.retry(incoming, &mut out);
@@ -125,7 +126,9 @@ impl Transport {
     /// Checks that the sender of a heartbeat is the server that it claims to be, and the one that
     /// was dialed. Records what the heartbeat shows even if the connection is then rejected.
     fn identify(&mut self, handle: Handle, heartbeat: &Heartbeat) -> Result<(), Problem> {
-        let (connection, me, from) = (&self.connections[&handle], self.settings.id, heartbeat.from);
+        let connection = &self.connections[&handle];
+        let me = self.settings.id;
+        let from = heartbeat.from;
         let peer = self.peers.entry(from).or_default();
         // A joining server has no configured host.
         if let Some(host) = &peer.host {
@@ -150,7 +153,8 @@ impl Transport {
 
     /// Checks that an identified server may exchange messages with this one.
     fn check(&self, heartbeat: &Heartbeat) -> Result<(), Problem> {
-        let (id, peer) = (heartbeat.from, &self.peers[&heartbeat.from]);
+        let id = heartbeat.from;
+        let peer = &self.peers[&heartbeat.from];
         if peer.host.is_none()
             && !self.settings.admits_non_members
             && !self.may_join_early(heartbeat)
@@ -207,7 +211,8 @@ impl Transport {
             peer.backoff = 0;
         }
         self.own.receives_from.insert(id);
-        let (own, connection) = (self.own.clone(), self.connection(handle));
+        let own = self.own.clone();
+        let connection = self.connection(handle);
         (connection.peer, connection.is_admitted) = (Some(id), true);
         connection.send_heartbeat(own);
         if connection.is_dialed() {
@@ -217,7 +222,8 @@ impl Transport {
     }
 
     fn on_lost(&mut self, now: Instant, handle: Handle, error: &ConnectionError) {
-        let (connection, mut has_ended) = (&self.connections[&handle], false);
+        let connection = &self.connections[&handle];
+        let mut has_ended = false;
         match error {
             ConnectionError::Reset => has_ended = connection.is_dialed(),
             ConnectionError::ApplicationClosed(_) if !connection.is_secured => {}
@@ -242,7 +248,8 @@ impl Transport {
     fn end_connection(&mut self, now: Instant, handle: Handle, has_ended: bool) {
         let connection = self.connection(handle);
         let id = connection.peer.filter(|_| connection.is_admitted);
-        let (is_current, quiet) = (connection.expires.is_none(), connection.quiet);
+        let is_current = connection.expires.is_none();
+        let quiet = connection.quiet;
         connection.close(now, &Close::Unused);
         let Some(id) = id else { return };
         // A peer that is still running also forgets outdated and silent connections.

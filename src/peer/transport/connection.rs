@@ -162,8 +162,10 @@ impl Connection {
     /// responds, but no message arrives, and most bytes are lost. quinn's own detection can miss
     /// this for seconds, because it needs several separate bursts of losses.
     fn detect_black_hole(&mut self, is_quiet: bool) -> bool {
-        let (stats, acknowledged) = (self.quic.stats(), self.outgoing.acknowledged());
-        let (sent, lost) = (stats.udp_tx.bytes, stats.path.lost_bytes);
+        let stats = self.quic.stats();
+        let acknowledged = self.outgoing.acknowledged();
+        let sent = stats.udp_tx.bytes;
+        let lost = stats.path.lost_bytes;
         let stall = &mut self.stall;
         stall.ticks += u32::from(!is_quiet);
         let is_stalled = self.outgoing.bytes() > 0 && acknowledged == stall.acknowledged;

@@ -171,7 +171,8 @@ impl Transport {
         config.cid_generator(|| Box::new(RandomConnectionIdGenerator::new(8)));
         config.min_reset_interval(Duration::ZERO); // All peers must learn of a restart.
         let _ = config.max_udp_payload_size(MAX_LOOPBACK_PAYLOAD_BYTES);
-        let (server, mut own) = (Some(identity.server.clone().into()), Heartbeat::default());
+        let server = Some(identity.server.clone().into());
+        let mut own = Heartbeat::default();
         (own.from, own.incarnation) = (settings.id, settings.incarnation);
         Self {
             counters: Counters::default(),
@@ -197,9 +198,12 @@ impl Transport {
 
     /// Processes received datagrams.
     pub fn on_datagrams(&mut self, now: Instant, datagrams: Datagrams<'_>) {
-        let (socket, remote, local_ip) = (datagrams.socket, datagrams.remote, datagrams.local_ip);
+        let socket = datagrams.socket;
+        let remote = datagrams.remote;
+        let local_ip = datagrams.local_ip;
         for datagram in datagrams.bytes.chunks(datagrams.segment_size.max(1)) {
-            let (bytes, mut out) = (datagram.into(), Vec::new());
+            let bytes = datagram.into();
+            let mut out = Vec::new();
             match (self.endpoint).handle(now, remote, local_ip, None, bytes, &mut out) {
                 Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                     let connection = self.connection(handle);

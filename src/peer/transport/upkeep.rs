@@ -134,7 +134,8 @@ impl Transport {
             }
         }
         self.update_link(id);
-        let (is_up, peer) = (self.up.contains(id), self.peers.entry(id).or_default());
+        let is_up = self.up.contains(id);
+        let peer = self.peers.entry(id).or_default();
         if peer.link.as_ref().is_some_and(Link::is_receiving) {
             self.own.receives_from.insert(id);
         }
@@ -147,7 +148,8 @@ impl Transport {
     }
 
     fn dial_if_due(&mut self, now: Instant, id: ServerId) {
-        let (is_needed, peer) = (self.needs_address(id), self.peers.entry(id).or_default());
+        let is_needed = self.needs_address(id);
+        let peer = self.peers.entry(id).or_default();
         if !is_needed || peer.backoff > 0 || peer.host.is_none() || peer.addresses.is_empty() {
             return;
         }
@@ -169,14 +171,16 @@ impl Transport {
     /// Chooses the connection for a peer's messages, and determines whether its link is up. Call it
     /// whenever one of the peer's connections is admitted or closed.
     pub(super) fn update_link(&mut self, id: ServerId) {
-        let (is_connected, dials) = (self.serving(id).next().is_some(), self.settings.id < id);
+        let is_connected = self.serving(id).next().is_some();
+        let dials = self.settings.id < id;
         let peer = self.peers.entry(id).or_default();
         peer.link.take_if(|_| !is_connected);
         let timeout = peer.link.as_ref().map_or(0, Link::timeout);
         // Both ends prefer the same connection, so that messages carry the acknowledgements.
         let usable = (self.connections.iter()).filter(|(_, it)| it.serves(id) && it.is_confirmed);
         let best = usable.max_by_key(|(_, it)| {
-            let (is_live, is_shared) = (it.quiet < timeout, it.is_dialed() == dials);
+            let is_live = it.quiet < timeout;
+            let is_shared = it.is_dialed() == dials;
             (is_live, it.expires.is_none(), is_shared, u32::MAX - it.age)
         });
         peer.primary = best.map(|(handle, _)| *handle);
@@ -201,7 +205,9 @@ impl Transport {
         let is_early = is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS);
         if !is_early && self.logged.insert((id, problem.label())) {
             let address = on.map(|it| it.quic.remote_address().to_string());
-            let (peer, kind, problem) = (id.map(|id| id.0), problem.label(), problem.to_string());
+            let peer = id.map(|id| id.0);
+            let kind = problem.label();
+            let problem = problem.to_string();
             tracing::warn!(peer, address, kind, problem, "cannot connect to peer");
         }
         // Attempts at an outdated or second address must not hide a more precise cause.

@@ -23,7 +23,8 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let (view_slot, clients) = (ViewSlot::new(), Default::default());
+        let view_slot = ViewSlot::new();
+        let clients = Default::default();
         Self { view_slot, clients }
     }
 

@@ -90,7 +90,8 @@ impl<S: Io> EventLoop<S> {
 
 impl<S: Io> Server<'_, S> {
     fn forward(&mut self, leader: ServerId, message: PeerMsg) {
-        let (tree, mut bytes) = (self.event_loop.state().service().tree(), Vec::new());
+        let tree = self.event_loop.state().service().tree();
+        let mut bytes = Vec::new();
         let response = self.translator.translate(message, tree, &mut bytes);
         (self.event_loop.io).act_on_zookeeper(Action::Forward(leader, bytes));
         if let Some(response) = response {

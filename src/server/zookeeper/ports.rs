@@ -135,7 +135,8 @@ impl Ports {
     pub(crate) fn act(&mut self, action: Action) {
         let (key, outgoing) = match action {
             Action::Notify(peer, notification) => {
-                let (key, bytes) = (Key::Election(peer), wire::notification(notification));
+                let key = Key::Election(peer);
+                let bytes = wire::notification(notification);
                 self.notifications.insert(peer, bytes.clone());
                 if !self.connections.contains_key(&key) {
                     return self.start(key, None);
@@ -254,7 +255,8 @@ impl Context {
     /// Reads the first message of an accepted connection, which names the caller.
     async fn identify(&self, socket: TcpStream, is_election: bool) -> io::Result<()> {
         let (mut stream, caller) = self.security.accept(socket).await?;
-        let (mut decoder, mut events) = (Decoder::default(), Vec::new());
+        let mut decoder = Decoder::default();
+        let mut events = Vec::new();
         let mut first = (&mut stream).take(MAX_INTRODUCTION_BYTES);
         let (id, key) = loop {
             read(&mut first, &mut decoder, &mut [0; 512]).await?;
@@ -318,7 +320,8 @@ impl Task {
 
     /// Runs `function` on the event loop, unless the loop has dropped this connection by then.
     async fn call(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
-        let (key, serial) = (self.key, self.serial);
+        let key = self.key;
+        let serial = self.serial;
         let if_open = move |server: &mut Server| {
             if is_open(server, key, serial) {
                 function(server);
@@ -328,7 +331,8 @@ impl Task {
     }
 
     async fn report(&self, events: Vec<Event<ZooKeeper>>) {
-        let (key, serial) = (self.key, self.serial);
+        let key = self.key;
+        let serial = self.serial;
         let each = move |server: &mut Server| {
             for event in events {
                 if is_open(server, key, serial) {
@@ -340,7 +344,8 @@ impl Task {
     }
 
     async fn dial(&self) -> io::Result<Stream> {
-        let (context, is_election) = (&self.context, matches!(self.key, Key::Election(_)));
+        let context = &self.context;
+        let is_election = matches!(self.key, Key::Election(_));
         let address = context.address(self.peer(), is_election)?;
         if is_election {
             let mut stream = limit(OPEN_TIMEOUT, context.security.connect(&address)).await?;

@@ -119,7 +119,8 @@ impl LeaderState {
             connection: write.connection,
         };
         self.expiry.touch(write.session);
-        let (session, weight) = (write.session, write.write.weight());
+        let session = write.session;
+        let weight = write.write.weight();
         let write = Queued::Submitted { owner, write };
         self.waiting.push_write(session, weight, write);
     }
@@ -214,7 +215,8 @@ impl LeaderState {
         clock: &Clock,
         moves: &Moves,
     ) -> Option<Txn> {
-        let (config, time) = (env.config, clock.stamp_ms());
+        let config = env.config;
+        let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);
         let mut next = self.secret(config);
         // Skip the items that need no transaction, and the writes that must be dropped.
@@ -302,7 +304,9 @@ impl LeaderState {
         owner: Owner,
         submission: Submission,
     ) -> Option<TxnBody> {
-        let (config, session, is_local) = (env.config, submission.session, submission.is_local);
+        let config = env.config;
+        let session = submission.session;
+        let is_local = submission.is_local;
         let requester = Requester {
             session,
             auth: &submission.auth,

@@ -180,7 +180,8 @@ mod tests {
         /// Makes all committed transactions and `more` further ones durable on this server.
         fn save(&mut self, more: usize) {
             let zxid = |count| Zxid::new(Epoch(1), count as u32);
-            let (saved, committed) = (self.committed + more, self.committed);
+            let saved = self.committed + more;
+            let committed = self.committed;
             self.queue.on_committed(zxid(committed));
             self.queue.on_saved(zxid(saved));
             self.propose();
@@ -286,7 +287,8 @@ mod tests {
         fn every_write_is_proposed_in_session_order(
             steps in prop::collection::vec((0..6_u64, 0..5_usize, 0..4_usize), 0..200),
         ) {
-            let (mut leader, mut requested) = (Leader::new(), Vec::new());
+            let mut leader = Leader::new();
+            let mut requested = Vec::new();
             for (session, size, commits) in steps {
                 let weight = [10, 20, LARGE_WRITE_BYTES + 1, 500_000, 3 << 20][size];
                 requested.push((session, weight));

@@ -62,7 +62,8 @@ pub type ProtocolOutputs<'a> = (
 impl Replica {
     /// Returns the commands of a step that belong to the replication protocol, in order.
     pub fn protocol_outputs(out: &Out<Self>) -> ProtocolOutputs<'_> {
-        let (mut saves, mut sent) = (Vec::new(), Vec::new());
+        let mut saves = Vec::new();
+        let mut sent = Vec::new();
         for command in out.iter() {
             match command {
                 Command::Save(save) => saves.push(save),
@@ -129,7 +130,8 @@ impl Input {
     pub fn describe(&self, server: ServerId) -> String {
         match self {
             Self::Start(storage) => {
-                let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+                let current = storage.current_epoch;
+                let accepted = storage.accepted_epoch;
                 let last = storage.history.last_zxid();
                 format!(
                     "server {server} starts with epochs {current}/{accepted}, history to {last}"

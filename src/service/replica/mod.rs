@@ -153,7 +153,8 @@ impl Replica {
         let Config { sid, .. } = self.config;
         let zab = state.zab();
         let voter_config = self.zab.voter_config(zab);
-        let (voters, observers) = (voter_config.voters(), voter_config.observers());
+        let voters = voter_config.voters();
+        let observers = voter_config.observers();
         let alone = self.config.members.is_none();
         let mode = match zab.role() {
             _ if state.service.is_read_only() => Mode::ReadOnly,
@@ -484,7 +485,8 @@ impl<'a> ActorStep<'a> {
 
     /// Starts a leadership transfer if this server leads, and the others can continue without it.
     fn on_stopping(&mut self) {
-        let (zab, state) = (self.replication.actor, &*self.replication.state);
+        let zab = self.replication.actor;
+        let state = &*self.replication.state;
         let mut others = zab.up_to_date_servers(state, self.replication.me);
         others.remove(self.replication.me);
         if state.serving() && zab.is_quorum(zab.voter_config(state), &others) {
@@ -524,7 +526,8 @@ impl<'a> ActorStep<'a> {
                 .on_progress(lag::position(replication.state)),
             None => *replication.lag = Lag::default(),
         }
-        let (service, env) = (&mut *self.service, &mut self.env);
+        let service = &mut *self.service;
+        let env = &mut self.env;
         let since_snapshot = &mut *self.since_snapshot;
         if let Some(end) = self.end.take() {
             *self.end =

@@ -34,7 +34,8 @@ pub(super) struct ReadIndexes {
 impl ActorStep<'_> {
     /// Requests the index for the service's round, unless the request is in flight.
     pub(super) fn request_read_index(&mut self) {
-        let (state, config) = (&*self.replication.state, self.env.config);
+        let state = &*self.replication.state;
+        let config = self.env.config;
         if !state.is_leading() && !self.reads.open.is_empty() {
             self.reads.open.clear();
         }
@@ -58,7 +59,8 @@ impl ActorStep<'_> {
 
     /// Handles a step of a round from the server `from`, which may be this server.
     pub(super) fn on_round_step(&mut self, from: ServerId, round: RoundId, step: RoundStep) {
-        let (state, config) = (&*self.replication.state, self.env.config);
+        let state = &*self.replication.state;
+        let config = self.env.config;
         match step {
             RoundStep::Confirm(epoch) if state.is_leading() => self.on_confirm(from, round, epoch),
             RoundStep::Query if state.following() == Some(from) => self.confirm(from, round),
@@ -84,7 +86,8 @@ impl ActorStep<'_> {
     /// Leader: sends the index if a quorum has confirmed the round. Otherwise a request from the
     /// origin makes it query the followers that have not.
     fn on_confirm(&mut self, from: ServerId, round: RoundId, epoch: Epoch) {
-        let (zab, me) = (self.replication.actor, self.replication.me);
+        let zab = self.replication.actor;
+        let me = self.replication.me;
         let state = &*self.replication.state;
         let is_request = from == round.origin;
         let mut confirmed = match self.reads.open.get(&round.origin) {

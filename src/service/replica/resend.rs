@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn slowly_acknowledged_writes_are_not_retransmitted() {
-        let (mut resend, now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let now = Duration::ZERO;
         for first in 1..100 {
             resend.on_set(now, at(first, first + 50));
             assert!(!resend.on_ack(now, at(first + 1, first + 50)));
@@ -146,7 +147,8 @@ mod tests {
 
     #[test]
     fn timeout_is_slightly_longer_than_the_round_trip() {
-        let (mut resend, mut now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let mut now = Duration::ZERO;
         let mut request_retransmission = |number, takes: u64| {
             let timeout = resend.on_set(now, at(number, number + 1));
             now += Duration::from_millis(takes);
@@ -165,7 +167,8 @@ mod tests {
 
     #[test]
     fn retransmitted_write_gives_no_round_trip_sample() {
-        let (mut resend, now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let now = Duration::ZERO;
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)), "nothing was acknowledged");
         resend.on_set(now, at(1, 9));
@@ -175,7 +178,8 @@ mod tests {
 
     #[test]
     fn each_gap_is_retransmitted_as_acknowledgements_reveal_it() {
-        let (mut resend, now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let now = Duration::ZERO;
         assert!(!resend.on_ack(now, at(10, 50)));
         let repeated = [50, 55, 60, 65].map(|end| resend.on_ack(now, at(10, end)));
         assert_eq!(repeated, [false, false, true, false]);
@@ -188,7 +192,8 @@ mod tests {
 
     #[test]
     fn timer_fires_without_an_acknowledgement() {
-        let (mut resend, now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let now = Duration::ZERO;
         resend.on_set(now, at(1, 9));
         let fires = [1, 1, 5].map(|first| resend.on_due(at(first, 9)));
         assert_eq!(fires, [true, true, false]);
@@ -201,7 +206,8 @@ mod tests {
 
     #[test]
     fn duplicate_acknowledgements_after_a_timeout_cause_no_second_retransmission() {
-        let (mut resend, now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let now = Duration::ZERO;
         resend.on_ack(now, at(1, 9));
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
@@ -214,7 +220,8 @@ mod tests {
 
     #[test]
     fn new_stream_resets_losses_and_keeps_the_timeout() {
-        let (mut resend, now) = (Resend::default(), Duration::ZERO);
+        let mut resend = Resend::default();
+        let now = Duration::ZERO;
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
         let mut next = at(2, 5).unwrap();

@@ -255,7 +255,9 @@ impl Service {
         connection.pending.pop_front();
         let has_reads = connection.starts_with_read();
         let session = connection.session;
-        let (xid, zxid, result) = (cxid, self.applied, response::written(form, outcome));
+        let xid = cxid;
+        let zxid = self.applied;
+        let result = response::written(form, outcome);
         env.reply(id, session, Reply { xid, zxid, result });
         if closed {
             self.close(env, id);

@@ -445,8 +445,10 @@ mod tests {
         ) {
             let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
             let mut inbox = Inbox::default();
-            let (mut sent, mut taken) = (0, Vec::new());
-            let (mut forwards, mut acks): (Vec<Forward>, Vec<u64>) = (vec![], vec![]);
+            let mut sent = 0;
+            let mut taken = Vec::new();
+            let mut forwards: Vec<Forward> = vec![];
+            let mut acks: Vec<u64> = vec![];
             for (step, which) in steps {
                 match step {
                     0 => {

@@ -119,7 +119,9 @@ impl LongRead {
 
     /// Builds the response. This takes between one and several hundred milliseconds.
     pub fn respond(&self) -> Reply {
-        let (tree, auth, path) = (&self.tree, &self.auth, &self.path);
+        let tree = &self.tree;
+        let auth = &self.auth;
+        let path = &self.path;
         Reply {
             xid: self.xid,
             zxid: self.zxid,
@@ -264,7 +266,9 @@ mod tests {
 
     #[test]
     fn large_listings_and_counts_are_long_reads() {
-        let (path, watch, with_stat) = ("/".to_owned(), false, true);
+        let path = "/".to_owned();
+        let watch = false;
+        let with_stat = true;
         let list = Request::GetChildren {
             path: path.clone(),
             watch,

@@ -25,7 +25,8 @@ enum Missed {
 impl Service {
     /// Sends the events for the changes since `old`, which is the tree at `seen`.
     pub(crate) fn fire_missed_watches(&mut self, env: &mut Env, old: &Tree, seen: Zxid) {
-        let (watches, mut verdicts) = (self.watches.clone(), BTreeMap::new());
+        let watches = self.watches.clone();
+        let mut verdicts = BTreeMap::new();
         let mut unknown = BTreeSet::new();
         for (path, kind, id) in watches.iter_with_kinds() {
             let compare = || missed(old, &self.tree, seen, path, kind);

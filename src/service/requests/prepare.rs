@@ -156,7 +156,8 @@ pub(crate) fn create(
     let parent_path = path::parent(&path).unwrap_or("/");
     let parent = visible::node(tree, parent_path).ok_or(ErrorCode::NoNode)?;
     permit(&parent, Perms::CREATE, requester)?;
-    let (sequence, parent_cversion) = (parent.cversion, parent.cversion.wrapping_add(1));
+    let sequence = parent.cversion;
+    let parent_cversion = parent.cversion.wrapping_add(1);
     if sequential {
         mutant!(config.hooks, sequence = sequence_number(&parent));
         path.reserve_exact(10);

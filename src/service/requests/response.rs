@@ -52,7 +52,9 @@ impl Reader<'_> {
     /// # Errors
     /// Returns the error for the client, which is `Unimplemented` if the request is not a read.
     pub fn read(&mut self, request: &Request) -> Result<Response, ErrorCode> {
-        let (tree, auth, connection) = (self.tree, self.auth, self.connection);
+        let tree = self.tree;
+        let auth = self.auth;
+        let connection = self.connection;
         if let Some(response) = self.features.and_then(|features| features.respond(request)) {
             return Ok(response);
         }
@@ -187,7 +189,9 @@ impl Reader<'_> {
     /// A client learns about a change only if it may read the znode. Deletions need no permission,
     /// because `exists` reveals them too.
     fn set_watches(&mut self, requested: &SetWatches) {
-        let (tree, auth, seen) = (self.tree, self.auth, requested.relative_zxid);
+        let tree = self.tree;
+        let auth = self.auth;
+        let seen = requested.relative_zxid;
         // Zxids are compared as signed numbers, because a client that has seen nothing may send -1.
         let is_unseen = |zxid: Zxid| zxid.0 as i64 > seen.0 as i64;
         for path in &requested.data {
@@ -220,7 +224,8 @@ impl Reader<'_> {
     }
 
     fn fire(&mut self, kind: EventType, path: &str) {
-        let (path, zxid) = (path.to_owned(), NO_ZXID);
+        let path = path.to_owned();
+        let zxid = NO_ZXID;
         self.events.push(WatchEvent { kind, path, zxid });
     }
 }

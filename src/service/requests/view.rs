@@ -103,7 +103,8 @@ impl View {
 impl SessionView<'_> {
     /// Returns the response to a request, or `None` if the service must handle it.
     pub fn respond(&self, xid: i32, request: &Request) -> Option<ClientOutput> {
-        let (view, session) = (self.view, self.connection.session);
+        let view = self.view;
+        let session = self.connection.session;
         if !is_plain_read(request) || size::of_response(&view.tree, request) > MAX_RESPONSE_BYTES {
             return None;
         }
@@ -119,7 +120,8 @@ impl SessionView<'_> {
             features: view.features,
             events: Vec::new(),
         };
-        let (zxid, result) = (view.applied, reader.read(&read));
+        let zxid = view.applied;
+        let result = reader.read(&read);
         let reply = Reply { xid, zxid, result };
         Some(ClientOutput::Reply { session, reply })
     }

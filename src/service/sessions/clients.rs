@@ -81,7 +81,9 @@ impl Service {
     }
 
     fn on_connect(&mut self, env: &mut Env, handshake: Handshake) {
-        let (config, id, request) = (env.config, handshake.id, &handshake.request);
+        let config = env.config;
+        let id = handshake.id;
+        let request = &handshake.request;
         if self.connections.contains_key(&id) {
             return self.close(env, id); // A second handshake violates the protocol.
         }
@@ -205,7 +207,8 @@ impl Service {
             disposition = Disposition::Read(Read::Decided(Err(ErrorCode::NotReadOnly)));
         }
         mutant!(env.config.hooks, disposition = classified());
-        let (is_read_only, is_local) = (self.is_read_only(), self.local.contains(session));
+        let is_read_only = self.is_read_only();
+        let is_local = self.local.contains(session);
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
@@ -326,7 +329,8 @@ impl Service {
         };
         mutant!(env.config.hooks, read = before_read(self));
         mutant!(env.config.hooks, auth = read_identities(&read));
-        let (session, zxid) = (connection.session, self.applied);
+        let session = connection.session;
+        let zxid = self.applied;
         let ends = matches!(read, Read::EndLocal);
         let mut reader = Reader {
             tree: &self.tree,
@@ -390,7 +394,8 @@ impl Service {
         let is_certain = |it: &&Connection| it.gap.is_none() && !env.config.is_migrating;
         if let Some(connection) = self.connections.get(&id).filter(is_certain) {
             for &Pending { xid, .. } in connection.pending.iter() {
-                let (zxid, result) = (self.applied, Err(error));
+                let zxid = self.applied;
+                let result = Err(error);
                 env.reply(id, connection.session, Reply { xid, zxid, result });
             }
         }

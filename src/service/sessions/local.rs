@@ -79,7 +79,8 @@ impl LocalSessions {
 impl Service {
     /// Creates a local session for a new client.
     pub(crate) fn open_local(&mut self, env: &mut Env, handshake: Handshake) {
-        let (id, tick) = (handshake.id, env.config.session_tick);
+        let id = handshake.id;
+        let tick = env.config.session_tick;
         let session = self.next_session(env.config);
         let Some(password) = Secret::of(&self.tree).map(|secret| secret.password(session)) else {
             // Passwords need the secret, and this server has not applied the first transaction yet.
@@ -103,7 +104,8 @@ impl Service {
         handshake: Handshake,
         response: ConnectResponse,
     ) {
-        let (id, session) = (handshake.id, response.session);
+        let id = handshake.id;
+        let session = response.session;
         let connection = Connection::new(handshake, session, SessionStage::Open);
         self.connections.insert(id, connection);
         self.sessions.insert(session, id);

@@ -38,7 +38,8 @@ impl Service {
 
     /// Handles a handshake in read-only mode.
     pub(crate) fn connect_read_only(&mut self, env: &mut Env, handshake: Handshake) {
-        let (id, request) = (handshake.id, &handshake.request);
+        let id = handshake.id;
+        let request = &handshake.request;
         let session = self.next_session(env.config);
         let password = Secret::of(&self.tree).map(|secret| secret.password(session));
         let resumes_known = self.tree.sessions().contains_key(&request.session);
@@ -69,7 +70,8 @@ impl Service {
     ) {
         let closes = matches!(write, Write::CloseSession);
         let result = closes.then_some(Response::Empty);
-        let (zxid, result) = (self.applied, result.ok_or(ErrorCode::NotReadOnly));
+        let zxid = self.applied;
+        let result = result.ok_or(ErrorCode::NotReadOnly);
         env.reply(id, session, Reply { xid, zxid, result });
         if closes {
             self.close(env, id);

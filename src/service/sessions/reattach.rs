@@ -98,7 +98,8 @@ impl Service {
             };
         }
         (connection.attachment, connection.gap) = (Attachment::Attached, None);
-        let (session, writes) = (connection.session, connection.writes().cloned().collect());
+        let session = connection.session;
+        let writes = connection.writes().cloned().collect();
         mutant!(env.config.hooks, writes = writes_resent());
         self.serve_queued_reads(env, id);
         self.resend(env, id, session, writes);

@@ -89,7 +89,9 @@ pub(crate) fn read_private<'a>(tree: &'a Tree, path: &str) -> Option<&'a [u8]> {
 /// Returns the transaction that creates or overwrites the hidden znode at `path`, or `None` if its
 /// parent does not exist.
 pub(crate) fn write_private(tree: &Tree, path: &str, data: Vec<u8>) -> Option<TxnBody> {
-    let (path, data, acl) = (path.to_owned(), data.into(), private_acl().into());
+    let path = path.to_owned();
+    let data = data.into();
+    let acl = private_acl().into();
     let Some(node) = tree.node(&path) else {
         return Some(TxnBody::Create {
             parent_cversion: tree.next_parent_cversion(znode::path::parent(&path)?)?,

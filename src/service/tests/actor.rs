@@ -60,7 +60,8 @@ fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Client
 #[test]
 fn standalone_server_serves_a_client() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica(second, second), None);
+    let replica = replica(second, second);
+    let mut state = None;
     assert_eq!(run(&replica, &mut state, Input::Start(Box::default())), []);
     let actual = run(
         &replica,
@@ -78,7 +79,8 @@ fn standalone_server_serves_a_client() {
 #[test]
 fn znode_timestamp_comes_from_the_clock_input() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica(second, second), None);
+    let replica = replica(second, second);
+    let mut state = None;
     let request = create("/a", CreateMode::Persistent);
     for input in [
         Input::Start(Box::default()),
@@ -134,7 +136,8 @@ fn follow(replica: &Replica, state: &mut Option<State>, epoch: Epoch, committed:
 #[test]
 fn follower_must_catch_up_again_with_a_new_leader() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica_of(3, second, second), None);
+    let replica = replica_of(3, second, second);
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     let serves = |state: &Option<State>| state.as_ref().unwrap().serving();
     follow(&replica, &mut state, Epoch(1), &[Zxid::ZERO]);
@@ -151,7 +154,8 @@ fn follower_must_catch_up_again_with_a_new_leader() {
 #[test]
 fn follower_stops_serving_after_lagging_for_sync_limit() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica_of(3, 4 * second, second), None);
+    let replica = replica_of(3, 4 * second, second);
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     let epoch = Epoch(1);
     follow(
@@ -181,7 +185,8 @@ fn follower_stops_serving_after_lagging_for_sync_limit() {
 #[test]
 fn ignored_input_is_reported_for_logging() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica(second, second), None);
+    let replica = replica(second, second);
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     let mut reports = |timer| {
         let mut out = Out::new();
@@ -250,7 +255,8 @@ fn recovered_state_equals_the_result_of_applying_the_history() {
     let second = Duration::from_secs(1);
     let replica = replica(second, second);
     let end_with = |end: Option<Tree>| {
-        let (mut state, mut out) = (None, Out::new());
+        let mut state = None;
+        let mut out = Out::new();
         Input::Start(Box::new(storage.clone())).run(&replica, &mut state, &mut out);
         assert_ne!(state.as_ref().unwrap().service().applied(), zxid);
         if let (Some(state), Some(tree)) = (&mut state, end) {
@@ -267,7 +273,8 @@ fn recovered_state_equals_the_result_of_applying_the_history() {
     assert_eq!(end_with(Some(tree.clone())), applied);
     // The transactions are not applied again. An extra session in the recovered tree survives,
     // because digests do not cover sessions.
-    let (opened, after) = (SessionId(2), Zxid(zxid.0 + 1));
+    let opened = SessionId(2);
+    let after = Zxid(zxid.0 + 1);
     let txn = Txn {
         session: opened,
         cxid: 1,
@@ -293,7 +300,8 @@ fn write_stays_within_its_allocation_budget() {
         Err(_) => panic!("it is ASCII"),
     };
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica(second, second), None);
+    let replica = replica(second, second);
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     let client = |input| Input::Client(1 << 32, input);
     run(&replica, &mut state, client(connect_input()));
@@ -329,7 +337,9 @@ fn write_stays_within_its_allocation_budget() {
 
 /// Runs one input, and returns the messages to peers and the timers that were set.
 fn step(replica: &Replica, state: &mut Option<State>, input: Input) -> (Vec<PeerMsg>, Vec<Timer>) {
-    let (mut out, mut sent, mut timers) = (Out::new(), Vec::new(), Vec::new());
+    let mut out = Out::new();
+    let mut sent = Vec::new();
+    let mut timers = Vec::new();
     input.run(replica, state, &mut out);
     for command in out {
         match command {
@@ -344,7 +354,8 @@ fn step(replica: &Replica, state: &mut Option<State>, input: Input) -> (Vec<Peer
 #[test]
 fn only_the_last_and_duplicate_acknowledgements_of_a_batch_are_sent() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica(second, second), None);
+    let replica = replica(second, second);
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     let stream = StreamId {
         incarnation: 9,
@@ -378,7 +389,8 @@ fn only_the_last_and_duplicate_acknowledgements_of_a_batch_are_sent() {
 #[test]
 fn forwarded_write_is_retransmitted_unless_the_link_is_congested() {
     let second = Duration::from_secs(1);
-    let (replica, mut state) = (replica_of(3, second, second), None);
+    let replica = replica_of(3, second, second);
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     follow(&replica, &mut state, Epoch(1), &[Zxid::ZERO]);
     let (forward, _) = step(

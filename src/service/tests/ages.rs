@@ -25,7 +25,8 @@ fn run(harness: &mut Harness, seconds: i64) {
 /// Restarts the server from a snapshot of its tree after `down_ms`, and makes it the leader.
 fn restart(harness: &mut Harness, down_ms: i64) {
     let (_, service) = harness.servers.get_mut(&1).unwrap();
-    let (zxid, state) = (service.applied(), service.tree().clone());
+    let zxid = service.applied();
+    let state = service.tree().clone();
     *service = Service::recover(&History::from_snapshot(Snapshot { zxid, state }));
     harness.now_ms += down_ms;
     harness.read_clocks();
@@ -92,7 +93,8 @@ fn installed_snapshot_brings_the_idle_times() {
     let mut harness = created(with_ttl(HOUR), 0);
     advance(&mut harness, MINUTE);
     harness.at(1, |service, env| {
-        let (tree, zxid) = (service.tree().clone(), service.applied());
+        let tree = service.tree().clone();
+        let zxid = service.applied();
         *service = Service::default();
         service.restore(env, tree, zxid);
     });
@@ -123,7 +125,8 @@ fn checkpoint_is_hidden_even_from_the_superuser() {
     let superuser = vec![AuthId::new("super", "")];
     harness.send_auth_result(client.id, superuser, Ok(Response::Empty));
     harness.receive(client.id);
-    let (path, mode) = ("/".to_owned(), 1);
+    let path = "/".to_owned();
+    let mode = 1;
     let count = Request::GetAllChildrenNumber { path: path.clone() };
     let before = harness.call(&client, 1, count.clone());
     let watch = Request::AddWatch { path, mode };

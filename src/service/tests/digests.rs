@@ -92,10 +92,8 @@ fn diverged_follower_stops_serving_until_it_installs_a_snapshot() {
     );
     // A new election does not repair the follower's tree.
     assert_eq!(serves_under(&mut harness, 3, 2, 2), None);
-    let (tree, applied) = (
-        harness.service(1).tree().clone(),
-        harness.service(1).applied(),
-    );
+    let tree = harness.service(1).tree().clone();
+    let applied = harness.service(1).applied();
     harness.at(3, |service, env| service.restore(env, tree, applied));
     assert_eq!(
         serves_under(&mut harness, 3, LEADER, 1),
@@ -282,10 +280,8 @@ fn outvoted_leader_may_lead_again_once_it_matches_the_next_leader() {
     assert!(!harness.service(1).must_not_lead() && harness.service(1).mismatch().is_none());
     // It installs the next leader's snapshot.
     let mut harness = outvoted();
-    let (tree, applied) = (
-        harness.service(2).tree().clone(),
-        harness.service(2).applied(),
-    );
+    let tree = harness.service(2).tree().clone();
+    let applied = harness.service(2).applied();
     harness.at(1, |service, env| service.restore(env, tree, applied));
     assert!(!harness.service(1).must_not_lead());
 }

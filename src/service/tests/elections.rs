@@ -229,7 +229,8 @@ fn snapshot_fires_one_time_watches_and_closes_connections_that_lose_an_event() {
         with_stat: false,
     };
     let missed = |kind, path: &str| {
-        let (path, zxid) = (path.to_owned(), NO_ZXID);
+        let path = path.to_owned();
+        let zxid = NO_ZXID;
         vec![ClientOutput::Event(WatchEvent { kind, path, zxid })]
     };
     let closed = || vec![ClientOutput::Close];
@@ -248,7 +249,8 @@ fn snapshot_fires_one_time_watches_and_closes_connections_that_lose_an_event() {
         (persistent("/top", 1), closed()),
     ] {
         let mut harness = Harness::new(2);
-        let (writer, watcher) = (harness.connect(1, 1), harness.connect(2, 2));
+        let writer = harness.connect(1, 1);
+        let watcher = harness.connect(2, 2);
         let new = |path| create(path, CreateMode::Persistent);
         for path in ["/same", "/top", "/top/set", "/gone", "/again"] {
             assert!(harness.call(&writer, 1, new(path)).is_ok());

@@ -145,7 +145,8 @@ fn check_stat_ignores_fields_set_to_minus_one() {
         pzxid: Zxid(u64::MAX),
     };
     let mut check = |stat| {
-        let (path, version) = ("/a".into(), -1);
+        let path = "/a".into();
+        let version = -1;
         let check = KeeperWrite::CheckStat {
             path,
             version,
@@ -277,7 +278,9 @@ fn listings_return_the_requested_kinds_stats_and_data() {
     let ephemeral = create("/a/e", CreateMode::Ephemeral);
     assert!(harness.call(&client, 2, ephemeral).is_ok());
     let stat = |path| harness.service(1).tree().stat(path).unwrap();
-    let (above, b, e) = (stat("/a"), stat("/a/b"), stat("/a/e"));
+    let above = stat("/a");
+    let b = stat("/a/b");
+    let e = stat("/a/e");
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let filtered = |kinds| list("/a", false, KeeperList::Filtered(kinds));
     let listed = |all: &[&str], stats: &[Stat], data: usize| {

@@ -375,7 +375,8 @@ fn with_data(mut request: Request, wanted: Data) -> Request {
 }
 
 fn delete(path: &str) -> Request {
-    let (path, version) = (path.into(), -1);
+    let path = path.into();
+    let version = -1;
     Request::Delete { path, version }
 }
 

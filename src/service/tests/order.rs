@@ -74,7 +74,8 @@ fn leader_rejects_a_stream_from_before_its_leadership() {
 #[test]
 fn writes_are_validated_against_uncommitted_proposals() {
     let mut harness = Harness::new(2);
-    let (one, two) = (harness.connect(1, 1), harness.connect(2, 2));
+    let one = harness.connect(1, 1);
+    let two = harness.connect(2, 2);
     harness.commits = false;
     harness.send(one.id, 1, create("/a", CreateMode::Persistent));
     harness.settle();

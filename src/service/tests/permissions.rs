@@ -27,7 +27,8 @@ fn open(path: &str) -> Request {
 
 /// Connects the owner and an unauthenticated client.
 fn two_clients(harness: &mut Harness) -> (Client, Client) {
-    let (owner, other_client) = (harness.connect(1, 1), harness.connect(1, 2));
+    let owner = harness.connect(1, 1);
+    let other_client = harness.connect(1, 2);
     harness.authenticate(&owner, OWNER);
     (owner, other_client)
 }
@@ -124,11 +125,12 @@ fn responses_reveal_only_the_existence_of_an_unreadable_znode() {
     ];
     do_all(&mut harness, &owner, made);
     let path = || "/p".to_owned();
-    let (children, with_stat) = ([false, true], |with_stat| Request::GetChildren {
+    let children = [false, true];
+    let with_stat = |with_stat| Request::GetChildren {
         path: path(),
         watch: true,
         with_stat,
-    });
+    };
     let rejected = [
         get("/p", true),
         exists("/p", true),

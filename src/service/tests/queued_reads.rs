@@ -12,7 +12,8 @@ fn outputs(read: &Request, configure: impl Fn(&mut Config)) -> Vec<ClientOutput>
     let config = &mut harness.servers.get_mut(&1).unwrap().0;
     config.keeper_operations = true;
     configure(config);
-    let (reader, writer) = (harness.connect(1, 1), harness.connect(1, 2));
+    let reader = harness.connect(1, 1);
+    let writer = harness.connect(1, 2);
     let persistent = |path: &str| create(path, CreateMode::Persistent);
     assert!(harness.call(&writer, 1, persistent("/a")).is_ok());
     harness.commits = false;
@@ -21,7 +22,8 @@ fn outputs(read: &Request, configure: impl Fn(&mut Config)) -> Vec<ClientOutput>
         perms: Perms::ALL,
         who: AuthId::new("digest", format!("{}:x", "u".repeat(LARGE))),
     });
-    let (path, version) = ("/a".to_owned(), -1);
+    let path = "/a".to_owned();
+    let version = -1;
     let writes = [
         with_data(set("/a", "", -1), vec![0; LARGE].into()),
         persistent(&format!("/a/{}", "n".repeat(LARGE))),
@@ -47,7 +49,8 @@ fn outputs(read: &Request, configure: impl Fn(&mut Config)) -> Vec<ClientOutput>
 
 #[test]
 fn response_that_grew_is_deferred_and_otherwise_unchanged() {
-    let (path, watch) = (|| "/a".to_owned(), true);
+    let path = || "/a".to_owned();
+    let watch = true;
     let children = Request::GetChildren {
         path: path(),
         watch,
@@ -72,7 +75,8 @@ fn response_that_grew_is_deferred_and_otherwise_unchanged() {
             let ClientOutput::LongRead(long) = &deferred[0] else {
                 panic!("{read:?} is not deferred");
             };
-            let (session, reply) = (long.session, long.respond());
+            let session = long.session;
+            let reply = long.respond();
             assert!(long.size().abs_diff(jute::encode_reply(&reply).len()) < 200);
             deferred[0] = ClientOutput::Reply { session, reply };
             let immediate = outputs(&read, |config| {

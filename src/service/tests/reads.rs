@@ -48,7 +48,8 @@ fn each_read_in_a_multi_read_has_its_own_result() {
 #[test]
 fn get_ephemerals_filters_by_session_and_prefix() {
     let mut harness = Harness::new(1);
-    let (client, other) = (harness.connect(1, 1), harness.connect(1, 2));
+    let client = harness.connect(1, 1);
+    let other = harness.connect(1, 2);
     for (xid, at) in (1..).zip(["/a", "/ab", "/b"]) {
         assert!(
             harness

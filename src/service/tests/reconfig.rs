@@ -260,7 +260,9 @@ fn leader_stores_a_move_once() {
             .is_ok()
     );
     let address = |line: &str| Address::all_of(&line.parse().unwrap()).next().unwrap();
-    let (server, from, to) = (ServerId(3), vec![address("c:1:2")], address("x:1:2"));
+    let server = ServerId(3);
+    let from = vec![address("c:1:2")];
+    let to = address("x:1:2");
     harness.at(LEADER, |service, _| {
         service.moves.insert(Move { server, from, to })
     });
@@ -389,7 +391,8 @@ fn history_provides_addresses_of_active_and_proposed_members() {
         servers.keys().map(|server| server.0).collect::<Vec<_>>()
     };
     let activation = |counter| (Zxid::new(Epoch(1), counter), TxnBody::Activate);
-    let (fourth, fifth) = (other(JOINING, 2), other("server.5=e:1:2;9", 4));
+    let fourth = other(JOINING, 2);
+    let fifth = other("server.5=e:1:2;9", 4);
     assert_eq!(with(&[]), [1, 2, 3]);
     assert_eq!(with(std::slice::from_ref(&fourth)), [1, 2, 3, 4]);
     assert_eq!(with(&[fourth.clone(), activation(3)]), [2, 3, 4]);

@@ -113,7 +113,8 @@ fn snapshot_replaces_the_tree_only_if_transactions_are_missing() {
         let mut server = Server::new(Zxid(applied));
         server.2 = 1;
         let mut stub = StubReplication::new(1, 1);
-        let (zxid, state) = (Zxid(5), Tree::default());
+        let zxid = Zxid(5);
+        let state = Tree::default();
         stub.history = History::from_snapshot(Snapshot { zxid, state });
         stub.append(TxnBody::Error(None));
         server.settle(&mut stub);
@@ -128,7 +129,8 @@ fn snapshot_replaces_the_tree_only_if_transactions_are_missing() {
 
 #[test]
 fn snapshot_is_taken_every_snap_count_transactions() {
-    let (mut server, mut stub) = (Server::new(Zxid::ZERO), StubReplication::new(1, 1));
+    let mut server = Server::new(Zxid::ZERO);
+    let mut stub = StubReplication::new(1, 1);
     for _ in 0..7 {
         stub.append(TxnBody::Error(None));
         server.settle(&mut stub);
@@ -148,7 +150,8 @@ fn snapshot_size_limit_grows_with_the_tree() {
             ..Node::initial()
         };
         builder.node("/", root).unwrap();
-        let (zxid, state) = (Zxid(5), builder.finish().unwrap());
+        let zxid = Zxid(5);
+        let state = builder.finish().unwrap();
         let mut stub = StubReplication::new(1, 1);
         stub.history = History::from_snapshot(Snapshot { zxid, state });
         stub.append(TxnBody::SetData {
@@ -168,7 +171,8 @@ fn snapshot_size_limit_grows_with_the_tree() {
 
 #[test]
 fn leader_restarts_its_period_after_an_unknown_transaction() {
-    let (mut server, mut stub) = (Server::new(Zxid::ZERO), StubReplication::new(ME.0, 1));
+    let mut server = Server::new(Zxid::ZERO);
+    let mut stub = StubReplication::new(ME.0, 1);
     server.settle(&mut stub);
     let stream = server.1.stream();
     for body in [TxnBody::Error(None), TxnBody::Activate] {
@@ -197,7 +201,8 @@ fn check_sharing(interval: u32, count: usize) {
     server.settle(&mut StubReplication::new(ME.0, 1));
     let Server(config, service, _) = &mut server;
     let all = [1, 2, 3, 4].map(|counter| {
-        let (path, data) = ("/".to_owned(), vec![7; 500].into());
+        let path = "/".to_owned();
+        let data = vec![7; 500].into();
         let version = counter as i32;
         let set = TxnBody::SetData {
             path,

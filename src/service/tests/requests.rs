@@ -142,7 +142,8 @@ fn null_data_is_read_as_null_and_empty_data_as_empty_on_every_server() {
 #[test]
 fn identities_apply_to_forwarded_writes_and_to_reads() {
     let mut harness = Harness::new(2);
-    let (bob, eve) = (harness.connect(2, 1), harness.connect(2, 2));
+    let bob = harness.connect(2, 1);
+    let eve = harness.connect(2, 2);
     harness.authenticate(&bob, "bob:secret");
     let who = AuthId::new("auth", "");
     let request = Request::Create {

@@ -500,7 +500,8 @@ fn handshake_cxids_are_unique_across_servers_and_clients() {
         }
     }
     // Clients count from 1, and use a few small negative xids for special messages.
-    let (first, last) = (numbers.first().unwrap(), numbers.last().unwrap());
+    let first = numbers.first().unwrap();
+    let last = numbers.last().unwrap();
     assert!(*first > leader::NO_CXID && *last < -1000);
 }
 
@@ -618,7 +619,8 @@ fn write_after_a_proposed_expiry_has_no_effect() {
 fn installing_a_snapshot_closes_the_connections_of_ended_sessions() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
-    let (tree, applied) = (tree_with_secret(), Zxid::new(Epoch(1), 50));
+    let tree = tree_with_secret();
+    let applied = Zxid::new(Epoch(1), 50);
     harness.at(2, |service, env| service.restore(env, tree, applied));
     assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
     assert_eq!(harness.service(2).applied(), applied);

@@ -23,7 +23,8 @@ struct Start {
 
 impl Start {
     fn new() -> Self {
-        let (zxid, mut tree) = (Zxid::ZERO, tree_with_secret());
+        let zxid = Zxid::ZERO;
+        let mut tree = tree_with_secret();
         let state = tree.clone();
         let mut stub = StubReplication::new(1, 1);
         stub.history = History::from_snapshot(Snapshot { zxid, state });
@@ -61,7 +62,9 @@ impl Start {
     /// Offers the recovered tree to the service. Returns the tree if it may still be used later,
     /// and the progress toward the next snapshot.
     fn offer_recovered(&mut self) -> (Option<Snapshot<Tree>>, u64) {
-        let (env, end, mut count) = (Env::new(&self.config), self.end.clone(), 0);
+        let env = Env::new(&self.config);
+        let end = self.end.clone();
+        let mut count = 0;
         let left = crate::replication::skip_to_recovered(
             &mut self.service,
             &env,
@@ -100,7 +103,8 @@ fn recovered_tree_is_discarded_if_it_may_differ_or_clients_are_served() {
             start.stub.committed = history.last_zxid();
         }),
         ("the start of the log was compacted", |start| {
-            let (zxid, state) = (at(2), Tree::default());
+            let zxid = at(2);
+            let state = Tree::default();
             let snapshot = Snapshot { zxid, state };
             start.stub.history.compact(snapshot, 0, zxid);
         }),

@@ -17,7 +17,8 @@ fn deliver_all(harness: &mut Harness) {
 #[test]
 fn statistics_match_the_state() {
     let mut harness = Harness::new(2);
-    let (one, two) = (harness.connect(2, 1), harness.connect(2, 2));
+    let one = harness.connect(2, 1);
+    let two = harness.connect(2, 2);
     for (xid, name) in (1..).zip(["/e", "/f"]) {
         let made = harness.call(&one, xid, create(name, CreateMode::Ephemeral));
         assert_eq!(made, path(name));

@@ -19,7 +19,8 @@ fn give_index(harness: &mut Harness, round: u64, counter: u32) {
 #[test]
 fn reads_that_arrive_during_a_round_share_the_next_one() {
     let mut harness = Harness::new(3);
-    let (one, two) = (harness.connect(2, 1), harness.connect(2, 2));
+    let one = harness.connect(2, 1);
+    let two = harness.connect(2, 2);
     for (config, _) in harness.servers.values_mut() {
         config.reads_through_quorum = true;
     }
@@ -43,7 +44,8 @@ fn reads_that_arrive_during_a_round_share_the_next_one() {
 #[test]
 fn sync_waits_until_its_index_is_applied() {
     let mut harness = Harness::new(3);
-    let (reader, writer) = (harness.connect(2, 1), harness.connect(1, 2));
+    let reader = harness.connect(2, 1);
+    let writer = harness.connect(1, 2);
     harness.send(writer.id, 1, create("/a", CreateMode::Persistent));
     harness.send(reader.id, 1, sync("/"));
     give_index(&mut harness, 1, 3);

@@ -71,7 +71,8 @@ fn set_watches_reports_missed_changes_and_restores_the_other_watches() {
     });
     harness.send(client.id, -8, request);
     let missed = |kind, path: &str| {
-        let (path, zxid) = (path.into(), crate::watches::NO_ZXID);
+        let path = path.into();
+        let zxid = crate::watches::NO_ZXID;
         ClientOutput::Event(WatchEvent { kind, path, zxid })
     };
     assert_eq!(
@@ -117,7 +118,8 @@ fn check_watches(path: &str, kind: i32) -> Request {
 #[test]
 fn persistent_watches_fire_until_they_are_removed() {
     let mut harness = Harness::new(2);
-    let (watcher, writer) = (harness.connect(2, 1), harness.connect(1, 2));
+    let watcher = harness.connect(2, 1);
+    let writer = harness.connect(1, 2);
     assert_eq!(
         harness.call(&watcher, 1, add_watch("/a", 0)),
         Ok(Response::WatchAdded)
@@ -172,7 +174,8 @@ fn persistent_watches_fire_until_they_are_removed() {
 #[test]
 fn multi_fires_one_event_per_change() {
     let mut harness = Harness::new(2);
-    let (watcher, writer) = (harness.connect(2, 1), harness.connect(1, 2));
+    let watcher = harness.connect(2, 1);
+    let writer = harness.connect(1, 2);
     assert!(harness.call(&watcher, 1, add_watch("/a", 0)).is_ok());
     let multi = Request::Multi(vec![
         create("/a", CreateMode::Persistent),
@@ -225,7 +228,8 @@ fn check_watches_reports_whether_a_watch_of_that_kind_exists() {
 #[test]
 fn watch_events_require_read_permission() {
     let mut harness = Harness::new(1);
-    let (watcher, writer) = (harness.connect(1, 1), harness.connect(1, 2));
+    let watcher = harness.connect(1, 1);
+    let writer = harness.connect(1, 2);
     harness.authenticate(&writer, "bob:secret");
     assert!(harness.call(&watcher, 1, add_watch("/", 1)).is_ok());
     assert!(harness.call(&watcher, 2, exists("/p", true)).is_err());
@@ -271,7 +275,8 @@ fn set_watches_with_a_zero_or_negative_zxid_reports_everything() {
         );
         let actual = harness.receive(client.id);
         let event = |kind| {
-            let (path, zxid) = ("/a".to_owned(), crate::watches::NO_ZXID);
+            let path = "/a".to_owned();
+            let zxid = crate::watches::NO_ZXID;
             ClientOutput::Event(WatchEvent { kind, path, zxid })
         };
         assert_eq!(

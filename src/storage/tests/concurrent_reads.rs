@@ -103,7 +103,8 @@ fn purge_is_skipped_while_a_reader_holds_the_lock() {
 fn removing_a_large_file_does_not_truncate_its_links() {
     const LENGTH: u64 = 10 << 20;
     let dir = scratch();
-    let (kept, removed) = (dir.path().join("kept"), dir.path().join("removed"));
+    let kept = dir.path().join("kept");
+    let removed = dir.path().join("removed");
     fs::File::create(&kept).unwrap().set_len(LENGTH).unwrap();
     for link in [fs::hard_link, std::os::unix::fs::symlink] {
         link(&kept, &removed).unwrap();

@@ -267,7 +267,8 @@ impl FileSystem {
     }
 
     fn change_name(&mut self, from: Option<&Name>, to: Option<&Name>, file: Option<usize>) {
-        let (from, to) = (from.cloned(), to.cloned());
+        let from = from.cloned();
+        let to = to.cloned();
         let change = NameChange { from, to, file };
         change.apply(&mut self.names);
         self.pending.push(change);
@@ -304,7 +305,8 @@ impl FileSystem {
         pending.retain(|change| !creates_temporary(change));
         let mut all = Vec::new();
         for missing in subsets(pending.len()) {
-            let (mut names, mut dirs) = (self.durable_names.clone(), self.dirs.clone());
+            let mut names = self.durable_names.clone();
+            let mut dirs = self.dirs.clone();
             let mut lost_dirs = Vec::new();
             for (index, change) in pending.iter().enumerate() {
                 if !missing.contains(&index) {

@@ -52,7 +52,8 @@ fn entries_before_a_gap_below_the_snapshot_are_dropped() {
 
 #[test]
 fn snapshot_reveals_a_gap_at_the_end_of_an_epoch() {
-    let (skipped, next) = (0x1_0000_0002, 0x2_0000_0001);
+    let skipped = 0x1_0000_0002;
+    let next = 0x2_0000_0001;
     let (_dir, layout) = directory(next, &[&[0x1_0000_0001, next]]);
     fs::write(layout.snapshot(Zxid(skipped)), "rubbish").unwrap();
     // A leader must not send the transactions around the gap to a learner.

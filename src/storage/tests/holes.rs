@@ -149,7 +149,8 @@ fn flush_marker_becomes_durable_under_continuous_load() {
 fn most_flushes_do_not_change_the_length_of_the_log() {
     let dir = scratch();
     let layout = layout(&dir);
-    let (mut opened, mut script) = (open(&layout).unwrap(), Script::new());
+    let mut opened = open(&layout).unwrap();
+    let mut script = Script::new();
     let log = layout.log(Zxid::new(Epoch(1), 1));
     let length_after = |_| {
         write(&mut opened.store, &[script.step(Op::Append(200))], 1);

@@ -7,7 +7,8 @@ use crate::testing::{FileSystem, Memory, log_file};
 /// Writes the saves of a server that is then killed, and removes one of its files.
 fn lose(saves: &[Op], file: fn(&Layout) -> PathBuf) -> (TempDir, Layout) {
     let dir = scratch();
-    let (layout, saves) = (layout(&dir), script(saves));
+    let layout = layout(&dir);
+    let saves = script(saves);
     let mut store = open(&layout).unwrap().store;
     assert_eq!(write(&mut store, &saves, 1), saves.len());
     fs::remove_file(file(&layout)).unwrap();

@@ -58,7 +58,8 @@ impl Codec<Numbers> for Plain {
     }
 
     fn decode_entry(&self, mut bytes: &[u8]) -> io::Result<Entry<u64>> {
-        let (mut zxid, mut txn) = ([0; 8], [0; 8]);
+        let mut zxid = [0; 8];
+        let mut txn = [0; 8];
         bytes.read_exact(&mut zxid)?;
         bytes.read_exact(&mut txn)?;
         if !bytes.is_empty() {
@@ -81,7 +82,8 @@ impl Codec<Numbers> for Plain {
     }
 
     fn read_snapshot(&self, _: Zxid, reader: &mut dyn Read) -> io::Result<Vector<(Zxid, u64)>> {
-        let (mut checksum, mut bytes) = ([0; 4], Vec::new());
+        let mut checksum = [0; 4];
+        let mut bytes = Vec::new();
         reader.read_exact(&mut checksum)?;
         reader.read_to_end(&mut bytes)?;
         if checksum != simd_adler32::adler32(&&bytes[..]).to_be_bytes() {
@@ -199,10 +201,8 @@ impl Script {
 
     /// Sets the current epoch to the accepted epoch.
     fn adopt(&mut self) {
-        let (accepted, last) = (
-            self.storage.accepted_epoch,
-            self.storage.history.last_zxid(),
-        );
+        let accepted = self.storage.accepted_epoch;
+        let last = self.storage.history.last_zxid();
         if accepted > last.epoch().max(self.storage.current_epoch) {
             self.epoch = accepted;
             self.counter = 0;
@@ -287,7 +287,8 @@ pub(crate) fn write(
     saves: &[Storage<Numbers>],
     batch: usize,
 ) -> usize {
-    let (mut reported, mut news) = (0, Saves::default());
+    let mut reported = 0;
+    let mut news = Saves::default();
     for batch in saves.chunks(batch) {
         let batch = batch.iter().map(|save| news.next(save.clone()));
         let Ok(count) = store.save_all(batch, || ()) else {

@@ -46,7 +46,8 @@ fn fill(layout: &Layout) -> Storage<ZooKeeper> {
         create("/lock", Lifetime::Ephemeral),
     ];
     let mut dir = open(layout);
-    let (mut storage, epoch) = (dir.storage().clone(), Epoch(1));
+    let mut storage = dir.storage().clone();
+    let epoch = Epoch(1);
     for (counter, body) in (1..).zip(bodies) {
         let zxid = Zxid::new(epoch, counter);
         let mut txn = Txn {
@@ -96,7 +97,8 @@ fn restored(archive: &[u8], start: RestorePoint) -> Result<Storage<ZooKeeper>, B
 
 #[test]
 fn servers_that_restore_one_backup_form_one_new_ensemble() {
-    let (dir, mut archive) = (scratch(), Vec::new());
+    let dir = scratch();
+    let mut archive = Vec::new();
     let old = fill(&layout(&dir));
     backup_to_stream(&layout(&dir), &mut archive).unwrap();
     let new = restored(&archive, RestorePoint::default()).unwrap();
@@ -132,7 +134,8 @@ fn stream_of_a_directory_that_changed_cannot_be_restored() {
 
 #[test]
 fn directory_without_data_is_neither_backed_up_nor_forced() {
-    let (new, wiped) = (scratch(), scratch());
+    let new = scratch();
+    let wiped = scratch();
     open(&layout(&new));
     fill(&layout(&wiped));
     layout(&wiped).move_aside().unwrap();

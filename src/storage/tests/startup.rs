@@ -85,7 +85,8 @@ fn recovery_keeps_500_transactions_before_the_snapshot() {
     let mut script = Script::new();
     (0..3).for_each(|_| drop(script.step(Op::Append(250))));
     let before = script.storage.clone();
-    let (history, last) = (&mut script.storage.history, Zxid::new(Epoch(1), 750));
+    let history = &mut script.storage.history;
+    let last = Zxid::new(Epoch(1), 750);
     history.compact(snapshot_at(&before.history, last), 0, last);
     let mut opened = open(&layout).unwrap();
     let saves = [before, script.storage];

@@ -364,7 +364,8 @@ fn exact_repeats_of_earlier_transactions_are_skipped() {
 fn truncation_also_removes_the_repeats_of_a_transaction() {
     let whole = own_log(&[6, 7, 8, 7, 8, 9]);
     let (_dir, layout) = directory(&[("log.6", whole)]);
-    let (file, codec) = (layout.log(Zxid(6)), ZooKeeperCodec::default());
+    let file = layout.log(Zxid(6));
+    let codec = ZooKeeperCodec::default();
     for (to, kept) in [(7, &[6, 7][..]), (8, &[6, 7, 8, 7, 8])] {
         let end = crate::recovery::end_of::<ZooKeeper, _>(&file, &codec, Zxid(to));
         assert_eq!(end.unwrap(), Some(own_log(kept).len() as u64));
@@ -421,7 +422,8 @@ fn quota_usage_is_recomputed_for_a_snapshot_without_a_digest() {
 #[test]
 fn acl_id_above_the_basic_multilingual_plane_is_read_from_its_surrogates() {
     let acl = |id: &str| {
-        let (perms, who) = (Perms::ALL, AuthId::new("digest", id));
+        let perms = Perms::ALL;
+        let who = AuthId::new("digest", id);
         [Acl { perms, who }]
     };
     // ZooKeeper writes U+1F600 as these six bytes.
@@ -513,7 +515,8 @@ fn failed_multi_that_was_applied_before_it_was_logged_is_decoded() {
 
 #[test]
 fn ephemeral_owner_has_no_session_unless_the_snapshot_or_log_creates_it() {
-    let (known, unknown) = (OWNER + 1, OWNER + 2);
+    let known = OWNER + 1;
+    let unknown = OWNER + 2;
     let nodes = [
         node("/known", 3, -1, known),
         node("/orphan", 4, -1, unknown),
@@ -581,7 +584,8 @@ fn standalone_zookeeper_counts_past_the_end_of_the_counter() {
 fn snapshot_from_zookeeper_3_4_gets_the_config_znode() {
     let files = [("snapshot.5", snapshot(&[node("/a", 3, -1, 0)], &[], &[]))];
     let tree = tree(&files).unwrap();
-    let (config, new) = (tree.node("/zookeeper/config"), Tree::default());
+    let config = tree.node("/zookeeper/config");
+    let new = Tree::default();
     assert_eq!(config, new.node("/zookeeper/config"));
 }
 

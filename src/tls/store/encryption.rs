@@ -81,7 +81,8 @@ impl<'a> Decryptor<'a> {
             SHA512 => (derive_key::<Sha512>, hmac::HMAC_SHA512),
             other => return Err(StoreProblem::UnsupportedAlgorithm(other)),
         };
-        let (salt, iterations) = (mac.mac_salt.as_bytes(), mac.iterations);
+        let salt = mac.mac_salt.as_bytes();
+        let iterations = mac.iterations;
         let length = algorithm.digest_algorithm().output_len();
         // Some tools encode an empty password without the final zero.
         let alternative = self.password.is_empty().then(Vec::new);
@@ -145,8 +146,10 @@ impl<'a> Decryptor<'a> {
             DES_EDE3_CBC => (decrypt_cbc::<TdesEde3>, 24),
             other => return Err(StoreProblem::UnsupportedAlgorithm(other)),
         };
-        let (iterations, mut key) = (self.spend(kdf.iterations)?, vec![0; key_bytes]);
-        let (salt, password) = (kdf.salt.as_bytes(), self.password.as_bytes());
+        let iterations = self.spend(kdf.iterations)?;
+        let mut key = vec![0; key_bytes];
+        let salt = kdf.salt.as_bytes();
+        let password = self.password.as_bytes();
         pbkdf2::derive(function, iterations, salt, password, &mut key);
         Ok(cipher(&key, parameters(encryption).value(), ciphertext))
     }
@@ -164,7 +167,8 @@ impl<'a> Decryptor<'a> {
         };
         let Pkcs12PbeParams { salt, iterations } = parameters(algorithm).decode_as()?;
         self.spend(iterations)?;
-        let (password, salt) = (&self.encoded, salt.as_bytes());
+        let password = &self.encoded;
+        let salt = salt.as_bytes();
         let derive = |kind, length| derive_key::<Sha1>(password, salt, kind, iterations, length);
         let key = derive(Pkcs12KeyType::EncryptionKey, key_bytes);
         let iv = derive(Pkcs12KeyType::Iv, LEGACY_BLOCK_BYTES);

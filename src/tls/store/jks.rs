@@ -29,13 +29,16 @@ pub(super) struct Jks<'a> {
 /// Parses a file and verifies its hash.
 pub(super) fn parse<'a>(bytes: &'a [u8], password: &str) -> Result<Jks<'a>, StoreProblem> {
     let mut reader = Reader(bytes);
-    let (_magic, version) = (reader.number()?, reader.number()?);
+    let _magic = reader.number()?;
+    let version = reader.number()?;
     if version != 2 {
         return Err(StoreProblem::malformed("the JKS version is not 2"));
     }
     let mut store = Jks::default();
     for _ in 0..reader.number()? {
-        let (tag, _alias, _creation_time) = (reader.number()?, reader.text()?, reader.take(8)?);
+        let tag = reader.number()?;
+        let _alias = reader.text()?;
+        let _creation_time = reader.take(8)?;
         match tag {
             PRIVATE_KEY_TAG => {
                 let key = reader.bytes()?;
@@ -72,7 +75,8 @@ fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, 
     let data = info.encrypted_data.as_bytes();
     let (salt, rest) = data.split_first_chunk().ok_or_else(truncated)?;
     let (ciphertext, expected) = rest.split_last_chunk().ok_or_else(truncated)?;
-    let (mut key, mut block): (_, [u8; HASH_BYTES]) = (ciphertext.to_vec(), *salt);
+    let mut key = ciphertext.to_vec();
+    let mut block: [u8; HASH_BYTES] = *salt;
     for chunk in key.chunks_mut(HASH_BYTES) {
         block = hash(&[password, &block]);
         for (byte, mask) in chunk.iter_mut().zip(block) {

@@ -33,7 +33,8 @@ pub struct Key {
 /// As in Java, a currently valid certificate is preferred, then one that is meant for servers, then
 /// a key on an elliptic curve, and then the first entry.
 pub(super) fn usable(entries: Vec<Entry>) -> Result<Vec<Key>, StoreProblem> {
-    let (mut keys, mut first_problem) = (Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut first_problem = None;
     for entry in entries {
         match entry.and_then(load) {
             Ok(key) => keys.push(key),

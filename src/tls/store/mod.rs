@@ -53,7 +53,8 @@ pub fn certificates(store: &Store) -> Result<Vec<CertificateDer<'static>>, TlsEr
 pub fn authorities(
     store: &Store,
 ) -> Result<(Vec<CertificateDer<'static>>, RootCertStore), TlsError> {
-    let (authorities, mut roots) = (certificates(store)?, RootCertStore::empty());
+    let authorities = certificates(store)?;
+    let mut roots = RootCertStore::empty();
     for authority in &authorities {
         let added = roots.add(authority.clone());
         added.map_err(|error| StoreProblem::InvalidCertificate(error).in_store(store))?;

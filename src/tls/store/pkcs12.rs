@@ -138,7 +138,8 @@ impl Pkcs12<'_> {
     }
 
     fn add(&mut self, bag: &SafeBag) -> Result<(), StoreProblem> {
-        let (mut key_id, mut is_trusted) = (None, false);
+        let mut key_id = None;
+        let mut is_trusted = false;
         let mut attributes = SliceReader::new(bag.attributes.map_or(&[], AnyRef::value))?;
         while !attributes.is_finished() {
             let Attribute { kind, values } = attributes.decode()?;

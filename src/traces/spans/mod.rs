@@ -112,7 +112,8 @@ impl Traces {
 
     /// Returns whether the sampler selects this trace.
     fn samples(&self, ids: &Ids, name: &str) -> bool {
-        let (sampler, kind) = (&self.sampler, SpanKind::Server);
+        let sampler = &self.sampler;
+        let kind = SpanKind::Server;
         let result = sampler.should_sample(None, ids.trace, name, &kind, &[], &[]);
         result.decision == SamplingDecision::RecordAndSample
     }

@@ -87,7 +87,8 @@ fn initial_length(size: u64, reports: &[(u64, Report<Numbers>)], durable: bool) 
     let voters: ServerSet = (1..=size).map(ServerId).collect();
     let mut server = with_epochs(2, 1);
     server.zab.config.membership = Membership::majority(voters.clone());
-    let (state, own) = (server.state.to_mut(), report(&[1], 7, at(1)));
+    let state = server.state.to_mut();
+    let own = report(&[1], 7, at(1));
     state.storage.history = history(&[1]);
     state.storage.lineage = own.lineage.clone();
     state.durable = DurableMark::from(&state.storage);
@@ -195,7 +196,8 @@ fn receive_snapshot(server: &mut TestServer, records: &[EpochRecord]) {
         state: 3,
     }
     .into();
-    let (epoch, entries) = (Epoch(1), Vec::new());
+    let epoch = Epoch(1);
+    let entries = Vec::new();
     let step = Difference::Snap { snapshot, entries };
     let outcome = server.step().on_sync(
         LEADER,

@@ -67,7 +67,8 @@ fn notification_has_no_effect_if_elections_are_external() {
         round: Round::default(),
         peer_state: PeerState::Looking(vote(2, at(1), false)),
     };
-    let (mut state, mut out) = (Cow::Borrowed(&*server.state), crate::Out::new());
+    let mut state = Cow::Borrowed(&*server.state);
+    let mut out = crate::Out::new();
     let mut step = Step::new(&server.zab, ServerId(1), &mut state, &mut out);
     let outcome = step.on_notification(ServerId(2), notification);
     assert_eq!(outcome, StepOutcome::Ignored(Ignored::NoElection));

@@ -113,7 +113,8 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn advance_search(&mut self) {
         if let Some(Search::Running { left, silent }) = self.state.search() {
             let less = |time: Duration| time.saturating_sub(self.zab.config.heartbeat);
-            let (listen, wait) = (less(left.listen), left.wait.map(less));
+            let listen = less(left.listen);
+            let wait = left.wait.map(less);
             // The passing of time provides no evidence, so this server keeps its role.
             let _ = self.update_search(Search::running(Bootstrap { listen, wait }, silent));
         }

@@ -118,7 +118,8 @@ impl<P: Payload> Step<'_, '_, P> {
         if !self.awaits_commit() || self.is_quorum_with_me(&ServerSet::EMPTY) {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
-        let (broadcast, committed) = (self.broadcast(), self.state.committed);
+        let broadcast = self.broadcast();
+        let committed = self.state.committed;
         let acked = |id: ServerId| {
             if id == self.me {
                 Some(self.state.durable.last_zxid)

@@ -87,7 +87,8 @@ impl<P: Payload> Step<'_, '_, P> {
         peer: StateSummary,
         lineage: &Lineage,
     ) -> Result<(), Divergence> {
-        let (ours, last) = (self.state.storage.history_id(), peer.last_zxid);
+        let ours = self.state.storage.history_id();
+        let last = peer.last_zxid;
         let theirs = HistoryId { lineage, last };
         // A learner receives transactions before it adopts their epoch. After an interrupted
         // synchronization, its history is therefore more recent than its current epoch suggests.
@@ -106,7 +107,8 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn check_truncation(&self, lineage: &Lineage) -> Result<(), Divergence> {
         // The leader's last zxid is unknown, so assume that its current epoch has any number of
         // transactions.
-        let (ours, last) = (self.state.storage.history_id(), Zxid(u64::MAX));
+        let ours = self.state.storage.history_id();
+        let last = Zxid(u64::MAX);
         let result = ours.may_follow(HistoryId { lineage, last }, self.known_committed());
         mutant!(self.hooks, result = lineage_check());
         result
@@ -231,7 +233,8 @@ impl<P: Payload> Step<'_, '_, P> {
         state.diverged.insert(peer, diverged);
         let needs_peer = match &mut state.role {
             Role::Looking(election) => {
-                let (round, candidate) = (election.round, election.vote.leader);
+                let round = election.round;
+                let candidate = election.vote.leader;
                 if candidate == peer || self.candidacy() != before {
                     self.look_for_leader(round);
                 }

@@ -76,7 +76,8 @@ impl<P: Payload> Step<'_, '_, P> {
         if leader.established() || self.zab.config.elections == Elections::External {
             return;
         }
-        let (round, established) = (leader.round, false);
+        let round = leader.round;
+        let established = false;
         let joined = leader.active.union(&ServerSet::of(self.me));
         for peer in self.possible_voters().difference(&joined).iter() {
             let notice = Notice::Leading { round, established };
@@ -137,14 +138,16 @@ impl<P: Payload> Step<'_, '_, P> {
                     && follower.leader != peer
                     && !self.is_quorum_with_me(&ServerSet::of(follower.leader)) =>
             {
-                let (round, established) = (follower.round, false);
+                let round = follower.round;
+                let established = false;
                 let response = Notice::Leading { round, established };
                 self.send(peer, Message::Notice(response));
             }
             (Role::Leading(leader), Notice::Leading { established, .. })
                 if leader.established() && !established =>
             {
-                let (round, established) = (leader.round, true);
+                let round = leader.round;
+                let established = true;
                 let notice = Notice::Leading { round, established };
                 self.send(peer, Message::Notice(notice));
                 // The followers may have left unnoticed, and the rival may need this server.

@@ -44,7 +44,8 @@ impl<P: Payload> Zab<P> {
     /// stopped the old servers after an earlier acknowledgement could leave the ensemble without a
     /// leader. The activation follows the commit of the proposal at once, so the delay is short.
     pub fn deliverable(&self, state: &State<P>) -> Zxid {
-        let (history, committed) = (&state.storage.history, state.committed);
+        let history = &state.storage.history;
+        let committed = state.committed;
         let voters = history.voter_config_at(&self.config.membership, committed);
         let before_proposal = |(proposed, _): (Zxid, _)| history.floor(Zxid(proposed.0 - 1));
         let zxid = voters.next.and_then(before_proposal).unwrap_or(committed);
@@ -84,7 +85,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Leader: continues a reconfiguration after a commit. It activates a committed membership, and
     /// steps down once a membership in which it has no vote is active and committed.
     pub(crate) fn advance_reconfiguration(&mut self) -> StepOutcome {
-        let (history, committed) = (&self.state.storage.history, self.state.committed);
+        let history = &self.state.storage.history;
+        let committed = self.state.committed;
         let voters = history.voter_config(&self.zab.config.membership);
         if let Some((proposed, _)) = voters.next {
             let is_committed = proposed <= committed;

@@ -244,7 +244,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// committed transaction was proposed. Also marks the leader's own disk as intact once the
     /// leader counts.
     pub(crate) fn readmit_recovered(&mut self) {
-        let (me, committed) = (self.me, self.state.committed);
+        let me = self.me;
+        let committed = self.state.committed;
         let last = self.state.storage.history.last_zxid();
         let recovering = &mut self.broadcast_mut().recovering;
         recovering.retain(|_, caught_up_at| *caught_up_at >= committed);
@@ -286,7 +287,8 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns a report of the durable history from a learner that has durably adopted `epoch`.
     pub(crate) fn report_without_promise(&self, epoch: Epoch) -> AckEpoch<P> {
-        let (storage, last_zxid) = (&self.state.storage, self.state.durable.last_zxid);
+        let storage = &self.state.storage;
+        let last_zxid = self.state.durable.last_zxid;
         AckEpoch {
             epoch,
             current_epoch: epoch,

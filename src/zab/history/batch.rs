@@ -28,9 +28,11 @@ impl<T> Batch<T> {
         entries: impl IntoIterator<Item = Entry<T>>,
         max_bytes: usize,
     ) -> impl Iterator<Item = Self> {
-        let (mut entries, mut batch) = (entries.into_iter().peekable(), Vec::new());
+        let mut entries = entries.into_iter().peekable();
+        let mut batch = Vec::new();
         std::iter::from_fn(move || {
-            let (mut next, mut bytes) = (Some(entries.next()?), 0);
+            let mut next = Some(entries.next()?);
+            let mut bytes = 0;
             while let Some(entry) = next {
                 bytes += P::weight(&entry.txn);
                 next = entries.next_if(|next| bytes < max_bytes && continues(&entry, next));

@@ -122,7 +122,9 @@ impl std::fmt::Display for Divergence {
             u64::MAX => "a later zxid".to_owned(),
             raw => format!("0x{raw:x}"),
         };
-        let (common, last, other) = (show(common), show(last), show(other));
+        let common = show(common);
+        let last = show(last);
+        let other = show(other);
         write!(
             f,
             "the histories diverge after {common}: one ends at {last}, the other at {other}; "
@@ -434,7 +436,8 @@ mod tests {
 
     /// Checks whether the history `one` may be truncated to follow `two`.
     fn check(one: (&[EpochRecord], Zxid), two: (&[EpochRecord], Zxid)) -> Result<(), Reason> {
-        let (mine, theirs) = (Lineage::of(one.0.to_vec()), Lineage::of(two.0.to_vec()));
+        let mine = Lineage::of(one.0.to_vec());
+        let theirs = Lineage::of(two.0.to_vec());
         let id = |lineage, last| HistoryId { lineage, last };
         let verdict = id(&mine, one.1).may_follow(id(&theirs, two.1), Zxid::ZERO);
         verdict.map_err(|divergence| divergence.reason)
@@ -471,19 +474,23 @@ mod tests {
                 Lineage::of(vec![record(last.epoch().0, incarnation, after, &ALL)])
             }
         };
-        let (mine, theirs) = (lineage(one, 7), lineage(other, 8));
+        let mine = lineage(one, 7);
+        let theirs = lineage(other, 8);
         let id = |lineage, last| HistoryId { lineage, last };
         id(&mine, one.1).common_prefix(id(&theirs, other.1))
     }
 
     #[test]
     fn forgotten_epochs_are_compared_by_zxids() {
-        let (zero, empty, unknown) = (Zxid::ZERO, (Zxid::ZERO, Zxid::ZERO), (at(5, 1), at(5, 1)));
+        let zero = Zxid::ZERO;
+        let empty = (Zxid::ZERO, Zxid::ZERO);
+        let unknown = (at(5, 1), at(5, 1));
         assert_eq!(common(empty, unknown), Some(zero));
         assert_eq!(common(unknown, empty), Some(zero));
         assert_eq!(common(unknown, unknown), None);
         assert_eq!(common((zero, at(1, 1)), (zero, at(1, 2))), Some(zero));
-        let (early, late) = ((zero, at(1, 1)), (at(5, 1), at(6, 1)));
+        let early = (zero, at(1, 1));
+        let late = (at(5, 1), at(6, 1));
         assert_eq!(common(early, late), Some(at(1, 1)));
         assert_eq!(common(late, early), Some(at(1, 1)));
         // One history continues the forgotten epoch, and another skips it.
@@ -513,7 +520,8 @@ mod tests {
     #[test]
     fn reused_epoch_number_is_detected() {
         let first = record(1, 7, Zxid::ZERO, &ALL);
-        let (ours, theirs) = (record(2, 8, at(1, 3), &ALL), record(2, 9, at(1, 3), &ALL));
+        let ours = record(2, 8, at(1, 3), &ALL);
+        let theirs = record(2, 9, at(1, 3), &ALL);
         assert_eq!(
             check(
                 (&[first.clone(), ours], at(2, 1)),
@@ -584,7 +592,9 @@ mod tests {
     #[test]
     fn member_may_follow_however_many_epochs_it_has_missed() {
         for (limit, written) in (1..=4).flat_map(|limit| (0..256).map(move |set| (limit, set))) {
-            let (mut lineage, mut last, mut members) = (Lineage::default(), Zxid::ZERO, Vec::new());
+            let mut lineage = Lineage::default();
+            let mut last = Zxid::ZERO;
+            let mut members = Vec::new();
             for epoch in 1..=8 {
                 lineage = lineage.begin(record(epoch, 7, last, &ALL)).newest(limit);
                 assert!(lineage.records().len() <= limit + 1);

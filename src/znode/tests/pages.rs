@@ -66,7 +66,8 @@ proptest! {
 
     #[test]
     fn paged_children_match_the_naive_implementation(steps in steps()) {
-        let (mut tree, mut naive) = (Tree::default(), Naive::new());
+        let mut tree = Tree::default();
+        let mut naive = Naive::new();
         for (round, some) in (0..).zip(steps.chunks(40)) {
             let before = (tree.clone(), naive.clone());
             for (counter, step) in (round * 40 + 1..).zip(some) {
@@ -134,7 +135,8 @@ fn acl_and_long_data_are_compared_and_hashed() {
         );
         tree.nodes
     };
-    let (open, read) = (acl::open_unsafe(), acl::read_unsafe());
+    let open = acl::open_unsafe();
+    let read = acl::read_unsafe();
     let one = tree(&open, 1);
     let others = [(&open, 1), (&read, 1), (&open, 2)].map(|(acl, byte)| tree(acl, byte));
     let alike = others.map(|other| [other == one, hash(&other) == hash(&one)]);
@@ -143,10 +145,8 @@ fn acl_and_long_data_are_compared_and_hashed() {
 
 #[test]
 fn large_znodes_are_not_copied_when_a_neighbour_changes() {
-    let (long_name, mut tree) = (
-        format!("/d{}", "d".repeat(2 * MAX_INLINE_BYTES)),
-        Tree::default(),
-    );
+    let long_name = format!("/d{}", "d".repeat(2 * MAX_INLINE_BYTES));
+    let mut tree = Tree::default();
     let body = create_body(
         "/b",
         vec![7; MAX_INLINE_BYTES + 1],
@@ -187,7 +187,8 @@ fn pages_are_not_left_nearly_empty() {
                 tree.apply(zxid(2), &txn(7, 0, delete_body(&path(number))));
             }
         });
-        let (full, count) = (grown.bytes_current, i64::from(COUNT));
+        let full = grown.bytes_current;
+        let count = i64::from(COUNT);
         let each = [full / count, (full + thinned.bytes_current) / (count / 32)];
         assert!(each[0] < 36 && each[1] < 45, "{each:?}");
     }

@@ -151,7 +151,8 @@ pub fn read(root: &Path) -> Result<Counts, String> {
     let entries = fs::read_dir(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
     let profiles: Vec<PathBuf> = entries.filter_map(|e| Some(e.ok()?.path())).collect();
     if profiles.len() != RUNS.len() {
-        let (there, folder) = (profiles.len(), folder.display());
+        let there = profiles.len();
+        let folder = folder.display();
         return Err(format!(
             "found {there} profiles in {folder}, expected {}; run without --again",
             RUNS.len()

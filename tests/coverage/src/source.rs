@@ -109,7 +109,8 @@ impl<'ast> Visit<'ast> for Source {
     }
 
     fn visit_expr_if(&mut self, expr: &'ast ExprIf) {
-        let (then, line) = (expr.then_branch.span(), expr.span().start().line);
+        let then = expr.then_branch.span();
+        let line = expr.span().start().line;
         self.branch(then, false).line = line;
         match &expr.else_branch {
             Some((_, other)) => self.branch(other.span(), false).line = first_line(other),

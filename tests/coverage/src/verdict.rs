@@ -92,7 +92,8 @@ struct Unreached {
 /// Prints a line for each file and for each unreached region that is not listed. Returns
 /// `Ok(false)` if there is such a region, or if a listed region is reached.
 pub fn print(root: &Path, counts: &Counts, mut listed: Listed) -> Result<bool, String> {
-    let (mut unlisted, mut listed_count) = (Vec::new(), 0);
+    let mut unlisted = Vec::new();
+    let mut listed_count = 0;
     println!(
         "\n{:<52}{:>8}{:>9}{:>9}",
         "file", "regions", "reached", "exempt"

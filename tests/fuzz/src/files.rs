@@ -136,7 +136,8 @@ const REPAIR: u8 = 0x80;
 pub const DIRECTORIES: Target = Target {
     name: "directories",
     seeds: || {
-        let (first, second) = (directory(2), directory(4));
+        let first = directory(2);
+        let second = directory(4);
         [first, second].map(|dir| pack(dir.path())).to_vec()
     },
     run: |bytes| {

@@ -29,7 +29,8 @@ fn login(encryption_type: i32, is_mutual: bool) -> Vec<u8> {
         ..Ticket::new("ann", now())
     };
     let (mut login, first) = ticket.login(is_mutual, now());
-    let ((acceptor, _keytab), mut exchange) = (acceptor(), Exchange::default());
+    let (acceptor, _keytab) = acceptor();
+    let mut exchange = Exchange::default();
     let tokens = std::iter::successors(Some(first), |token| {
         match acceptor.step(&mut exchange, token, now()) {
             Ok(Step::Challenge(challenge)) => Some(login.step(&challenge).expect("a response").0),
@@ -46,7 +47,8 @@ pub const TOKENS: Target = Target {
     name: "kerberos_tokens",
     seeds: || vec![login(18, false), login(20, true)],
     run: |bytes| {
-        let ((acceptor, _keytab), mut exchange) = (acceptor(), Exchange::default());
+        let (acceptor, _keytab) = acceptor();
+        let mut exchange = Exchange::default();
         for token in pieces::split(bytes) {
             match acceptor.step(&mut exchange, token, now()) {
                 Ok(Step::Authenticated(user)) => assert_eq!(user, "ann@EXAMPLE.ORG"),

@@ -31,7 +31,8 @@ pub const HANDSHAKES: Target = Target {
     },
     run: |bytes| {
         let mut now = Instant::now();
-        let (mut own, mut peer) = (transport(OWN), dialer(now));
+        let mut own = transport(OWN);
+        let mut peer = dialer(now);
         let listening = Socket::Listening(address(OWN));
         for bytes in pieces::split(bytes) {
             let datagram = Datagrams {
@@ -108,7 +109,8 @@ pub const STREAMS: Target = Target {
         let frame = |piece: &[u8]| [&(piece.len() as u32).to_be_bytes(), piece].concat();
         let stream: Vec<u8> = pieces::split(bytes).flat_map(frame).collect();
         let decode = |split: usize| {
-            let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
+            let mut decoder = Decoder::default();
+            let mut messages = Vec::new();
             for part in [&stream[..split], &stream[split..]] {
                 decoder.buffer.extend(part);
                 decoder.decode::<PeerMsg>(|received| messages.push(received.finish()));

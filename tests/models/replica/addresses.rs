@@ -28,29 +28,30 @@ type Pending = BTreeMap<usize, (Vec<usize>, usize)>;
 /// Starts a server with edited addresses, and checks it during elections, reports and new lists.
 pub fn check(random: &mut Random) -> Outcome {
     let configured: Slots = [(); 4].map(|()| random.below(5));
-    let (mut bench, mut pending) = (Bench::new(&text(configured)), Pending::new());
+    let mut bench = Bench::new(&text(configured));
+    let mut pending = Pending::new();
     for _ in 0..random.below(6) {
-        let (slot, from, to) = (random.below(4), random.below(5), random.below(5));
+        let slot = random.below(4);
+        let from = random.below(5);
+        let to = random.below(5);
         insert(&mut pending, slot, from, to);
-        let (from, to) = (vec![address(slot, from)], address(slot, to));
+        let from = vec![address(slot, from)];
+        let to = address(slot, to);
         let server = [ME, OTHER][slot / 2];
         bench.config.moves.insert(Move { server, from, to });
     }
     bench.service = start(&bench);
-    let (mut agreed, mut shown) = (None, None);
+    let mut agreed = None;
+    let mut shown = None;
     for step in 0..6 {
-        let (new, leads) = (
-            [(); 4].map(|()| random.below(5)),
-            bench.log.leader == Some(ME),
-        );
+        let new = [(); 4].map(|()| random.below(5));
+        let leads = bench.log.leader == Some(ME);
         bench.log.status.is_changing = random.one_in(3);
         if random.one_in(3) {
             bench.elect(random.pick(&[ME, OTHER]));
         } else if leads || random.one_in(4) {
-            let (from, to) = (
-                random.pick(&[new[0], shown.unwrap_or(new)[0]]),
-                random.below(3),
-            );
+            let from = random.pick(&[new[0], shown.unwrap_or(new)[0]]);
+            let to = random.below(3);
             for used in [Address::Peers(Vec::new()), address(1, to)] {
                 let shown = address(0, from); // The server must ignore these malformed reports.
                 bench
@@ -60,7 +61,8 @@ pub fn check(random: &mut Random) -> Outcome {
             if leads && is_wildcard(0, configured[0]) && is_first {
                 insert(&mut pending, 0, from, to);
             }
-            let (shown, used) = (address(0, from), address(0, to));
+            let shown = address(0, from);
+            let used = address(0, to);
             bench.step(|it, env| it.on_peer(env, OTHER, PeerMsg::LeaderAddress { shown, used }));
         } else {
             shown = Some(new);
@@ -82,7 +84,8 @@ pub fn check(random: &mut Random) -> Outcome {
             && !is_wildcard(2, public[2])
             && (is_wildcard(2, old) || agreed.is_some() && old != public[2])
         {
-            let (shown, used) = (address(2, old), address(2, public[2]));
+            let shown = address(2, old);
+            let used = address(2, public[2]);
             reports.push((OTHER, PeerMsg::LeaderAddress { shown, used }));
         }
         if bench.log.leader.is_some() {
@@ -106,7 +109,8 @@ pub fn check(random: &mut Random) -> Outcome {
 /// Returns the service of a replica that has just started, and thus has the configured moves.
 fn start(bench: &Bench) -> Service {
     let zab = zab::Config::new(parse([0; 4]).membership().clone());
-    let (replica, mut state) = (Replica::new(zab::Zab::new(zab), bench.config.clone()), None);
+    let replica = Replica::new(zab::Zab::new(zab), bench.config.clone());
+    let mut state = None;
     run(&replica, &mut state, Input::Start(Box::default()));
     state.expect("it has started").service().clone()
 }

@@ -136,7 +136,8 @@ impl Log {
     }
 
     pub fn append(&mut self, body: TxnBody, digest: Option<u64>) -> Zxid {
-        let (zxid, session) = (self.next(), SessionId::default());
+        let zxid = self.next();
+        let session = SessionId::default();
         let txn = Txn {
             session,
             cxid: 0,

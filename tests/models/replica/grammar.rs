@@ -71,10 +71,13 @@ pub struct List {
 
 /// Generates the value of a valid `server.N` line.
 pub fn line(random: &mut Random) -> (String, Line) {
-    let (mut line, mut written, mut unique) = (Line::default(), Vec::new(), Vec::new());
+    let mut line = Line::default();
+    let mut written = Vec::new();
+    let mut unique = Vec::new();
     for _ in 0..random.mostly(1, 4, &[2, 3]) {
         let hosts = random.mostly(HOSTS, 40, &[WILDCARDS]);
-        let (host, ports) = (random.pick(hosts), [port(random), port(random)]);
+        let host = random.pick(hosts);
+        let ports = [port(random), port(random)];
         line.has_wildcard |= hosts == WILDCARDS;
         line.endpoints.extend(ports.map(|port| (host, port)));
         let address = format!("{host}:{}:{}", ports[0], ports[1]);
@@ -86,17 +89,16 @@ pub fn line(random: &mut Random) -> (String, Line) {
         [":participant", ":Participant", "", ":"],
         [":observer", ":OBSERVER", ":Observer", ":observer:"],
     ];
-    let (roles, position) = (
-        roles[usize::from(line.is_observer)],
-        random.below(written.len()),
-    );
+    let roles = roles[usize::from(line.is_observer)];
+    let position = random.below(written.len());
     written[position] += random.pick(&roles);
     let mut text = written.join(random.pick(&["|", " | "]));
     line.text = unique.join("|") + roles[0];
     line.has_client = !random.one_in(10);
     if line.has_client {
         let hosts = random.pick(&[HOSTS, WILDCARDS, &WILDCARDS[..1]]);
-        let (host, port) = (random.pick(hosts), port(random));
+        let host = random.pick(hosts);
+        let port = port(random);
         line.endpoints.insert((host, port));
         line.text += &format!(";{host}:{port}");
         text += random.pick(&[";", " ; "]);
@@ -113,7 +115,8 @@ fn port(random: &mut Random) -> usize {
 impl List {
     /// Generates a complete list, which is often valid.
     pub fn generate(random: &mut Random) -> (String, Self) {
-        let (mut list, mut items) = (Self::default(), Vec::new());
+        let mut list = Self::default();
+        let mut items = Vec::new();
         let mut ids = Vec::from_iter(some_servers(random, 55).iter().map(|id| i128::from(id.0)));
         ids.sort_by_cached_key(|_| random.below(8));
         for id in &mut ids {
@@ -143,7 +146,8 @@ impl List {
         }
         for id in ids {
             if random.one_in(if has_groups { 2 } else { 100 }) {
-                let (id, small) = (random.mostly(id, 20, RARE_IDS), random.below(4) as i64);
+                let id = random.mostly(id, 20, RARE_IDS);
+                let small = random.below(4) as i64;
                 let weight = random.mostly(small, 6, &[-1, 256, (1 << 32) - 1, 1 << 32]);
                 list.require(u32::try_from(weight).is_ok());
                 let server = list.id(id);
@@ -173,7 +177,9 @@ impl List {
 
     /// Generates a request to change this list, and returns it with the requested list.
     pub fn request(&self, random: &mut Random) -> (Reconfiguration, Self) {
-        let (mut next, mut leaving, mut joining) = (self.clone(), Vec::new(), Vec::new());
+        let mut next = self.clone();
+        let mut leaving = Vec::new();
+        let mut joining = Vec::new();
         next.require(self.groups.is_empty());
         for id in some_servers(random, 15).iter() {
             let id = random.mostly(id.0.into(), 15, RARE_IDS);
@@ -252,7 +258,8 @@ impl List {
     }
 
     fn server(&mut self, random: &mut Random, id: i128) -> (String, ServerId, Line) {
-        let (server, (valid, line)) = (self.id(id), line(random));
+        let server = self.id(id);
+        let (valid, line) = line(random);
         let value = random.mostly(&*valid, 30, MALFORMED);
         self.require(value == valid);
         let equals = random.pick(&["=", " = "]);

@@ -27,10 +27,8 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
     // Each position since the snapshot has its zxid, the active list and any proposed one.
     let mut positions = vec![(Zxid::ZERO, 0, None)];
     for _ in 0..14 {
-        let ((_, now, next), at) = (
-            positions[positions.len() - 1],
-            random.below(positions.len()),
-        );
+        let (_, now, next) = positions[positions.len() - 1];
+        let at = random.below(positions.len());
         let new = 1 + random.below(3);
         log.epoch.0 += u32::from(random.one_in(3));
         match (random.below(9), next) {
@@ -62,15 +60,13 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
             }
             _ => positions.push((log.append(NOOP, None), now, next)),
         }
-        let (mut state, mut deliverable) =
-            (state.zab().with_history(log.history.clone()), Zxid::ZERO);
+        let mut state = state.zab().with_history(log.history.clone());
+        let mut deliverable = Zxid::ZERO;
         for &(zxid, now, next) in &positions {
             let found = log.history.voter_config_at(configured.membership(), zxid);
-            let (old, new, set) = (
-                &lists[now],
-                &lists[next.unwrap_or(now)],
-                some_servers(random, 70),
-            );
+            let old = &lists[now];
+            let new = &lists[next.unwrap_or(now)];
+            let set = some_servers(random, 70);
             let voters = old.voters().union(&new.voters());
             let observers = old.observers().union(&new.observers()).difference(&voters);
             let expected = (
@@ -106,17 +102,22 @@ pub fn check_digests(random: &mut Random) -> Outcome {
     let mut bench = Bench::new("");
     bench.log.append(NOOP, Some(1)); // Recovery has checked this digest, so it must not count.
     bench.service = Service::recover(&bench.log.history);
-    let (mut leader, mut reporters) = (ME, ServerSet::EMPTY);
-    let (mut differs, mut is_outvoted, mut count) = (None::<Zxid>, false, 0);
+    let mut leader = ME;
+    let mut reporters = ServerSet::EMPTY;
+    let mut differs = None::<Zxid>;
+    let mut is_outvoted = false;
+    let mut count = 0;
     for step in 0..20 {
-        let (epoch, applied) = (bench.log.epoch, bench.service.applied());
+        let epoch = bench.log.epoch;
+        let applied = bench.service.applied();
         if step == 0 || random.one_in(6) {
             leader = ServerId(random.pick(&[1, 2, 3][usize::from(is_outvoted)..]));
             (differs, reporters) = (differs.filter(|_| leader != ME), ServerSet::EMPTY);
             bench.elect(leader);
             bench.log.append(NOOP, None);
         } else if leader == ME {
-            let (from, is_old) = (ServerId(2 + random.below(4) as u64), random.one_in(5));
+            let from = ServerId(2 + random.below(4) as u64);
+            let is_old = random.one_in(5);
             let all = some_servers(random, 50).union(&ServerSet::of(ME));
             bench.log.status.synchronized = all.clone();
             if !is_old {
@@ -188,11 +189,10 @@ pub fn check_digest_log() -> Outcome {
 
 /// Checks the schedule of snapshots for transactions and limits of realistic sizes.
 pub fn check_snapshots(random: &mut Random) -> Outcome {
-    let (mut bench, mut progress) = (Bench::new(""), 0);
-    let (count, size) = (
-        random.pick(&[7, 100_000]),
-        random.pick(&[0, 3 << 20, 4 << 30]),
-    );
+    let mut bench = Bench::new("");
+    let mut progress = 0;
+    let count = random.pick(&[7, 100_000]);
+    let size = random.pick(&[0, 3 << 20, 4 << 30]);
     (bench.config.snap_count, bench.config.snap_size) = (count, size);
     let limit = if size == 3 << 20 { size } else { 32 << 20 };
     let bytes = random.pick(&[10, 700_000, 1 << 20]);
@@ -228,7 +228,8 @@ pub fn check_snapshots(random: &mut Random) -> Outcome {
 /// Checks that the tree from recovery never changes the result, even if the history has changed.
 pub fn check_recovered_tree(random: &mut Random) -> Outcome {
     // A server that may have clients must not jump, because their watches would not fire.
-    let (mut bench, has_clients) = (Bench::new(""), random.one_in(3));
+    let mut bench = Bench::new("");
+    let has_clients = random.one_in(3);
     if has_clients && random.one_in(2) {
         bench.elect(ServerId(2));
     } else if has_clients {
@@ -237,14 +238,16 @@ pub fn check_recovered_tree(random: &mut Random) -> Outcome {
         bench.log.leader = None;
         bench.settle();
     }
-    let (mut zxids, mut end) = (vec![bench.service.applied()], None);
+    let mut zxids = vec![bench.service.applied()];
+    let mut end = None;
     for round in 0..2 {
         let log = &mut bench.log;
         zxids.truncate(1 + random.below(zxids.len()));
         log.history.truncate(zxids[zxids.len() - 1]);
         log.epoch.0 += u32::from(random.one_in(2));
         for _ in 0..=random.below(3) {
-            let (last, body) = (log.history.last_zxid(), set_data("/", vec![round]));
+            let last = log.history.last_zxid();
+            let body = set_data("/", vec![round]);
             let zxid = log.append(body.clone(), None);
             let digest = log.replay(zxid).state.digest();
             log.history.truncate(last);
@@ -257,11 +260,9 @@ pub fn check_recovered_tree(random: &mut Random) -> Outcome {
         .filter(|_| random.one_in(2))
     {
         bench.log.limit = Some(zxid);
-        let (service, env, since) = (
-            &mut bench.service,
-            Env::new(&bench.config),
-            &mut bench.since_snapshot,
-        );
+        let service = &mut bench.service;
+        let env = Env::new(&bench.config);
+        let since = &mut bench.since_snapshot;
         let before = service.applied();
         end = end.and_then(|end| skip_to_recovered(service, &env, &bench.log, since, end));
         same!(

@@ -23,7 +23,8 @@ const LEADER: ServerId = ServerId(5);
 /// Checks that a leader sends a read index exactly when two followers have confirmed that round in
 /// its epoch, and that it forgets its rounds when it steps down.
 pub fn check_rounds(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
-    let (mut state, mut open) = (Some(first.clone()), BTreeMap::new());
+    let mut state = Some(first.clone());
+    let mut open = BTreeMap::new();
     let current = first.zab().storage().current_epoch;
     for _ in 0..20 {
         let [origin, from] = [2, 4].map(|count| ServerId(1 + random.below(count) as u64));
@@ -73,7 +74,8 @@ pub fn check_rounds(random: &mut Random, (actor, first): (&Actor, &State)) -> Ou
 /// Checks which servers a leader considers ready after reordered Acks, and whether it would hand
 /// over its leadership before it stops.
 pub fn check_acks(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
-    let (mut state, start) = (Some(first.clone()), first.zab().committed());
+    let mut state = Some(first.clone());
+    let start = first.zab().committed();
     let mut send = |input| {
         run(&actor.replica, &mut state, input);
         state.as_ref().expect("it runs").zab().clone()
@@ -88,7 +90,8 @@ pub fn check_acks(random: &mut Random, (actor, first): (&Actor, &State)) -> Outc
     // The latest Ack of each follower has the highest zxid, and then reports an intact disk.
     let mut latest = BTreeMap::from_iter((1..5).map(|id| (ServerId(id), (start, true))));
     for _ in 0..12 {
-        let (from, recovering) = (ServerId(1 + random.below(4) as u64), random.one_in(2));
+        let from = ServerId(1 + random.below(4) as u64);
+        let recovering = random.one_in(2);
         let [zxid, probe] = [(); 2].map(|()| Zxid(start.0 + random.below(4) as u64));
         let ack = Ack {
             recovering,
@@ -144,11 +147,9 @@ fn check_proposal(
     let is_allowed =
         voters == all || quorums(all.clone())[0] && quorums(all) == quorums(ready.clone());
     let lines = String::from_iter(voters.iter().map(|id| format!("server.{id}=a:1:2\n")));
-    let (mut log, mut state, id) = (
-        Log::default(),
-        Cow::<zab::State<_>>::Owned(state),
-        LEADER.into(),
-    );
+    let mut log = Log::default();
+    let mut state = Cow::<zab::State<_>>::Owned(state);
+    let id = LEADER.into();
     log.append_list(&lines, 16);
     log.append_list(&lines, 16);
     log.append(TxnBody::Activate, None);
@@ -167,7 +168,8 @@ fn check_proposal(
 
 /// Checks that `quor` reports a migration as final exactly if the ensemble has a secret.
 pub fn check_migration((actor, serving): (&Actor, &State)) -> Outcome {
-    let (mut config, mut empty) = (actor.config.clone(), None);
+    let mut config = actor.config.clone();
+    let mut empty = None;
     config.is_migrating = true;
     let replica = Replica::new(actor.replica.zab().clone(), config);
     run(&replica, &mut empty, Input::Start(Box::default()));
@@ -191,7 +193,8 @@ pub fn check_round_trips(random: &mut Random, (actor, first): (&Actor, &State)) 
         .connections()
         .next()
         .ok_or("no client exists")?;
-    let (mut state, mut elapsed_ms) = (Some(first.clone()), 0);
+    let mut state = Some(first.clone());
+    let mut elapsed_ms = 0;
     let mut send = |input| {
         let mut outputs = run(&actor.replica, &mut state, input).into_iter();
         outputs.find_map(|output| match output {
@@ -200,17 +203,16 @@ pub fn check_round_trips(random: &mut Random, (actor, first): (&Actor, &State)) 
         })
     };
     // The clock stood still while the client connected, so all earlier samples were zero.
-    let (mut mean, mut deviation) = (0.0_f64, 0.0_f64);
+    let mut mean = 0.0_f64;
+    let mut deviation = 0.0_f64;
     for (xid, through) in (1..12).zip(next..) {
         let request = Op::Set("/a", -1).request(0);
         let mut input = Input::Client(
             usize::from(client.id) as u64,
             ClientInput::Request { xid, request },
         );
-        let (losses, delay_ms) = (
-            random.mostly(0, 3, &[1, 2, 8]),
-            random.pick(&[0, 3, 40, 700]),
-        );
+        let losses = random.mostly(0, 3, &[1, 2, 8]);
+        let delay_ms = random.pick(&[0, 3, 40, 700]);
         for loss in 0..=losses {
             let expected =
                 ((mean + 4.0 * deviation).max(5.0) * f64::from(1 << loss.min(6))).min(1e3);
@@ -238,11 +240,13 @@ pub fn check_round_trips(random: &mut Random, (actor, first): (&Actor, &State)) 
 
 /// Checks that a stalled follower serves for exactly syncLimit, and for at least two ticks.
 pub fn check_lag_limit(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
-    let (mut zab, mut config) = (actor.replica.zab().config.clone(), actor.config.clone());
+    let mut zab = actor.replica.zab().config.clone();
+    let mut config = actor.config.clone();
     let limit = random.below(21) as u32;
     config.session_tick = Duration::from_millis(random.pick(&[1, 250, 1500]));
     zab.peer_timeout = config.session_tick * limit;
-    let (replica, mut state) = (Replica::new(Zab::new(zab), config), Some(first.clone()));
+    let replica = Replica::new(Zab::new(zab), config);
+    let mut state = Some(first.clone());
     let stop = (1..30).find(|tick| {
         let zxid = Zxid(first.zab().committed().0 + u64::from(*tick));
         let commit = Message::Commit(Commit {

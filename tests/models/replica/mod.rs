@@ -8,7 +8,8 @@
 /// Returns an error with the formatted context unless both values are equal.
 macro_rules! same {
     ($found:expr, $expected:expr, $($context:tt)+) => {{
-        let (found, expected) = (&$found, &$expected);
+        let found = &$found;
+        let expected = &$expected;
         if found != expected {
             let context = format!($($context)+);
             return Err(format!("{context}: found {found:?}, but expected {expected:?}"));

@@ -56,7 +56,8 @@ pub fn check_list(random: &mut Random) -> Outcome {
 
 /// Checks the queries with which a server finds its own line in a configuration file.
 fn check_draft(list: &List) -> Outcome {
-    let (text, mut draft) = (list.text(), Draft::default());
+    let text = list.text();
+    let mut draft = Draft::default();
     for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
         same!(
             (Draft::knows(key), draft.on_line(key, value)),
@@ -113,11 +114,13 @@ pub fn check_typing_errors(random: &mut Random) -> Outcome {
 /// Checks the result of a reconfiguration, and the number of ticks for which it waits.
 pub fn check_reconfiguration(random: &mut Random) -> Outcome {
     let (mut bench, now, is_permitted) = leader(random);
-    let ((mut request, next), before) = (now.request(random), bench.shown());
+    let (mut request, next) = now.request(random);
+    let before = bench.shown();
     let version = before.1.0 as i64;
     let similar = version + random.pick(&[1, -1, 1 << 32, -1 << 32]);
     request.version = random.mostly(-1, 4, &[version, version, version, similar, similar, 0, -2]);
-    let (config, status) = (&bench.config, bench.log.status.clone());
+    let config = &bench.config;
+    let status = bench.log.status.clone();
     let error = first_error(&[
         (!config.reconfig, ReconfigDisabled),
         (config.members.is_none(), Unimplemented),
@@ -140,7 +143,8 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
     };
     bench.request(Request::Reconfig(request));
     for ticks in 0.. {
-        let (status, has_probe) = (bench.log.status.clone(), error.is_none() && is_permitted);
+        let status = bench.log.status.clone();
+        let has_probe = error.is_none() && is_permitted;
         let mut ready = status.synchronized.difference(&status.catching_up);
         if has_probe {
             ready = ready.difference(&bench.log.behind);
@@ -189,7 +193,8 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
 pub fn check_transfer(random: &mut Random) -> Outcome {
     let (mut bench, now, is_permitted) = leader(random);
     let to = (!random.one_in(3)).then(|| ServerId(random.below(7) as u64));
-    let (status, epoch) = (bench.log.status.clone(), bench.log.epoch);
+    let status = bench.log.status.clone();
+    let epoch = bench.log.epoch;
     let followers = now.voters().difference(&ServerSet::of(ME));
     let candidates = to.map_or(followers.clone(), ServerSet::of);
     let error = first_error(&[
@@ -210,7 +215,8 @@ pub fn check_transfer(random: &mut Random) -> Outcome {
     let asked = Vec::from_iter(others.map(|id| (id, PeerMsg::DeclineLeadership { epoch })));
     let yields = bench.service.yields_leadership();
     let found = (bench.response().map(Result::err), bench.sent(), yields);
-    let (expected, text) = ((Some(error), asked, error.is_none()), now.text());
+    let expected = (Some(error), asked, error.is_none());
+    let text = now.text();
     same!(
         found,
         expected,
@@ -229,13 +235,17 @@ fn leader(random: &mut Random) -> (Bench, List, bool) {
         list = List::valid(random);
         bench.log.append_list(&list.text(), 16);
     }
-    let (perms, who) = (Perms(random.below(32) as i32), AuthId::digest(b"a:b"));
-    let (is_named, is_superuser) = (!random.one_in(4), random.one_in(2));
+    let perms = Perms(random.below(32) as i32);
+    let who = AuthId::digest(b"a:b");
+    let is_named = !random.one_in(4);
+    let is_superuser = random.one_in(2);
     let ids = [
         is_named.then(|| who.clone()),
         is_superuser.then(AuthId::superuser),
     ];
-    let (path, acl, version) = (CONFIG.into(), [Acl { perms, who }].into(), 1);
+    let path = CONFIG.into();
+    let acl = [Acl { perms, who }].into();
+    let version = 1;
     bench
         .log
         .append(TxnBody::SetAcl { path, acl, version }, None);

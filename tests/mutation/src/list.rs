@@ -127,7 +127,8 @@ const IN_DIFF: &str = "--in-diff";
 /// Returns the numbers of the lines that a diff adds to each file.
 fn added_by(diff: &str) -> BTreeMap<String, BTreeSet<usize>> {
     let mut added: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
-    let (mut file, mut line) = (String::new(), 0);
+    let mut file = String::new();
+    let mut line = 0;
     for text in diff.lines() {
         if let Some(path) = text.strip_prefix("+++ ") {
             file = path.strip_prefix("b/").unwrap_or(path).to_owned();

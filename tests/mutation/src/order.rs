@@ -12,7 +12,8 @@ use syn::{BinOp, Expr, Stmt};
 /// modifies something that the other accesses. `by_value` names the function's parameters that are
 /// not references.
 pub fn matters(one: &Stmt, other: &Stmt, by_value: &BTreeSet<String>) -> bool {
-    let (one, other) = (Accesses::by(one, by_value), Accesses::by(other, by_value));
+    let one = Accesses::by(one, by_value);
+    let other = Accesses::by(other, by_value);
     let is_changed =
         |path: &String, by: &Accesses| by.changed.iter().any(|known| overlap(known, path));
     let changes = |by: &Accesses, of: &Accesses| {

@@ -19,7 +19,8 @@ pub fn print(
     let text =
         fs::read_to_string(listed).map_err(|error| format!("{}: {error}", listed.display()))?;
     let mut listed = listed_in(&text);
-    let (mut unviable, mut equivalent) = (0, 0);
+    let mut unviable = 0;
+    let mut equivalent = 0;
     let mut by_suite: BTreeMap<&str, usize> = BTreeMap::new();
     let mut missed = Vec::new();
     for mutant in mutants {

@@ -142,8 +142,10 @@ impl Finder<'_> {
     }
 
     fn add(&mut self, genre: Genre, at: &impl Spanned, replacement: &str, description: &str) {
-        let (start, end) = (at.span().start(), at.span().end());
-        let (line, column) = (start.line, start.column + 1);
+        let start = at.span().start();
+        let end = at.span().end();
+        let line = start.line;
+        let column = start.column + 1;
         let Function { name, text, .. } = &self.function;
         let position = format!("{}:{line}:{column}", self.file);
         // The same code may occur more than once in a function.

@@ -107,7 +107,8 @@ impl VisitMut for Weaver<'_> {
         let woven = std::mem::take(&mut block.stmts);
         for (index, statement) in woven.into_iter().enumerate() {
             if let Some((_, Some(early))) = taken.get(index + 1) {
-                let (is, next) = (is(*early), &plain[index + 1]);
+                let is = is(*early);
+                let next = &plain[index + 1];
                 block.stmts.push(parse_quote!(if #is { #next }));
             }
             let (deleted, early) = taken[index];

@@ -39,7 +39,8 @@ pub fn follower_far_behind(world: &mut World) {
     };
     world.kill(sid);
     world.advance(10 * SECOND);
-    let (committed, since) = (world.oracle.last(), world.now);
+    let committed = world.oracle.last();
+    let since = world.now;
     world.start(sid);
     world.within(60 * SECOND, "a follower has caught up", |world| {
         applied(world, sid) >= committed

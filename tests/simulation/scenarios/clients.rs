@@ -65,7 +65,8 @@ fn use_once(world: &mut World, parent: Request) {
 pub fn longer_session(world: &mut World) {
     world.clients[1].timeout *= 4;
     world.direct_clients(Workload::Pings, None);
-    let (session, silence) = (world.clients[1].session(), 3 * world.session_timeout);
+    let session = world.clients[1].session();
+    let silence = 3 * world.session_timeout;
     world.clients[1].paused_until = world.now + silence;
     world.advance(silence);
     if world.oracle.is_over(session) {
@@ -96,7 +97,8 @@ pub fn negative_zxid(world: &mut World) {
     });
     world.clients[1].paused_until = world.now + 2 * SECOND;
     world.direct_clients(Workload::Pings, None);
-    let (data, version) = (vec![1].into(), -1);
+    let data = vec![1].into();
+    let version = -1;
     world.ask(
         2,
         Request::SetData {
@@ -125,7 +127,8 @@ pub fn responses_grow(world: &mut World) {
         .map(|machine| std::mem::replace(&mut machine.flush, SECOND / 2))
         .collect();
     world.clients[1].not_reading_until = world.now + SECOND;
-    let (data, version) = (vec![0; 60_000].into(), -1);
+    let data = vec![0; 60_000].into();
+    let version = -1;
     world.ask(
         1,
         Request::SetData {
@@ -135,7 +138,8 @@ pub fn responses_grow(world: &mut World) {
         },
     );
     for _ in 0..3 {
-        let (path, watch) = (path.clone(), false);
+        let path = path.clone();
+        let watch = false;
         world.ask(
             1,
             Request::MultiRead(vec![Request::GetData { path, watch }; 100]),
@@ -153,7 +157,8 @@ pub fn unread_responses(world: &mut World) {
     // A greedy client reads this path.
     world.ask(1, create("/k0".to_owned(), vec![0; 500_000]));
     world.advance(SECOND);
-    let (until, client) = (world.now + SECOND, &mut world.clients[1]);
+    let until = world.now + SECOND;
+    let client = &mut world.clients[1];
     (client.greedy_until, client.not_reading_until) = (until, until);
     world.advance(SECOND);
     // The client disconnects without reading the responses.

@@ -71,7 +71,8 @@ pub fn earlier_clock(world: &mut World) {
 /// A follower starts twice at the same wall-clock time, and creates a session each time. The
 /// session ids must differ, because the first session is still open.
 pub fn same_start_time(world: &mut World) {
-    let (leader, [sid, _]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [sid, _] = world.followers();
     world.direct_clients(Workload::Pings, Some(leader));
     let first = world.now;
     for number in [1, 2] {

@@ -46,7 +46,8 @@ fn start_without(world: &mut World, what: &str, corrupt: impl FnOnce(&Path) -> i
     if let Err(error) = corrupt(&corrupted) {
         return world.fail(format!("{what} cannot be removed: {error}"));
     }
-    let (now, mut rng) = (world.now, Rng::new(world.rng.next_u64()));
+    let now = world.now;
+    let mut rng = Rng::new(world.rng.next_u64());
     let wall = BEGINNING + (now - world.began);
     let machine = world.machine(1);
     machine.restore(&corrupted);

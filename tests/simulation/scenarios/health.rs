@@ -28,7 +28,8 @@ const FOREVER: Duration = Duration::from_secs(3600);
 /// A follower's disk has hung for longer than `syncLimit` when the leader restarts. That follower
 /// has the highest id and the most recent history.
 pub fn hung_disk_loses_the_election(world: &mut World) {
-    let (leader, [healthy, hung]) = (lower_leader(world), world.followers());
+    let leader = lower_leader(world);
+    let [healthy, hung] = world.followers();
     world.direct_clients(Workload::Writes, Some(healthy));
     hang(world, hung);
     world.advance(3 * SOON);
@@ -42,7 +43,8 @@ pub fn hung_disk_loses_the_election(world: &mut World) {
 
 /// The disk of the established leader hangs.
 pub fn hung_leader_is_replaced(world: &mut World) {
-    let (leader, [follower, _]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [follower, _] = world.followers();
     world.direct_clients(Workload::Writes, Some(follower));
     let since = world.now;
     hang(world, leader);
@@ -54,7 +56,8 @@ pub fn hung_leader_is_replaced(world: &mut World) {
 
 /// A disk hangs only when its server has won the election and saves its epoch.
 pub fn first_save_hangs(world: &mut World) {
-    let (leader, [healthy, hung]) = (lower_leader(world), world.followers());
+    let leader = lower_leader(world);
+    let [healthy, hung] = world.followers();
     world.direct_clients(Workload::Pings, Some(healthy));
     hang(world, hung);
     restart(world, leader);
@@ -77,7 +80,8 @@ pub fn two_of_five_disks_hang(world: &mut World) {
 
 /// A follower needs three seconds for each flush when the leader restarts.
 pub fn slow_disk_loses_the_election(world: &mut World) {
-    let (leader, [healthy, slow]) = (lower_leader(world), world.followers());
+    let leader = lower_leader(world);
+    let [healthy, slow] = world.followers();
     world.direct_clients(Workload::Writes, Some(healthy));
     world.machine(slow).flush = 3 * SECOND;
     world.advance(SOON);
@@ -117,9 +121,11 @@ pub fn leader_cannot_commit(world: &mut World) {
 
 /// Leadership is transferred to a server that has just hung.
 pub fn successor_hangs(world: &mut World) {
-    let (leader, [follower, successor]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [follower, successor] = world.followers();
     world.direct_clients(Workload::Writes, Some(follower));
-    let (since, epoch) = (world.now, world.oracle.epoch());
+    let since = world.now;
+    let epoch = world.oracle.epoch();
     world.inject_fault(FaultKind::Pause, successor, 3 * SOON);
     let to = Some(ServerId(u64::from(successor)));
     world.ask(CLIENTS, Request::MoveLeader { to });

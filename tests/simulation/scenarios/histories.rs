@@ -88,13 +88,11 @@ fn await_leader(world: &mut World) {
 fn run_standalone(world: &mut World, sid: u8) {
     let [before, after] = ["before", "after"].map(|name| world.root.path().join(name));
     world.machine(sid).copy_to(&before);
-    let (seed, settings) = (
-        world.rng.next_u64(),
-        Settings {
-            servers: 1,
-            ..world.settings.clone()
-        },
-    );
+    let seed = world.rng.next_u64();
+    let settings = Settings {
+        servers: 1,
+        ..world.settings.clone()
+    };
     let failure = run_log::unrecorded(|| {
         let mut alone = World::new(seed, &of(settings));
         alone.stop(1);
@@ -150,7 +148,8 @@ fn bring_joiner(world: &mut World) {
 
 /// Returns the directory with the data of another ensemble whose epoch is higher.
 fn newer_foreign_data(world: &mut World) -> (PathBuf, Option<Foreign>) {
-    let (seed, copy) = (world.rng.next_u64(), world.root.path().join("foreign"));
+    let seed = world.rng.next_u64();
+    let copy = world.root.path().join("foreign");
     let options = of(Settings {
         max_counter: 50,
         ..Settings::PLAIN
@@ -165,7 +164,8 @@ fn newer_foreign_data(world: &mut World) -> (PathBuf, Option<Foreign>) {
 /// One follower lags, the other loses its disk, and the leader, which alone has the whole history,
 /// is down for a while.
 pub fn wiped_voter(world: &mut World) {
-    let (leader, [behind, wiped]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [behind, wiped] = world.followers();
     world.stop(behind);
     world.advance(SECOND);
     world.kill(leader);
@@ -179,7 +179,8 @@ pub fn wiped_voter(world: &mut World) {
 /// A server misses its own removal. Combined with a wiped server it forms a majority of the
 /// original membership, and both are partitioned from the others.
 pub fn stale_and_wiped(world: &mut World) {
-    let (leader, [stale, wiped]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [stale, wiped] = world.followers();
     world.direct_clients(Workload::Writes, Some(leader));
     world.stop(stale);
     let new = world.add_member();

@@ -107,7 +107,8 @@ pub fn follower_cannot_send(world: &mut World) {
 /// While a member is down, a new server joins and becomes the leader. The member must find it after
 /// restarting.
 pub fn unknown(world: &mut World) {
-    let (leader, [sid, _]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [sid, _] = world.followers();
     world.direct_clients(Workload::Writes, Some(leader));
     world.stop(sid);
     let new = world.add_member();
@@ -133,7 +134,8 @@ pub fn unknown(world: &mut World) {
 /// While a follower is down, an attacker without the key connects with its id and announces a later
 /// accepted epoch. The leader must not receive that message.
 pub fn forged_datagram(world: &mut World) {
-    let (leader, [sid, _]) = (ServerId(u64::from(world.leader())), world.followers());
+    let leader = ServerId(u64::from(world.leader()));
+    let [sid, _] = world.followers();
     world.kill(sid);
     world.advance(SECOND);
     let epoch = world.oracle.epoch();
@@ -141,7 +143,8 @@ pub fn forged_datagram(world: &mut World) {
     let lie = PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo::new(
         accepted_epoch,
     )));
-    let (root, members) = (world.root.path(), world.settings.initial_members());
+    let root = world.root.path();
+    let members = world.settings.initial_members();
     let root = root.join("attacker");
     let config = Machine::new(sid, &Settings::PLAIN, members, &root, None, world.now).configure();
     let transport = server::runtime::transport(&config, 1, [0; 32]);
@@ -182,10 +185,12 @@ fn silence(world: &mut World, sid: u8) {
 /// Applies `act` to the leader while all clients write through a follower. Checks the outage, and
 /// that no client loses its connection.
 fn lose_leader(world: &mut World, act: impl FnOnce(&mut World, u8)) {
-    let (leader, [follower, _]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [follower, _] = world.followers();
     world.direct_clients(Workload::Writes, Some(follower));
     let connections = |world: &World| Vec::from_iter(world.clients.iter().map(|it| it.stream));
-    let (since, before) = (world.now, connections(world));
+    let since = world.now;
+    let before = connections(world);
     act(world, leader);
     check_outage(world, since, OUTAGE);
     if connections(world) != before {

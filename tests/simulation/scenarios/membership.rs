@@ -12,7 +12,8 @@ use types::ServerId;
 /// A server with a slow disk is added to two voters while it is still catching up. Without the
 /// leader, a quorum needs that server.
 pub fn joiner_outlives_the_leader(world: &mut World) {
-    let (leader, [_, removed]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [_, removed] = world.followers();
     world.reconfigure(String::new(), removed.to_string());
     world.direct_clients(Workload::Writes, Some(leader));
     world.install(4, &world.members(), &line(4, false));
@@ -42,7 +43,8 @@ pub fn old_voters_stopped(world: &mut World) {
 /// A follower's client removes the leader. The follower must respond before the election closes the
 /// connection.
 pub fn removal_of_the_leader_is_acknowledged(world: &mut World) {
-    let (leader, [follower, _]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [follower, _] = world.followers();
     world.direct_clients(Workload::Writes, Some(follower));
     let epoch = world.oracle.epoch();
     reconfigure(world, follower, String::new(), leader.to_string());
@@ -54,7 +56,8 @@ pub fn removal_of_the_leader_is_acknowledged(world: &mut World) {
 /// A follower's disk hangs just before the other follower is to be removed. The remaining voters
 /// could commit nothing, so the leader must reject the change.
 pub fn hung_voter_is_not_relied_on(world: &mut World) {
-    let (leader, [hung, healthy]) = (world.leader(), world.followers());
+    let leader = world.leader();
+    let [hung, healthy] = world.followers();
     world.direct_clients(Workload::Writes, Some(leader));
     world.machine(hung).disk_hangs_until = world.now + 60 * SECOND;
     request(world, String::new(), healthy.to_string());

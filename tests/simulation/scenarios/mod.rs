@@ -271,7 +271,8 @@ impl World {
     /// Requests a reconfiguration through the administrator client, and waits until it is active.
     fn reconfigure(&mut self, joining: String, leaving: String) {
         let before = self.members();
-        let (members, version) = (String::new(), -1);
+        let members = String::new();
+        let version = -1;
         self.ask(
             CLIENTS,
             Request::Reconfig(Reconfiguration {

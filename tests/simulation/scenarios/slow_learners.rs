@@ -15,7 +15,8 @@ pub const MEMORY_LIMIT: usize = 256 << 10;
 /// The disk of a follower hangs under 2 MB/s of writes. The memory of both the leader and the
 /// follower must stay bounded, and the leader must neither count nor flood the follower.
 pub fn hung_disk(world: &mut World) {
-    let (sid, leader) = (load(world), world.leader());
+    let sid = load(world);
+    let leader = world.leader();
     world.machine(sid).disk_hangs_until = world.now + 60 * SECOND;
     world.advance(2 * SECOND);
     world.network.sent_to.clear();

@@ -70,7 +70,8 @@ fn established() -> Cluster {
 }
 
 fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Numbers>) {
-    let (src, dst) = (s(from), s(LEADER));
+    let src = s(from);
+    let dst = s(LEADER);
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);
 }

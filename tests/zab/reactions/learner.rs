@@ -48,12 +48,15 @@ fn follow(cluster: &mut Cluster, learner: u64) {
         round: Round::default(),
         peer_state: PeerState::Leading { has_quorum: true },
     };
-    let (src, dst, message) = (s(3), s(learner), Message::Notification(leads));
+    let src = s(3);
+    let dst = s(learner);
+    let message = Message::Notification(leads);
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
 }
 
 fn deliver_from(cluster: &mut Cluster, message: Message<Numbers>) {
-    let (src, dst) = (s(3), s(OBSERVER));
+    let src = s(3);
+    let dst = s(OBSERVER);
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);
 }
@@ -402,7 +405,9 @@ fn learner_reactions_match_the_recorded_ones() {
                     last_zxid: z(1, 2),
                     lineage: Lineage::of(vec![alone()]),
                 });
-                let (src, dst, message) = (s(3), s(1), proposed);
+                let src = s(3);
+                let dst = s(1);
+                let message = proposed;
                 assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 cluster
             },

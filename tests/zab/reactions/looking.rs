@@ -12,7 +12,9 @@ fn voting() -> Cluster {
     cluster.violated = Some(BTreeSet::new());
     write_disk(&mut cluster, 1, 2, 1, 2);
     cluster.start(s(1));
-    let (src, dst, message) = (s(3), s(1), vote(5, 3, z(1, 3)));
+    let src = s(3);
+    let dst = s(1);
+    let message = vote(5, 3, z(1, 3));
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
     cluster
 }
@@ -156,11 +158,9 @@ fn notification_reactions_match_the_recorded_ones() {
             server: 1,
             make: || {
                 let mut cluster = voting();
-                let (src, dst, message) = (
-                    s(3),
-                    s(1),
-                    notification_of(5, PeerState::Leading { has_quorum: true }),
-                );
+                let src = s(3);
+                let dst = s(1);
+                let message = notification_of(5, PeerState::Leading { has_quorum: true });
                 cluster.deliver(&Envelope { src, dst, message });
                 cluster
             },
@@ -189,7 +189,9 @@ fn notification_reactions_match_the_recorded_ones() {
                 let mut cluster = Cluster::new(config(2, 0)).with_non_members(&[9]);
                 write_disk(&mut cluster, 1, 2, 1, 2);
                 cluster.start(s(1));
-                let (src, dst, message) = (s(9), s(1), vote_by_members(5, 9));
+                let src = s(9);
+                let dst = s(1);
+                let message = vote_by_members(5, 9);
                 assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 cluster
             },
@@ -219,7 +221,9 @@ fn notification_reactions_match_the_recorded_ones() {
             make: || {
                 let mut cluster = voting();
                 cluster.decline_leadership(s(1), true);
-                let (src, dst, message) = (s(2), s(1), vote(9, 2, z(1, 1)));
+                let src = s(2);
+                let dst = s(1);
+                let message = vote(9, 2, z(1, 1));
                 cluster.deliver(&Envelope { src, dst, message });
                 cluster
             },
@@ -256,7 +260,8 @@ fn notification_reactions_match_the_recorded_ones() {
                     notification_of(5, PeerState::Leading { has_quorum: true }),
                     rejection(),
                 ] {
-                    let (src, dst) = (s(3), s(1));
+                    let src = s(3);
+                    let dst = s(1);
                     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 }
                 cluster

@@ -256,7 +256,8 @@ impl Rail {
         }
         rails.sort_by_key(|rail| rail.since);
         for index in 0..rails.len() {
-            let (earlier, own) = (&rails[..index], &rails[index]);
+            let earlier = &rails[..index];
+            let own = &rails[index];
             let overlaps = |rail: &&Self| {
                 (rail.lane, rail.to_right) == (own.lane, own.to_right) && rail.until > own.since
             };
@@ -347,11 +348,10 @@ impl Pen<'_> {
             let x = self.x(arrow.from);
             let start = match self.rails.iter().find(|rail| rail.carries(arrow)) {
                 Some(rail) if self.rows[rail.since].y < y => {
-                    let (top, sign) = (
-                        self.rows[rail.since].y,
-                        if rail.to_right { "" } else { "-" },
-                    );
-                    let (beside, down) = (rail.slot * RAIL_SPACING_PX, y - top - 8);
+                    let top = self.rows[rail.since].y;
+                    let sign = if rail.to_right { "" } else { "-" };
+                    let beside = rail.slot * RAIL_SPACING_PX;
+                    let down = y - top - 8;
                     format!("M{x} {top}l{sign}{beside} 4v{down}q0 4 {sign}4 4")
                 }
                 _ => format!("M{x} {y}"),
@@ -396,7 +396,8 @@ impl Pen<'_> {
 
     /// Returns the label of a message above its line, next to the sender.
     fn label(&self, from: usize, to: usize, y: usize, colour: &str, label: &str) -> String {
-        let (x, half) = (self.x(from), self.lane / 2);
+        let x = self.x(from);
+        let half = self.lane / 2;
         let x = if to > from { x + half } else { x - half };
         let style = " text-anchor='middle' font-size='10.5'";
         styled_text(x, y - 4, style, colour, label)
@@ -413,7 +414,8 @@ impl Pen<'_> {
                 self.svg += &text(x, y + 4 + index * LINE_HEIGHT_PX, colour, line);
             }
             for (lane, mark) in &row.marks {
-                let (x, y) = (self.x(*lane), *y);
+                let x = self.x(*lane);
+                let y = *y;
                 self.svg += &match mark {
                     Mark::Step => circle(x, y, "r='4' fill='#222'"),
                     Mark::Fault => cross(x, y, 12),
@@ -445,7 +447,8 @@ impl Pen<'_> {
         let width = self.left + self.lane * self.diagram.lanes.len() + MARGIN_PX;
         let mut height = self.end + GAP_PX;
         if let Some(violation) = &self.diagram.violation {
-            let (y, box_width) = (self.end, width - 2 * MARGIN_PX);
+            let y = self.end;
+            let box_width = width - 2 * MARGIN_PX;
             let chars = (box_width - 2 * GAP_PX) / CHAR_WIDTH_PX;
             let lines = lines_of(&format!("BROKEN: {violation}"), chars);
             let box_height = lines.len() * LINE_HEIGHT_PX + GAP_PX;
@@ -462,7 +465,8 @@ impl Pen<'_> {
         let style = " font-weight='bold' font-size='14'";
         let title = styled_text(MARGIN_PX, 24, style, BLACK, &self.diagram.title);
         // In a narrow container the diagram shrinks, but only as far as it stays legible.
-        let (least, elements) = (width / 4 * 3, self.svg);
+        let least = width / 4 * 3;
+        let elements = self.svg;
         format!(
             "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' \
              viewBox='0 0 {width} {height}' \
@@ -494,7 +498,9 @@ fn circle(x: usize, y: usize, style: &str) -> String {
 
 /// Returns a red cross with its centre at (`x`, `y`).
 fn cross(x: usize, y: usize, size: usize) -> String {
-    let (x, y, stroke) = (x - size / 2, y - size / 2, size / 4);
+    let x = x - size / 2;
+    let y = y - size / 2;
+    let stroke = size / 4;
     let line = format!("M{x} {y}l{size} {size}m0 -{size}l-{size} {size}");
     format!("<path d='{line}' stroke='{RED}' stroke-width='{stroke}'/>")
 }

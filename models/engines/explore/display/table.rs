@@ -84,7 +84,8 @@ impl StreamingTable {
         let height = cells.iter().map(|(_, lines)| lines.len()).max();
         let line = |number: usize| {
             let cells = cells.iter().map(|(column, lines)| {
-                let (text, width) = (lines.get(number).map_or("", String::as_str), column.width);
+                let text = lines.get(number).map_or("", String::as_str);
+                let width = column.width;
                 if column.is_number {
                     format!("{text:>width$}")
                 } else {

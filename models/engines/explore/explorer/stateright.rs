@@ -99,7 +99,8 @@ fn patch(path: &str, body: Vec<u8>, name: &str) -> Vec<u8> {
         // The page compares states by their text, which omits details. Append the hash.
         Value::Array(states) => {
             for state in states {
-                let (text, hash) = (state["state"].as_str(), state["fingerprint"].as_str());
+                let text = state["state"].as_str();
+                let hash = state["fingerprint"].as_str();
                 if let (Some(text), Some(hash)) = (text, hash) {
                     state["state"] = format!("{text}\n(state {hash})").into();
                 }

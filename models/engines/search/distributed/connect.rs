@@ -153,7 +153,8 @@ pub fn connect(
         .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
         .map_err(|error| Error::Listen(index, own.clone(), error))?;
     let mut streams: Vec<Option<TcpStream>> = (0..count).map(|_| None).collect();
-    let (started, mut has_printed) = (Instant::now(), false);
+    let started = Instant::now();
+    let mut has_printed = false;
     // Each process connects to those with a lower index and accepts those with a higher index.
     while let Some(missing) = (0..count).find(|other| *other != index && streams[*other].is_none())
     {

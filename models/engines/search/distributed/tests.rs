@@ -194,7 +194,8 @@ fn second_search_recovers_the_path() {
         ..all
     };
     let alone = |limits| engine::search(&model, limits, &Progress::default());
-    let (known, again) = (alone(all), alone(few));
+    let known = alone(all);
+    let again = alone(few);
     assert!(
         known.distinct > 10_000,
         "the search must have dropped its parents"
@@ -381,7 +382,8 @@ fn process_with_a_different_search_is_rejected() {
         let hosts = hosts.clone();
         thread::spawn(move || connect(&hosts, index, index as u64, &mut || Ok(())).map(drop))
     };
-    let (first, second) = (meet(0), meet(1));
+    let first = meet(0);
+    let second = meet(1);
     let error = second
         .join()
         .expect("no panic")

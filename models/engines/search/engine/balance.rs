@@ -59,7 +59,8 @@ impl DistributedSearch<'_, '_> {
     /// Evens out the frontier if the model can serialize states. `sizes` has the size of each
     /// process's frontier.
     pub fn even_out(&self, level: &mut Level, sizes: &[usize]) -> Result<(), Failure> {
-        let (space, batch_size) = (&*self.search.space, self.search.limits.batch_size);
+        let space = &*self.search.space;
+        let batch_size = self.search.limits.batch_size;
         let transfers = transfers(sizes, share(batch_size));
         if transfers.is_empty() || space.pack(Piece::Numbered(&[])).is_none() {
             return Ok(());

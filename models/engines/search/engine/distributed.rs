@@ -308,7 +308,8 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
                 "process {other} explores a different model than process 0"
             )));
         }
-        let (index, count) = (self.workers.index(), self.workers.count());
+        let index = self.workers.index();
+        let count = self.workers.count();
         // Adjacent states share more interned parts, so each process takes a contiguous range.
         let [first, next] = [index, index + 1].map(|index| hashes.len() * index / count);
         let mut batches = batches.into_iter().map(|batch| space.restore(batch));
@@ -333,10 +334,12 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         let before = progress.distinct.load(Relaxed);
         let mut least = vec![u64::MAX; self.search.properties.len()];
         let mut waiting = std::mem::take(level);
-        let (mut found, mut end) = (0, None);
+        let mut found = 0;
+        let mut end = None;
         self.loads.fill(0);
         // Responses to the offers of one round are sent in the next round.
-        let (mut responses, mut new) = (vec![Vec::new(); self.workers.count()], 0);
+        let mut responses = vec![Vec::new(); self.workers.count()];
+        let mut new = 0;
         let mut in_flight = VecDeque::from([Vec::new()]);
         let mut offers = self.expand_next(&mut waiting, depth, &mut least)?;
         let mut is_last = false;
@@ -508,7 +511,8 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
                     let known = |hash| visited.map_or(0, |visited| visited.touch(hash));
                     touch(keys().map(|(_, key)| known(key[0]) ^ part.touch(key[0])));
                     for (index, key) in keys() {
-                        let (hash, parent) = (key[0], key[size - 1]);
+                        let hash = key[0];
+                        let parent = key[size - 1];
                         if !visited.is_some_and(|visited| visited.contains(hash))
                             && part.insert_least(hash, parent)
                         {

@@ -133,7 +133,8 @@ impl Level {
 
     /// Removes up to `count` of the most recently added states that are in memory.
     pub fn take_last(&mut self, space: &dyn Space, count: usize) -> Vec<Batch> {
-        let (mut taken, mut missing) = (Vec::new(), count);
+        let mut taken = Vec::new();
+        let mut missing = count;
         while missing > 0
             && matches!(self.parts.back(), Some(Segment::InMemory(_)))
             && let Some(Segment::InMemory(mut part)) = self.parts.pop_back()
@@ -203,7 +204,8 @@ impl Level {
     /// Removes whole batches from the front until they contain at least `limit` states or none are
     /// left.
     pub fn next_batch(&mut self, space: &dyn Space, limit: usize) -> Result<Vec<Batch>, Failure> {
-        let (mut size, mut batch) = (0, Vec::new());
+        let mut size = 0;
+        let mut batch = Vec::new();
         while size < limit
             && let Some(part) = self.parts.pop_front()
         {

@@ -145,7 +145,8 @@ impl<'a> Search<'a> {
                 return Ok(None);
             }
             let mut expansions = self.expand(&batch, depth, None, &mut buffers);
-            let (progress, threads) = (self.progress, self.limits.threads.min(expansions.len()));
+            let progress = self.progress;
+            let threads = self.limits.threads.min(expansions.len());
             for expansion in &expansions {
                 progress.generated.fetch_add(expansion.generated, Relaxed);
                 for (property, hash) in &expansion.discovered {

@@ -115,7 +115,8 @@ impl<M: Expand> Path<M> {
 
     fn step_to(&self, model: &M, hash: u64) -> Option<PathStep<M>> {
         let last = self.last();
-        let (mut actions, mut again) = (Vec::new(), Vec::new());
+        let mut actions = Vec::new();
+        let mut again = Vec::new();
         model.actions(last, &mut actions);
         model.actions(last, &mut again);
         actions

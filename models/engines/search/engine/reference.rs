@@ -37,7 +37,8 @@ where
     }
     let done = checker.spawn_bfs().join();
     let elapsed = started.elapsed();
-    let (distinct, generated) = (done.unique_state_count(), done.state_count());
+    let distinct = done.unique_state_count();
+    let generated = done.state_count();
     let mut visited = Visited::default();
     let mut is_violated = false;
     let discoveries = done.discoveries().into_iter().map(|(property, path)| {

@@ -40,15 +40,18 @@ impl<'a> Components<'a> {
     fn decompose(&mut self, states: &[u32]) -> Vec<u32> {
         const UNVISITED: u32 = u32::MAX;
         const EXCLUDED: u32 = u32::MAX - 1;
-        let (graph, goal) = (self.graph, self.goal);
+        let graph = self.graph;
+        let goal = self.goal;
         // `open` has the visited states that are not in a component yet, and `position` has the
         // index of each of them in `open`. A component may start at each index in `roots`.
-        let (mut open, mut roots) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut roots = Vec::new();
         let mut position = vec![EXCLUDED; graph.states()];
         for state in states {
             position[*state as usize] = UNVISITED;
         }
-        let (mut path, mut again) = (Vec::new(), Vec::new());
+        let mut path = Vec::new();
+        let mut again = Vec::new();
         for first in states {
             let mut next = Some(*first);
             loop {
@@ -90,7 +93,8 @@ impl<'a> Components<'a> {
     /// If the component enables a strongly fair class but never takes it, a fair cycle may still
     /// exist among its states that do not enable the class. Those states are added to `again`.
     fn classify(&mut self, members: &[u32], again: &mut Vec<u32>) {
-        let (graph, number) = (self.graph, self.traps.len() as u32);
+        let graph = self.graph;
+        let number = self.traps.len() as u32;
         for member in members {
             self.of[*member as usize] = number;
         }

@@ -53,7 +53,8 @@ pub fn explore<B: Branching>(
     progress: &Progress,
 ) -> Explored<B::State> {
     let started = Instant::now();
-    let (mut states, mut table) = (Vec::new(), HashTable::new());
+    let mut states = Vec::new();
+    let mut table = HashTable::new();
     let mut number_of = |states: &mut Vec<B::State>, state: B::State| {
         let hash = fingerprint(&state);
         let is_it = |known: &(u64, u32)| known.0 == hash && states[known.1 as usize] == state;

@@ -51,7 +51,8 @@ impl Graph {
         let mut to_disable = self.enabled(first) & !to_take;
         let mut has_violated = goal.violates(first);
         let stays = |edge| components.stays(within, edge);
-        let (mut cycle, mut last) = (Vec::new(), first);
+        let mut cycle = Vec::new();
+        let mut last = first;
         while to_take != 0 || to_disable != 0 || !has_violated {
             let helps = |edge: usize, state: u32| {
                 self.class_at(edge) & to_take != 0

@@ -48,7 +48,8 @@ impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
         // The processor cannot predict which slot matches, so the loop has no branch.
         let mut found = None;
         for slot in self.0.iter().rev() {
-            let (mark, value) = (slot.mark.load(Relaxed), slot.value.load());
+            let mark = slot.mark.load(Relaxed);
+            let value = slot.value.load();
             let matches = mark == mark_of(key, value);
             found = std::hint::select_unpredictable(matches, value, found);
         }

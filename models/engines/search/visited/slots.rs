@@ -97,7 +97,8 @@ impl Default for Slots {
 /// Reads the code in a slot of `width` bits.
 #[inline]
 fn read(codes: &[u8], slot: usize, width: usize) -> u64 {
-    let (byte, bit) = (slot * width / 8, slot * width % 8);
+    let byte = slot * width / 8;
+    let bit = slot * width % 8;
     let bytes = codes[byte..].first_chunk();
     u64::from_le_bytes(*bytes.expect("the table is padded")) >> bit & ((1 << width) - 1)
 }
@@ -114,7 +115,8 @@ struct Writer {
 impl Writer {
     #[inline]
     fn from(codes: &[u8], slot: usize, width: usize) -> Self {
-        let (byte, bits) = (slot * width / 8, slot * width % 8);
+        let byte = slot * width / 8;
+        let bits = slot * width % 8;
         let word = u64::from(codes[byte]) & ((1 << bits) - 1);
         Self { byte, word, bits }
     }
@@ -173,7 +175,8 @@ impl Slots {
         let Layout { width, span, .. } = self.layout;
         let mut writer = Writer::from(&self.codes, slot, width);
         // Shift the following entries by one slot, up to the next empty slot.
-        let (mut code, mut parent) = (self.layout.code(hash, slot), parent);
+        let mut code = self.layout.code(hash, slot);
+        let mut parent = parent;
         while code != 0 {
             if code <= span {
                 writer.finish(&mut self.codes);

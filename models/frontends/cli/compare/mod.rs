@@ -78,7 +78,8 @@ pub fn run(limits: Limits, as_json: bool) -> bool {
 }
 
 fn of_protocol(kind: &Kind, limits: Limits) -> Row {
-    let (name, bounds) = (kind.info.name, kind.info.bounds[0]);
+    let name = kind.info.name;
+    let bounds = kind.info.bounds[0];
     errln!("{name} {bounds}");
     let run = kind.runs(Some(bounds))[0].run(limits);
     let claims = kind.claims(None);

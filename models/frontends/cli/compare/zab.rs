@@ -50,7 +50,8 @@ pub fn exploration(categories: &[PropertyKind]) -> Box<dyn Exploration> {
 /// Returns whether a write can be committed while `down` of three servers stay down.
 pub fn commits_without(down: u8) -> bool {
     let start = Execution::new(Bounds::new(3, 1, 1, down));
-    let (model, mut world) = (start.model, start.world);
+    let model = start.model;
+    let mut world = start.world;
     for server in (1..=down).map(|index| ServerId(u64::from(4 - index))) {
         let left = CrashOutcome::default();
         let next = model.next_state(&world, Action::Crash { server, left });

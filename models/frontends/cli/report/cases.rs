@@ -40,10 +40,8 @@ impl Search {
         limits: Limits,
         with_trace: bool,
     ) -> (Self, Option<TraceReport>) {
-        let (title, model) = (
-            format!("{name} in {}", case.configuration()),
-            case.exploration(),
-        );
+        let title = format!("{name} in {}", case.configuration());
+        let model = case.exploration();
         let (outcome, trace) = model.find_violation(&title, limits, with_trace);
         (
             Self {
@@ -57,7 +55,8 @@ impl Search {
 
     /// Returns the cells of this search in [`table`].
     pub fn row(&self) -> impl Iterator<Item = String> {
-        let (name, invariant) = (self.name.to_owned(), self.case.invariant().to_owned());
+        let name = self.name.to_owned();
+        let invariant = self.case.invariant().to_owned();
         let cells = [name, self.case.configuration(), invariant];
         cells.into_iter().chain(self.cost())
     }

@@ -101,7 +101,8 @@ impl ModelEntry {
 pub fn models() -> Vec<ModelEntry> {
     let mut models = Vec::new();
     for spec in catalogue::ALL {
-        let (name, ids) = (spec.setting.name, spec.invariants());
+        let name = spec.setting.name;
+        let ids = spec.invariants();
         models.push(ModelEntry::new(name, spec.about, spec.bounds, ids));
     }
     let ids = unbounded::invariants(unbounded::BOUNDS[0]);
@@ -120,7 +121,8 @@ pub fn models() -> Vec<ModelEntry> {
             ids,
         )
     });
-    let (bounds, ids) = (replica::catalogue::recorded(), replica::invariants::ids());
+    let bounds = replica::catalogue::recorded();
+    let ids = replica::invariants::ids();
     models.push(ModelEntry {
         scenarios: cases().collect(),
         ..ModelEntry::new(replica::NAME, replica::ABOUT, &bounds, ids)

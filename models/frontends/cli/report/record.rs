@@ -23,7 +23,8 @@ const HEADER: &str = "\
 pub fn write(file: &Path, runs: &[Run]) -> Result<(), explore::Error> {
     let mut text = HEADER.to_owned();
     for run in runs {
-        let (distinct, depth) = (run.outcome.distinct, run.outcome.depth);
+        let distinct = run.outcome.distinct;
+        let depth = run.outcome.depth;
         let _ = writeln!(text, "{} | {} | {distinct} | {depth}", run.name, run.bounds);
     }
     trace_file::write(file, &text)

@@ -92,10 +92,8 @@ fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
         )
     });
     let found: BTreeSet<String> = found.collect();
-    let (new, gone): (Vec<_>, Vec<_>) = (
-        found.difference(&recorded).collect(),
-        recorded.difference(&found).collect(),
-    );
+    let new: Vec<_> = found.difference(&recorded).collect();
+    let gone: Vec<_> = recorded.difference(&found).collect();
     assert!(
         new.is_empty() && gone.is_empty(),
         "models/frontends/cli/tests/lengths.txt lacks {new:#?} and has {gone:#?}"
@@ -164,7 +162,8 @@ fn replay_error(change: impl FnOnce(&mut Value)) -> String {
     match files::file(&file) {
         Ok(_) => "the file was accepted".to_owned(),
         Err(error) => {
-            let (error, named) = (error.to_string(), file.display().to_string());
+            let error = error.to_string();
+            let named = file.display().to_string();
             assert!(error.starts_with(&named), "{error} names the file");
             error[named.len()..].to_owned()
         }
@@ -446,7 +445,8 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
 #[test]
 fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     let (search, counterexample) = Search::run(mutants::ALL[0].named(), LIMITS, true);
-    let (name, invariant) = (search.name, search.case.invariant());
+    let name = search.name;
+    let invariant = search.case.invariant();
     let steps = search.outcome.depth - 1;
     let counterexamples: Vec<_> = counterexample.into_iter().collect();
     let report = parsed(&json::mutants(&[&search], &counterexamples));

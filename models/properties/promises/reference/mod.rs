@@ -136,11 +136,10 @@ impl Default for ReferenceTree {
     fn default() -> Self {
         let built_in = |path: &str| {
             let children = BUILT_IN.iter().filter(|other| parent(other) == Some(path));
-            let (num_children, is_config) = (children.count() as i32, path == CONFIG);
-            let (perms, who) = (
-                if is_config { Perms::READ } else { Perms::ALL },
-                AuthId::anyone(),
-            );
+            let num_children = children.count() as i32;
+            let is_config = path == CONFIG;
+            let perms = if is_config { Perms::READ } else { Perms::ALL };
+            let who = AuthId::anyone();
             // ZooKeeper reports these negative versions for its built-in znodes.
             let stat = Stat {
                 num_children,
@@ -537,7 +536,8 @@ impl ReferenceTree {
             data_length: data.len() as i32,
             ..Stat::default()
         };
-        let (data, acl) = (data.clone(), acl.to_vec());
+        let data = data.clone();
+        let acl = acl.to_vec();
         let znode = Znode {
             data,
             acl,
@@ -565,7 +565,9 @@ impl ReferenceTree {
 
     /// Replaces the data of an existing znode without any check, and returns its stat.
     pub fn set_data(&mut self, path: &str, data: &Data, version: i32) -> Stat {
-        let (mzxid, mtime, data_length) = (self.zxid, self.time, data.len() as i32);
+        let mzxid = self.zxid;
+        let mtime = self.time;
+        let data_length = data.len() as i32;
         let znode = self.edit(path);
         znode.data = data.clone();
         znode.stat = Stat {
@@ -575,7 +577,8 @@ impl ReferenceTree {
             data_length,
             ..znode.stat
         };
-        let (stat, of_child) = (znode.stat, znode.readers());
+        let stat = znode.stat;
+        let of_child = znode.readers();
         self.report(EventType::DataChanged, path);
         if let Some(above) = parent(path) {
             let of_parent = self.znodes[above].readers();
@@ -591,7 +594,8 @@ impl ReferenceTree {
 
     /// Updates the parent of `path`, which has gained (1) or lost (-1) that child.
     fn count_child(&mut self, path: &str, more: i32) {
-        let (above, zxid) = (parent(path).unwrap_or("/"), self.zxid);
+        let above = parent(path).unwrap_or("/");
+        let zxid = self.zxid;
         let znode = self.edit(above);
         znode.created += u32::from(more > 0);
         znode.stat.num_children += more;

@@ -254,7 +254,8 @@ impl ReferenceTree {
     /// Returns the readable descendants in breadth-first order.
     fn descendants(&self, caller: Caller, top: &str) -> Vec<String> {
         let is_readable = |(_, znode): &(&str, &Znode)| caller.may(Perms::READ, znode);
-        let (mut all, mut next) = (vec![top], 0);
+        let mut all = vec![top];
+        let mut next = 0;
         while let Some(&above) = all.get(next) {
             all.extend(
                 self.children(above)

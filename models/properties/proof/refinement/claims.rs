@@ -119,7 +119,8 @@ pub fn of_batch<P: Payload>(message: &Message<P>, zxid: Zxid, claim: Sink<'_>) {
 
 /// Lists the claims of a storage in memory or on a disk.
 pub fn of_storage<P: Payload>(storage: &Storage<P>, claim: Sink<'_>) {
-    let (current, accepted) = (epoch(storage.current_epoch), epoch(storage.accepted_epoch));
+    let current = epoch(storage.current_epoch);
+    let accepted = epoch(storage.accepted_epoch);
     claim(
         Fact::Position,
         &[current, storage.history.last_zxid().0, accepted],
@@ -129,7 +130,8 @@ pub fn of_storage<P: Payload>(storage: &Storage<P>, claim: Sink<'_>) {
 
 /// Lists the claims of the save that replaces `old` by `new`.
 pub fn of_save<P: Payload>(old: &Storage<P>, new: &Storage<P>, claim: Sink<'_>) {
-    let (h, z) = (old.history.last_zxid(), new.history.last_zxid());
+    let h = old.history.last_zxid();
+    let z = new.history.last_zxid();
     if h != z {
         claim(
             Fact::Saving,
@@ -157,7 +159,8 @@ pub fn of_state<P: Payload>(
     votes: &Votes<'_, P>,
     claim: Sink<'_>,
 ) {
-    let (me, accepted) = (server(id), disk.accepted_epoch);
+    let me = server(id);
+    let accepted = disk.accepted_epoch;
     of_storage(&state.storage, claim);
     claim(Fact::Chosen, &[state.committed.0]);
     if let Some(commit) = state.inflow.early().and_then(|early| early.commit) {
@@ -186,7 +189,8 @@ pub fn of_state<P: Payload>(
             }
         }
         Stage::Broadcast(broadcast) => {
-            let (e, last) = (epoch(broadcast.epoch), state.storage.history.last_zxid());
+            let e = epoch(broadcast.epoch);
+            let last = state.storage.history.last_zxid();
             claim(Fact::Leads, &[me, e, last.0]);
             of_made(e, broadcast.initial, claim);
             claim(Fact::Line, &[e, last.0]);
@@ -207,7 +211,8 @@ fn of_report<P: Payload>(
     newer: Option<&Difference<P>>,
     claim: Sink<'_>,
 ) {
-    let (current, last) = (epoch(summary.current_epoch), summary.last_zxid);
+    let current = epoch(summary.current_epoch);
+    let last = summary.last_zxid;
     claim(
         Fact::Reported,
         &[server(from), e, server(to), current, last.0],

@@ -25,7 +25,9 @@ pub fn check_replacement<P: Payload>(zab: &Zab<P>, id: ServerId, disk: &Storage<
 
 impl<P: Payload> Step<'_, P> {
     pub(super) fn check_disk_rules(&self) -> Verdict {
-        let (id, old, new) = (self.id, self.old(), &self.after.storage);
+        let id = self.id;
+        let old = self.old();
+        let new = &self.after.storage;
         let message = self.received.map(|(_, message)| message);
         let is_readmitted =
             old.disk_state == DiskState::Wiped && new.disk_state != DiskState::Wiped;

@@ -158,7 +158,8 @@ impl<'a, P: Payload> Execution<'a, P> {
         arguments: &[Value],
     ) -> Verdict {
         ensure(self.id, self.holds(fact, arguments), || {
-            let (spec, id) = (&self.names.spec, self.names.facts[fact as usize]);
+            let spec = &self.names.spec;
+            let id = self.names.facts[fact as usize];
             let symbol = &spec.symbols[id];
             let values = self.list(&symbol.parameters, arguments);
             let adds = |it: &&Failure| spec.actions[it.0].effects.iter().any(|it| it.symbol == id);
@@ -174,10 +175,8 @@ impl<'a, P: Payload> Execution<'a, P> {
 
     fn describe(&self, (action, arguments, guard): &Failure) -> String {
         let action = &self.names.spec.actions[*action];
-        let (values, guard) = (
-            self.list(&action.parameters, arguments),
-            &action.guards[*guard],
-        );
+        let values = self.list(&action.parameters, arguments);
+        let guard = &action.guards[*guard];
         format!(
             "{}({values}) violates its guard {}: {}",
             action.name, guard.name, guard.text

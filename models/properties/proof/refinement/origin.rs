@@ -74,7 +74,8 @@ pub fn has<P: Payload>(history: &History<P>, previous: Zxid, entry: &Entry<P::Tx
 /// Returns whether `part` is a prefix of `whole`. Only the transactions that both retain are
 /// compared.
 pub fn is_prefix<P: Payload>(part: &History<P>, whole: &History<P>) -> bool {
-    let (start, end) = (whole.start().max(part.start()), part.last_zxid());
+    let start = whole.start().max(part.start());
+    let end = part.last_zxid();
     let expected = whole.after(start).take_while(|entry| entry.zxid <= end);
     whole.contains(end) && expected.eq(part.after(start))
 }

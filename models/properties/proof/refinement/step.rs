@@ -42,7 +42,9 @@ impl<'a, P: Payload> Step<'a, P> {
     /// # Errors
     /// Describes the first guard or claim that is false.
     pub fn check(&self) -> Verdict {
-        let (id, after, mut old) = (self.id, self.after, self.old());
+        let id = self.id;
+        let after = self.after;
+        let mut old = self.old();
         let tree = tree([&old.history; 3], Some(self.configured()));
         let delivered = self.before.map_or(Zxid::ZERO, State::committed);
         let run = &mut Execution::new(id, self.disk, delivered, tree);
@@ -73,7 +75,8 @@ impl<'a, P: Payload> Step<'a, P> {
                 describe(self.disk)
             )
         })?;
-        let (me, committed) = (server(id), after.committed.0);
+        let me = server(id);
+        let committed = after.committed.0;
         if run.value(Fact::Delivered, &[me]) != committed {
             run.execute(Action::Deliver, &[me, committed])?;
         }
@@ -158,7 +161,8 @@ impl<'a, P: Payload> Step<'a, P> {
         let Some(Stage::Broadcast(broadcast)) = self.stage() else {
             return;
         };
-        let (e, z) = (epoch(broadcast.epoch), self.after.committed.0);
+        let e = epoch(broadcast.epoch);
+        let z = self.after.committed.0;
         if run.holds(Fact::Committed, &[e, z]) {
             return;
         }
@@ -172,7 +176,8 @@ impl<'a, P: Payload> Step<'a, P> {
 
     /// Delivers up to the new commit point as soon as the facts and `storage` allow it.
     fn deliver(&self, run: &mut Execution<'a, P>, storage: &Storage<P>) {
-        let (me, x) = (server(self.id), self.after.committed.0);
+        let me = server(self.id);
+        let x = self.after.committed.0;
         if run.value(Fact::Delivered, &[me]) == x {
             return;
         }
@@ -188,7 +193,9 @@ impl<'a, P: Payload> Step<'a, P> {
 
     /// Executes the actions that justify the save of `new`.
     fn save(&self, run: &mut Execution<'a, P>, old: &Storage<P>, new: &'a Storage<P>) -> Verdict {
-        let (me, [c, _, h], [next, a, z]) = (server(self.id), position(old), position(new));
+        let me = server(self.id);
+        let [c, _, h] = position(old);
+        let [next, a, z] = position(new);
         let e = self.before.and_then(State::epoch).map_or(c, epoch);
         if z > h && run.holds(Fact::Leads, &[me, c, h]) {
             let mut last = h;
@@ -241,7 +248,8 @@ impl<'a, P: Payload> Step<'a, P> {
 
     /// Executes the action that justifies a message, and requires its claims.
     fn send(&self, run: &mut Execution<'a, P>, to: ServerId, message: &Message<P>) -> Verdict {
-        let (id, e) = (self.id, message.epoch().map_or(0, epoch));
+        let id = self.id;
+        let e = message.epoch().map_or(0, epoch);
         match (message, truncation(message), self.after.broadcast()) {
             (Message::AckEpoch(_), ..) => run.attempt(Action::Report, &[server(id), server(to)]),
             (Message::Ack(_), ..) => run.attempt(Action::Acknowledge, &[server(id)]),
@@ -431,7 +439,9 @@ fn execute_write<P: Payload>(
     claims::of_save(old, save, &mut |fact, arguments| {
         run.assume(fact, arguments)
     });
-    let (me, [c, a, h], [current, accepted, x]) = (server(id), position(old), position(result));
+    let me = server(id);
+    let [c, a, h] = position(old);
+    let [current, accepted, x] = position(result);
     if accepted != a {
         let leader = state.and_then(State::following).map_or(me, server);
         run.execute(Action::Promise, &[me, leader, accepted])?;
@@ -454,7 +464,8 @@ pub fn check_initial_message<P: Payload>(
     (from, to): (ServerId, ServerId),
     message: &Message<P>,
 ) -> Verdict {
-    let (disk, configured) = (Storage::default(), &zab.config.membership);
+    let disk = Storage::default();
+    let configured = &zab.config.membership;
     let run = Execution::new(from, &disk, Zxid::ZERO, tree([&disk.history; 3], None));
     let votes = Votes {
         history: &disk.history,

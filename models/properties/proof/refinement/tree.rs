@@ -52,7 +52,8 @@ impl<'a, P: Payload> Tree<'a, P> {
     }
 
     fn active(&self, h: Zxid) -> Value {
-        let (mut active, mut proposed) = (0, 0);
+        let mut active = 0;
+        let mut proposed = 0;
         for (zxid, change) in self.histories[0]
             .changes()
             .iter()
@@ -80,7 +81,9 @@ impl<'a, P: Payload> Tree<'a, P> {
 
 impl<P: Payload> Structure for Tree<'_, P> {
     fn value(&self, symbol: SymbolId, &[first, second, third, ..]: &Tuple) -> Value {
-        let (a, b, c) = (Zxid(first), Zxid(second), Zxid(third));
+        let a = Zxid(first);
+        let b = Zxid(second);
+        let c = Zxid(third);
         match NAMES.fixed(symbol) {
             Fixed::Epoch => a.epoch().0.into(),
             Fixed::Prefix => self.prefix(a, b).into(),

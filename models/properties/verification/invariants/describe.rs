@@ -36,6 +36,7 @@ pub fn servers(ids: ServerSet) -> String {
 
 /// Formats the current and the accepted epoch.
 pub fn epochs<P: Payload>(storage: &Storage<P>) -> String {
-    let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+    let current = storage.current_epoch;
+    let accepted = storage.accepted_epoch;
     format!("epochs {current}/{accepted}")
 }

@@ -55,16 +55,21 @@ impl<P: Recorded> LastStep<'_, P> {
             }
             _ => format!("a proposal of epoch {epoch}"),
         };
-        let (server, epochs, has) = (self.server, epochs(disk), history(disk));
+        let server = self.server;
+        let epochs = epochs(disk);
+        let has = history(disk);
         Some(format!(
             "server {server} has sent server {to} {message}, but its disk has {epochs} and {has}"
         ))
     }
 
     fn broken_promise(&self, e: &Ensemble<'_, P>, disk: &Storage<P>) -> Option<String> {
-        let (id, mut sent) = (self.server, self.sent.iter());
+        let id = self.server;
+        let mut sent = self.sent.iter();
         let (to, ack) = sent.find(|(_, message)| breaks_promise(e.zab, id, disk, message))?;
-        let (epoch, promised, has) = (ack.epoch()?, disk.accepted_epoch, history(disk));
+        let epoch = ack.epoch()?;
+        let promised = disk.accepted_epoch;
+        let has = history(disk);
         Some(format!(
             "server {id} has sent server {to} an acknowledgement of epoch {epoch}, but it has \
              promised epoch {promised} and is a voter in {has} on its disk"
@@ -72,7 +77,9 @@ impl<P: Recorded> LastStep<'_, P> {
     }
 
     fn lowered_commit(&self, after: &State<P>) -> Option<String> {
-        let (id, old, new) = (self.server, self.before?.committed(), after.committed());
+        let id = self.server;
+        let old = self.before?.committed();
+        let new = after.committed();
         (new < old).then(|| format!("server {id} has lowered its commit point from {old} to {new}"))
     }
 
@@ -80,13 +87,16 @@ impl<P: Recorded> LastStep<'_, P> {
         let Role::Looking(election) = self.before?.role() else {
             return None;
         };
-        let (winner, state) = (self.server, |id| e.server(id)?.state);
+        let winner = self.server;
+        let state = |id| e.server(id)?.state;
         let id = better_supporter(winner, after, election, state)?;
         let has = |state: &State<P>| {
             let summary = state.summary();
             format!("{}/{}", summary.current_epoch, summary.last_zxid)
         };
-        let (round, won, other) = (election.round, has(after), has(state(id)?));
+        let round = election.round;
+        let won = has(after);
+        let other = has(state(id)?);
         Some(format!(
             "server {winner}, which has {won}, has won round {round} with the vote of server {id}, \
              which has {other}"
@@ -94,7 +104,8 @@ impl<P: Recorded> LastStep<'_, P> {
     }
 
     fn served_too_early(&self, e: &Ensemble<'_, P>, after: &State<P>) -> Option<String> {
-        let (id, epoch) = (self.server, after.epoch()?);
+        let id = self.server;
+        let epoch = after.epoch()?;
         let zxid = e.initial_ends(epoch).find(|zxid| *zxid > after.committed)?;
         let delivered = list::<P>(delivered(after));
         Some(format!(
@@ -105,7 +116,8 @@ impl<P: Recorded> LastStep<'_, P> {
 
     fn left_behind(&self, e: &Ensemble<'_, P>, after: &State<P>) -> Option<String> {
         let (peer, omission) = left_behind(e.zab, self.before?, after, self.sent)?;
-        let (id, has) = (self.server, after.broadcast()?.acked.get(&peer)?);
+        let id = self.server;
+        let has = after.broadcast()?.acked.get(&peer)?;
         let omission = match omission {
             Omission::Proposal(zxid) => format!("has not sent it {zxid}"),
             Omission::Commit(zxid) => format!("has not sent it the commit of {zxid}"),

@@ -54,7 +54,8 @@ pub fn delivered<P: Recorded>(state: &State<P>) -> Vec<&Entry<P::Txn>> {
 
 /// Returns all transactions of a history, including those in its snapshot.
 pub(super) fn whole<P: Recorded>(storage: &Storage<P>) -> impl Iterator<Item = &Entry<P::Txn>> {
-    let (snapshot, entries) = (storage.history.snapshot(), storage.history.entries());
+    let snapshot = storage.history.snapshot();
+    let entries = storage.history.entries();
     let later = entries.iter().filter(|entry| entry.zxid > snapshot.zxid);
     snapshot.state.iter().chain(later)
 }

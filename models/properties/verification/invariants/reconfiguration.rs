@@ -102,7 +102,8 @@ pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// This reads the transactions themselves, so that it does not share a mistake with the protocol's
 /// index of memberships.
 fn memberships_at<P: Recorded>(zab: &Zab<P>, storage: &Storage<P>, end: Zxid) -> Vec<Membership> {
-    let (mut active, mut proposed) = (None, None);
+    let mut active = None;
+    let mut proposed = None;
     for entry in whole(storage).take_while(|entry| entry.zxid <= end) {
         match P::change(&entry.txn) {
             Some(Change::Propose(next)) => proposed = Some(next),
@@ -137,7 +138,8 @@ pub fn membership_follows_history<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// This invariant detects it without the servers and faults that such a run needs.
 pub fn promised_by_quorum<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state, broadcast) in e.epochs().filter(|(_, _, it)| !it.established) {
-        let (epoch, all) = (broadcast.epoch, e.servers.iter());
+        let epoch = broadcast.epoch;
+        let all = e.servers.iter();
         let promised = all.filter(|s| s.disk.accepted_epoch >= epoch);
         let promised: ServerSet = promised.map(|s| s.id).collect();
         for membership in memberships_at(e.zab, state.storage(), broadcast.initial) {
@@ -186,7 +188,8 @@ pub fn promise_kept<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// that count in a discovery.
 pub fn reconfig_survives_leader<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for proposal in acknowledged(e) {
-        let (name, next) = (entry::<P>(proposal.entry), &proposal.next);
+        let name = entry::<P>(proposal.entry);
+        let next = &proposal.next;
         let mut later = e
             .record
             .delivered
@@ -247,7 +250,8 @@ fn survivors<P: Recorded>(
 /// Returns each server that has activated a membership, with the zxid of the proposal.
 fn activations<P: Recorded>(e: &Ensemble<'_, P>) -> impl Iterator<Item = (ServerId, Zxid)> {
     e.stored().flat_map(|(id, storage, _)| {
-        let (changes, mut proposed) = (storage.history.changes().iter(), Zxid::ZERO);
+        let changes = storage.history.changes().iter();
+        let mut proposed = Zxid::ZERO;
         changes.filter_map(move |(zxid, change)| match change {
             Change::Propose(_) => {
                 proposed = *zxid;

@@ -226,7 +226,8 @@ pub(super) fn left_behind<P: Payload>(
     after: &State<P>,
     sent: &[(ServerId, &Message<P>)],
 ) -> Option<(ServerId, Omission)> {
-    let (old, new) = (before.broadcast()?, after.broadcast()?);
+    let old = before.broadcast()?;
+    let new = after.broadcast()?;
     if old.epoch != new.epoch {
         return None;
     }

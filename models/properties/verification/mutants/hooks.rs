@@ -348,7 +348,8 @@ impl<P: Payload> Hooks<P> for Mutant {
         peer: ServerId,
         proposal: &Proposal<P>,
     ) -> Option<StepOutcome> {
-        let (epoch, entry) = (&proposal.epoch, &proposal.batch[0]);
+        let epoch = &proposal.epoch;
+        let entry = &proposal.batch[0];
         let storage = &step.state.storage;
         let is_logged = || storage.history.entries().contains(entry);
         let appends = match self {
@@ -397,7 +398,8 @@ impl<P: Payload> Hooks<P> for Mutant {
     }
 
     fn acknowledged_zxid(&self, real: Option<Zxid>, state: &State<P>) -> Option<Zxid> {
-        let (history, durable) = (&state.storage.history, state.durable.last_zxid);
+        let history = &state.storage.history;
+        let durable = state.durable.last_zxid;
         match self {
             Self::AckBeforeSaved | Self::SaveAtUpToDate => Some(history.last_zxid()),
             Self::AckBeforeEpoch if durable > Zxid::ZERO => Some(durable),

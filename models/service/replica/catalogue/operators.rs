@@ -400,7 +400,8 @@ pub const CLIENT_PORTS: Scenario = Scenario {
 /// Configures the new address that server 3 has in `list`.
 fn move_server_3(config: &mut service::Config, list: &str) {
     if let (Some(from), Some(to)) = (address(THREE, 3), address(list, 3)) {
-        let (server, from) = (ServerId(3), vec![from]);
+        let server = ServerId(3);
+        let from = vec![from];
         config.moves.insert(Move { server, from, to });
     }
 }

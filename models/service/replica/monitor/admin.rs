@@ -60,7 +60,8 @@ impl Admin {
         let verdict = t
             .proposals()
             .try_for_each(|entry| self.check_proposal(t, entry, &mut must_yield));
-        let (id, zab) = (t.id, t.after.zab());
+        let id = t.id;
+        let zab = t.after.zab();
         let committed = self
             .transfer
             .take_if(|zxid| *zxid <= t.after.service().applied());
@@ -156,7 +157,8 @@ impl Admin {
             return;
         }
         if *t.input == Input::Stopping {
-            let (zab, state) = (t.actor.replica.zab(), t.before.zab());
+            let zab = t.actor.replica.zab();
+            let state = t.before.zab();
             let mut others = zab.up_to_date_servers(state, t.id);
             others.remove(t.id);
             if zab.voter_config(state).is_quorum(&others) {
@@ -196,7 +198,8 @@ impl Admin {
             }
             return Ok(());
         };
-        let (id, zab) = (t.id, t.actor.replica.zab());
+        let id = t.id;
+        let zab = t.actor.replica.zab();
         let history = &t.after.zab().storage().history;
         let voters = history.voter_config_at(&zab.config.membership, Zxid(zxid.0 - 1));
         let context = Context {
@@ -258,7 +261,9 @@ impl Admin {
         context: &Context<'_>,
         next: Membership,
     ) -> Result<Result<Membership, ErrorCode>, crate::replica::violation::Violation> {
-        let (id, probe, synchronized) = (t.id, self.probe.take(), context.synchronized.clone());
+        let id = t.id;
+        let probe = self.probe.take();
+        let synchronized = context.synchronized.clone();
         let mut catching_up = t.actor.replica.zab().catching_up_servers(&t.plain, id);
         if let Role::Leading(leader) = t.plain.role() {
             // A server that is about to join counts as running while it is being synchronized.
@@ -310,7 +315,8 @@ impl Admin {
 /// Checks that an election waits longer exactly if its best candidate yields, and a reachable
 /// voter, which may be the successor, does not support that candidate.
 pub fn check_successor_wait(t: &Transition<'_>) -> Verdict {
-    let (id, zab) = (t.id, t.actor.replica.zab());
+    let id = t.id;
+    let zab = t.actor.replica.zab();
     let wait = t
         .plain_outputs
         .iter()

@@ -67,7 +67,8 @@ impl Connections {
 
     /// Updates the ghost state of the hold. Returns whether all connections must close.
     fn update_hold(&mut self, t: &Transition<'_>) -> bool {
-        let (config, [before, after]) = (t.config(), [t.before, t.after].map(State::service));
+        let config = t.config();
+        let [before, after] = [t.before, t.after].map(State::service);
         if t.is_tick() {
             self.held = self.held.filter(|_| !before.is_serving()).map(|it| it + 1);
         }
@@ -108,7 +109,8 @@ impl Connections {
     /// Checks that a connection closes exactly when it must, that it gets no data without a
     /// leader, and that read-only mode starts and ends on time.
     pub fn check(&mut self, t: &Transition<'_>) -> Verdict {
-        let (id, service) = (t.id, t.after.service());
+        let id = t.id;
+        let service = t.after.service();
         let must_close = self.update_hold(t);
         let is_read = self.request(t).is_some_and(|(.., it)| *it != Request::Ping);
         let mut lost = None;
@@ -259,8 +261,10 @@ fn check_handshake(
     must_hold: bool,
     request: ConnectRequest,
 ) -> Verdict {
-    let (id, service) = (actor.config.sid, state.service());
-    let (applied, seen) = (service.applied(), request.last_zxid_seen);
+    let id = actor.config.sid;
+    let service = state.service();
+    let applied = service.applied();
+    let seen = request.last_zxid_seen;
     let only_leads = !actor.config.leader_serves && service.leader(id) == Some(id);
     let is_new = request.session == SessionId::default();
     let reads_only = service.is_read_only() && request.read_only == Some(true) && is_new;
@@ -277,7 +281,9 @@ fn check_handshake(
             _ => None,
         }))
     };
-    let (from, auth_ids, flag) = (Ipv4Addr::LOCALHOST.into(), Vec::new(), request.read_only);
+    let from = Ipv4Addr::LOCALHOST.into();
+    let auth_ids = Vec::new();
+    let flag = request.read_only;
     let response = send(ClientInput::Connect {
         request,
         from,

@@ -45,7 +45,8 @@ impl Origin {
                 self.began = t.plain.storage().current_epoch;
             }
         }
-        let (id, limits) = (t.id, t.config().forwarding);
+        let id = t.id;
+        let limits = t.config().forwarding;
         let Some((stream, first, _)) = t.after.service().forwarded_in_flight() else {
             return Ok(());
         };
@@ -81,7 +82,8 @@ impl Origin {
                 resent = Some(forward.writes.len());
             }
         }
-        let (count, waiting) = (self.in_flight.len(), t.after.service().unaccepted());
+        let count = self.in_flight.len();
+        let waiting = t.after.service().unaccepted();
         let fitting = |limit: usize, bytes| fitting(&self.in_flight, limit, bytes);
         ensure!(
             FORWARDING,
@@ -123,7 +125,8 @@ impl Origin {
             Output::SetTimer(Timer::Retransmit, range) => Some(range.start),
             _ => None,
         });
-        let (id, is_due) = (t.id, *t.input == Input::Timeout(Timer::Retransmit));
+        let id = t.id;
+        let is_due = *t.input == Input::Timeout(Timer::Retransmit);
         if self.in_flight.is_empty() {
             self.timeout = None;
         } else if let Some(timeout) = set {
@@ -211,10 +214,12 @@ impl Streams {
     /// Checks that a leader responds correctly to each Forward, at the latest when
     /// [`Timer::Accept`] fires.
     pub fn check(&mut self, t: &Transition<'_>) -> Verdict {
-        let (id, mut expected) = (t.id, Vec::new());
+        let id = t.id;
+        let mut expected = Vec::new();
         match t.input {
             Input::Peer(origin, PeerMsg::Forward(forward)) if t.leads(t.before) => {
-                let (response, is_first) = (self.response(*origin, forward), self.held.is_empty());
+                let response = self.response(*origin, forward);
+                let is_first = self.held.is_empty();
                 // A duplicate shows the origin that a write is missing, so it must not be merged.
                 let is_held = matches!(response, PeerMsg::Accepted { .. })
                     && self.held.insert(*origin, response.clone()).as_ref() != Some(&response);
@@ -260,7 +265,8 @@ impl Streams {
     }
 
     fn response(&mut self, origin: ServerId, forward: &Forward) -> PeerMsg {
-        let (stream, began) = (forward.stream, self.began);
+        let stream = forward.stream;
+        let began = self.began;
         if forward.began < self.began {
             return PeerMsg::StreamRejected { stream, began };
         }

@@ -256,7 +256,8 @@ pub fn check_addresses(t: &Transition<'_>) -> Verdict {
     let Some(members) = latest(t, new.last_zxid()) else {
         return Ok(());
     };
-    let (id, used) = (t.id, t.actor.replica.servers(t.after));
+    let id = t.id;
+    let used = t.actor.replica.servers(t.after);
     for (peer, address) in t.after.service().moves().apply(&members).servers() {
         ensure!(
             RECONFIG,
@@ -270,7 +271,8 @@ pub fn check_addresses(t: &Transition<'_>) -> Verdict {
 /// Checks that a server drops an address change only while it serves, and then as soon as it no
 /// longer applies. A leader must propose the others at the next tick, and no list without a change.
 pub fn check_moves(t: &Transition<'_>) -> Verdict {
-    let (id, [before, after]) = (t.id, [t.before, t.after].map(|state| state.service()));
+    let id = t.id;
+    let [before, after] = [t.before, t.after].map(|state| state.service());
     for entry in t.proposals().filter(|it| it.txn.cxid < 0) {
         if let TxnBody::Reconfigure { data } = &entry.txn.body {
             let [old, new] = [latest(t, Zxid(entry.zxid.0 - 1)), parse(data)]
@@ -313,7 +315,8 @@ pub fn check_moves(t: &Transition<'_>) -> Verdict {
 
 /// Checks that a leader without a vote steps down exactly when that membership is committed.
 pub fn check_leader(t: &Transition<'_>) -> Verdict {
-    let (id, zab) = (t.id, &*t.plain);
+    let id = t.id;
+    let zab = &*t.plain;
     let members = t.actor.replica.zab().voter_config(zab);
     let is_removed = !members.votes(id) && zab.storage().history.last_change() <= zab.committed();
     ensure!(

@@ -11,7 +11,8 @@
 macro_rules! ensure {
     ($invariant:expr, $condition:expr, $($message:tt)+) => {
         if !$condition {
-            let (id, why) = ($invariant, format!($($message)+));
+            let id = $invariant;
+            let why = format!($($message)+);
             return Err($crate::replica::violation::Violation { id, why });
         }
     };

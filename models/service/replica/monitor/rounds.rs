@@ -15,11 +15,10 @@ pub fn probe(actor: &Actor, state: &State) -> Verdict {
     if state.service().awaited_round().is_none() {
         return Ok(());
     }
-    let (id, zab) = (actor.config.sid, state.zab());
-    let (voters, epoch) = (
-        actor.replica.zab().voter_config(zab),
-        zab.storage().accepted_epoch,
-    );
+    let id = actor.config.sid;
+    let zab = state.zab();
+    let voters = actor.replica.zab().voter_config(zab);
+    let epoch = zab.storage().accepted_epoch;
     for origin in voters.voters().iter().filter(|it| *it != id) {
         let round = RoundId {
             origin,
@@ -35,10 +34,8 @@ pub fn probe(actor: &Actor, state: &State) -> Verdict {
             }))
         };
         let follows = zab.serving() && zab.following() == Some(origin);
-        let (found, expected) = (
-            send(RoundStep::Query),
-            follows.then_some((origin, RoundStep::Confirm(epoch))),
-        );
+        let found = send(RoundStep::Query);
+        let expected = follows.then_some((origin, RoundStep::Confirm(epoch)));
         ensure!(
             SYNCS,
             found == expected.as_slice(),
@@ -83,7 +80,8 @@ fn check_lost_disks(actor: &Actor, state: &State) -> Verdict {
     let Some(broadcast) = state.zab().broadcast() else {
         return Ok(());
     };
-    let (id, zab) = (actor.config.sid, actor.replica.zab());
+    let id = actor.config.sid;
+    let zab = actor.replica.zab();
     let config = zab.voter_config(state.zab());
     let voters = config.voters();
     for lost in voters.iter() {

@@ -78,7 +78,9 @@ impl Lag {
 
     /// Returns the reason why the server must not serve, if there is one.
     fn objection(&self, t: &Transition<'_>) -> Option<String> {
-        let (zab, age, stalled) = (t.after.zab(), self.age(), self.stalled);
+        let zab = t.after.zab();
+        let age = self.age();
+        let stalled = self.stalled;
         Some(if !zab.serving() {
             "it is not synchronized with an established leader".to_owned()
         } else if zab.durable().is_wiped || zab.storage().disk_state == zab::DiskState::Wiped {
@@ -102,8 +104,11 @@ impl Lag {
     /// for a reason.
     pub fn check(&mut self, t: &Transition<'_>) -> Verdict {
         let has_joined = self.update(t);
-        let (id, zab, service) = (t.id, t.after.zab(), t.after.service());
-        let (leader, objection) = (service.leader(id), self.objection(t));
+        let id = t.id;
+        let zab = t.after.zab();
+        let service = t.after.service();
+        let leader = service.leader(id);
+        let objection = self.objection(t);
         if let Some(why) = objection {
             ensure!(
                 SYNCHRONIZED,

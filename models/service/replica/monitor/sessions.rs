@@ -56,7 +56,8 @@ impl Sessions {
             }
         }
         for entry in t.proposals().filter(|entry| entry.txn.cxid == NO_CXID) {
-            let (id, session) = (t.id, entry.txn.session);
+            let id = t.id;
+            let session = entry.txn.session;
             if let (TxnBody::CloseSession { .. }, Some(timeout)) =
                 (&entry.txn.body, timeouts.get(&session))
             {
@@ -91,7 +92,8 @@ impl Sessions {
         if !t.is_tick() || !t.after.service().is_serving() {
             return Ok(());
         }
-        let (id, leader) = (t.id, t.after.service().leader(t.id));
+        let id = t.id;
+        let leader = t.after.service().leader(t.id);
         let due = self.0.clone();
         self.0.values_mut().for_each(|idle| *idle = 1);
         for session in due.into_keys() {

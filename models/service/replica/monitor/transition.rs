@@ -51,7 +51,8 @@ impl<'a> Transition<'a> {
     /// Returns the transactions that the server has committed in this transition.
     pub fn committed(&self) -> Vec<Transaction> {
         let [before, after] = [self.before, self.after].map(State::zab);
-        let (old, new) = (&before.storage().history, &after.storage().history);
+        let old = &before.storage().history;
+        let new = &after.storage().history;
         // A snapshot in the same transition may have removed them from the history.
         let compacted = old.after(before.committed());
         let compacted = compacted.take_while(|entry| entry.zxid <= new.start());
@@ -63,7 +64,8 @@ impl<'a> Transition<'a> {
     /// Returns the transactions that the server has proposed in this transition.
     pub fn proposals(&self) -> impl Iterator<Item = &'a Transaction> + use<'a> {
         let [before, after] = [self.before, self.after].map(State::zab);
-        let (leads, storage) = (before.is_leading() || after.is_leading(), after.storage());
+        let leads = before.is_leading() || after.is_leading();
+        let storage = after.storage();
         let new = storage.history.after(before.storage().history.last_zxid());
         new.filter(move |entry| leads && entry.zxid.epoch() == storage.current_epoch)
     }

@@ -18,8 +18,10 @@ pub fn run_zab<'a>(
     before: &'a State,
     input: &Input,
 ) -> (Cow<'a, zab::State<ZooKeeper>>, Vec<Output>) {
-    let (zab, id) = (actor.replica.zab(), actor.config.sid.into());
-    let (mut state, mut out) = (Cow::Borrowed(before.zab()), Out::new());
+    let zab = actor.replica.zab();
+    let id = actor.config.sid.into();
+    let mut state = Cow::Borrowed(before.zab());
+    let mut out = Out::new();
     let mut receive = |from, msg| zab.on_msg(id, &mut state, from, msg, &mut out);
     match input.clone() {
         Input::Peer(from, PeerMsg::Zab(message)) => receive(from.into(), Msg::Peer(message)),
@@ -98,7 +100,8 @@ pub fn check_commands(t: &Transition<'_>) -> Verdict {
 /// Checks that the service has applied exactly the transactions that Zab may deliver, and that its
 /// proposals carry the time and a digest.
 pub fn check_applied(t: &Transition<'_>) -> Verdict {
-    let (id, applied) = (t.id, t.after.service().applied());
+    let id = t.id;
+    let applied = t.after.service().applied();
     let deliverable = t.actor.replica.zab().deliverable(t.after.zab());
     ensure!(
         TREE,
@@ -118,7 +121,9 @@ pub fn check_applied(t: &Transition<'_>) -> Verdict {
 
 /// Checks that the server reports its true mode and peers to its runtime.
 pub fn check_reports(t: &Transition<'_>) -> Verdict {
-    let (id, replica, service) = (t.id, &t.actor.replica, t.after.service());
+    let id = t.id;
+    let replica = &t.actor.replica;
+    let service = t.after.service();
     let members = replica.zab().voter_config(t.after.zab());
     let is_standalone = t.config().members.is_none();
     let expected = match service.leader(id) {
@@ -129,8 +134,10 @@ pub fn check_reports(t: &Transition<'_>) -> Verdict {
         Some(_) if members.observers().contains(id) => Mode::Observer,
         Some(_) => Mode::Follower,
     };
-    let (stats, learners) = (replica.stats(t.after), t.after.zab().learners());
-    let (mode, followers) = (stats.mode, learners.intersection(&members.voters()));
+    let stats = replica.stats(t.after);
+    let learners = t.after.zab().learners();
+    let mode = stats.mode;
+    let followers = learners.intersection(&members.voters());
     ensure!(
         SYNCHRONIZED,
         mode == expected,
@@ -165,8 +172,10 @@ pub fn check_reports(t: &Transition<'_>) -> Verdict {
 
 /// Checks the status that `quor` reports, on which operators decide to stop a server.
 pub fn check_status(t: &Transition<'_>) -> Verdict {
-    let (status, zab) = (t.actor.replica.quorum(t.after), t.after.zab());
-    let (storage, members) = (zab.storage(), t.actor.replica.zab().voter_config(zab));
+    let status = t.actor.replica.quorum(t.after);
+    let zab = t.after.zab();
+    let storage = zab.storage();
+    let members = t.actor.replica.zab().voter_config(zab);
     let zxids = [
         storage.history.last_zxid(),
         zab.durable().last_zxid,
@@ -203,7 +212,8 @@ impl Snapshots {
     /// counts 1, plus its share of the size limit. Only the first snapshot after a start can be
     /// earlier.
     pub fn check(&mut self, t: &Transition<'_>) -> Verdict {
-        let (id, limit) = (t.id, t.config().snap_count);
+        let id = t.id;
+        let limit = t.config().snap_count;
         let progress = |history: &History<ZooKeeper>, since, until| -> u64 {
             let entries = history.after(since).filter(|entry| entry.zxid <= until);
             let sizes = entries.map(|entry| entry.txn.body.weight() as u64);
@@ -211,7 +221,8 @@ impl Snapshots {
                 .map(|size| 1 + size * limit / t.config().snap_size)
                 .sum()
         };
-        let (plain, history) = (&t.plain.storage().history, &t.after.zab().storage().history);
+        let plain = &t.plain.storage().history;
+        let history = &t.after.zab().storage().history;
         if t.skips_transactions() {
             self.latest = Some(plain.snapshot().zxid);
         }

@@ -80,7 +80,8 @@ pub fn check(mut alone: Alone) -> Verdict {
             held_ticks: 0,
         };
         let describe = |what| format!("{what} (holds: {holds}, local sessions: {is_local})");
-        let (opening, length) = ([Event::Connect, Event::Commit], 3 + usize::from(holds));
+        let opening = [Event::Connect, Event::Commit];
+        let length = 3 + usize::from(holds);
         crowd.clone().explore(&[], length).map_err(describe)?;
         opening.iter().try_for_each(|event| crowd.step(*event))?;
         crowd
@@ -101,7 +102,8 @@ impl Run for Crowd {
     };
 
     fn is_enabled(&self, event: Event) -> bool {
-        let (client, Alone { service, copy, .. }) = (&self.clients[0].1, &self.alone);
+        let client = &self.clients[0].1;
+        let Alone { service, copy, .. } = &self.alone;
         match event {
             Event::Connect => !client.is_connected,
             Event::Disconnect => client.is_connected,
@@ -116,7 +118,8 @@ impl Run for Crowd {
     }
 
     fn step(&mut self, event: Event) -> Verdict {
-        let (before, served) = (self.clients[0].1.clone(), self.alone.service.is_serving());
+        let before = self.clients[0].1.clone();
+        let served = self.alone.service.is_serving();
         let had_local = self.alone.service.local_sessions().ids().next().is_some();
         let is_idle = before.has_session && before.waiting.is_empty();
         let must_respond = event == Event::Ping && is_idle;
@@ -125,7 +128,8 @@ impl Run for Crowd {
                 self.receive(id, output)?;
             }
         }
-        let (service, after) = (&self.alone.service, &self.clients[0].1);
+        let service = &self.alone.service;
+        let after = &self.clients[0].1;
         for (_, other) in &self.clients {
             ensure!(
                 other == after,
@@ -177,7 +181,8 @@ impl Run for Crowd {
             self.step(Event::Lead)?;
         }
         self.step(Event::Commit)?;
-        let (service, client) = (&self.alone.service, &self.clients[0].1);
+        let service = &self.alone.service;
+        let client = &self.clients[0].1;
         let is_served = client.has_session && client.waiting.is_empty() && !client.is_closing;
         ensure!(
             is_served || !client.is_connected,
@@ -269,7 +274,9 @@ impl Crowd {
     }
 
     fn send(&mut self, index: usize, event: Event) -> Vec<Effect> {
-        let (id, path, xid) = (self.id(index), PATHS[index], self.xid);
+        let id = self.id(index);
+        let path = PATHS[index];
+        let xid = self.xid;
         let (next, client) = &mut self.clients[index];
         let request = |op: Op| ClientInput::Request {
             xid,

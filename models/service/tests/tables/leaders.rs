@@ -26,13 +26,11 @@ fn submission(number: usize, write: Write) -> Submission {
 }
 
 fn forward(alone: &Alone, incarnation: u64, period: u64, writes: &[Submission]) -> PeerMsg {
-    let (stream, began) = (
-        StreamId {
-            incarnation,
-            period,
-        },
-        alone.copy.epoch,
-    );
+    let stream = StreamId {
+        incarnation,
+        period,
+    };
+    let began = alone.copy.epoch;
     let writes = writes.iter().cloned().map(Arc::new).collect();
     PeerMsg::Forward(Forward {
         stream,
@@ -50,7 +48,9 @@ pub fn check_owners(mut alone: Alone) -> Verdict {
         alone.step(&|service, env| service.on_peer(env, ServerId(server), message.clone()));
         alone.copy.history.last_zxid()
     };
-    let (owner, timeout_ms, start) = ((8, 1, 0), 1000, alone.service.applied());
+    let owner = (8, 1, 0);
+    let timeout_ms = 1000;
+    let start = alone.service.applied();
     let created = send(&mut alone, owner, 1, Write::CreateSession { timeout_ms });
     let resumed = send(&mut alone, owner, 2, Write::Resume { timeout_ms });
     let [mut in_flight, mut committed] = [alone.clone(), alone.clone()];
@@ -107,11 +107,13 @@ pub fn check_sharing(mut alone: Alone) -> Verdict {
         alone.open(number, &new_session())?;
     }
     for case in 0..64 * 3 {
-        let (mut alone, writes) = (alone.clone(), [1, 4, 16].map(|digit| ops[case / digit % 4]));
+        let mut alone = alone.clone();
+        let writes = [1, 4, 16].map(|digit| ops[case / digit % 4]);
         alone.config.share_interval = 1 + case as u32 / 64;
         for (number, op) in writes.iter().enumerate() {
             alone.step(&|service, env| {
-                let (xid, request) = (1, op.request(0));
+                let xid = 1;
+                let request = op.request(0);
                 service.on_client(
                     env,
                     connection(number),
@@ -119,7 +121,8 @@ pub fn check_sharing(mut alone: Alone) -> Verdict {
                 );
             });
         }
-        let (mut replayed, history) = (alone.service.tree().clone(), alone.copy.history.clone());
+        let mut replayed = alone.service.tree().clone();
+        let history = alone.copy.history.clone();
         for entry in history.after(alone.copy.committed) {
             let _ = replayed.apply(entry.zxid, &entry.txn);
             alone.copy.committed = entry.zxid;
@@ -172,7 +175,9 @@ pub fn check_mixed_sizes(alone: Alone) -> Verdict {
     for case in 0..3_usize.pow(5) {
         let sizes = [1, 3, 9, 27, 81].map(|digit| case / digit % 3 * 1000);
         let writes = Vec::from_iter(sizes.iter().enumerate().map(|(number, &size)| {
-            let (path, data, version) = ("/a".to_owned(), vec![0; size].into(), -1);
+            let path = "/a".to_owned();
+            let data = vec![0; size].into();
+            let version = -1;
             let write = Write::Operation(Operation::SetData {
                 path,
                 data,
@@ -184,7 +189,8 @@ pub fn check_mixed_sizes(alone: Alone) -> Verdict {
             let mut outbox = Outbox::new(stream, alone.copy.epoch).with_limits(limits);
             let mut sent =
                 VecDeque::from_iter(writes.iter().filter_map(|it| outbox.push(it.clone())));
-            let (mut inbox, mut received) = (Inbox::default(), Vec::new());
+            let mut inbox = Inbox::default();
+            let mut received = Vec::new();
             for index in 0..20 {
                 let message = sent.pop_front().or_else(|| outbox.retransmission());
                 if let Some(message) = message.filter(|_| losses >> index & 1 == 0) {
@@ -326,7 +332,8 @@ pub fn check_expiry(mut alone: Alone) -> Verdict {
     for case in 0..27 * 6 {
         let timeouts = [1, 3, 9].map(|digit| 1 + case / digit % 3);
         let touched = case / 27;
-        let (mut alone, mut sessions) = (alone.clone(), Vec::new());
+        let mut alone = alone.clone();
+        let mut sessions = Vec::new();
         for tick in 0..12 {
             if let Some(timeout) = timeouts.get(tick as usize) {
                 let request = ConnectRequest {
@@ -385,7 +392,8 @@ pub fn check_sweeps(mut alone: Alone) -> Verdict {
                 alone.open(0, &new_session())?;
                 alone.wait(1);
                 alone.run(&|service, env| {
-                    let (xid, request) = (1, Op::Set("/w", -1).request(0));
+                    let xid = 1;
+                    let request = Op::Set("/w", -1).request(0);
                     service.on_client(env, connection(0), ClientInput::Request { xid, request });
                     service.on_session_timeout(env);
                 });

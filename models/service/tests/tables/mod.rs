@@ -77,7 +77,8 @@ trait Run: Clone {
     fn explore(self, trace: &[Self::Event], length: usize) -> Verdict {
         for &event in Self::EVENTS {
             if trace.len() < length && self.is_enabled(event) {
-                let (mut next, trace) = (self.clone(), [trace, &[event]].concat());
+                let mut next = self.clone();
+                let trace = [trace, &[event]].concat();
                 next.step(event)
                     .map_err(|what| format!("{what} in {trace:?}"))?;
                 next.explore(&trace, length)?;

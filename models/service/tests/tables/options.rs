@@ -36,7 +36,8 @@ pub fn check_migration(mut alone: Alone) -> Verdict {
         "does not reject a wrong password during a migration"
     );
     alone.open(2, &resumption(&own))?;
-    let (kept, tree) = (alone.service.applied(), alone.service.tree().clone());
+    let kept = alone.service.applied();
+    let tree = alone.service.tree().clone();
     let removal = Op::Reconfigure(&MembershipChange {
         name: "remove 1",
         joining: "",
@@ -236,7 +237,8 @@ pub fn check_digests(mut alone: Alone) -> Verdict {
         (0..ticks).for_each(|_| alone.tick(1));
         alone.connect(1, &request);
         for case in 0..2 * 27 {
-            let (mut alone, mut expected) = (alone.clone(), None);
+            let mut alone = alone.clone();
+            let mut expected = None;
             alone.config.digests = case < 27;
             let own = alone.service.tree().digest();
             let digests = [1, 3, 9].map(|digit| [None, Some(own), Some(!own)][case / digit % 3]);
@@ -327,7 +329,8 @@ pub fn check_rejections(mut alone: Alone) -> Verdict {
             alone.run(&|service, env| {
                 service.on_peer(env, ServerId(9), PeerMsg::StreamRejected { stream, began })
             });
-            let (is_kept, epoch) = (alone.service.stream() == Some(stream), alone.copy.epoch);
+            let is_kept = alone.service.stream() == Some(stream);
+            let epoch = alone.copy.epoch;
             ensure!(
                 is_kept == (holds && epoch < began),
                 "mishandles a rejection of epoch {began} in epoch {epoch}"
@@ -351,10 +354,8 @@ pub fn check_recovered_tree(mut alone: Alone) -> Verdict {
         Op::Close,
     ] {
         alone.send(0, &op.request(0));
-        let (zxid, trees) = (
-            alone.service.applied(),
-            [alone.service.tree().clone(), Tree::default()],
-        );
+        let zxid = alone.service.applied();
+        let trees = [alone.service.tree().clone(), Tree::default()];
         ends.extend(trees.map(|state| Snapshot { zxid, state }));
     }
     (alone.service, alone.copy.role) = (Service::recover(&alone.copy.history), FOLLOWING);

@@ -54,7 +54,8 @@ pub fn check_listings(mut alone: Alone) -> Verdict {
 pub fn check_gap(mut alone: Alone) -> Verdict {
     alone.open(0, &new_session())?;
     let [mut first, second] = [(); 2].map(|()| {
-        let (xid, request) = (1, Op::Set("/a", 0).request(0));
+        let xid = 1;
+        let request = Op::Set("/a", 0).request(0);
         let input = ClientInput::Request { xid, request };
         alone.step(&|service, env| service.on_client(env, connection(0), input.clone()));
         alone.clone()
@@ -77,7 +78,8 @@ pub fn check_gap(mut alone: Alone) -> Verdict {
 pub fn check_queued_reads(mut alone: Alone) -> Verdict {
     alone.open(0, &new_session())?;
     for size in [0, alone.config.max_queued_response_bytes + 1] {
-        let (path, data) = ("/a".to_owned(), vec![0; size].into());
+        let path = "/a".to_owned();
+        let data = vec![0; size].into();
         let requests = [
             Request::SetData {
                 path,
@@ -103,7 +105,8 @@ pub fn check_queued_reads(mut alone: Alone) -> Verdict {
 /// Checks that each request keeps the identities that its client had when it sent the request,
 /// wherever an authentication and an election occur among the requests.
 pub fn check_identities(mut alone: Alone) -> Verdict {
-    let (write, read) = (Op::Set("/a", -1), Op::Get("/a", false));
+    let write = Op::Set("/a", -1);
+    let read = Op::Get("/a", false);
     let ops = [write, read, write, read];
     alone.commit(&[Op::Permit("/a", Access::Restricted)])?;
     alone.open_unprivileged(0);

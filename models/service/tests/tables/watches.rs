@@ -24,7 +24,8 @@ fn prepare(alone: &mut Alone) -> Verdict {
 pub fn check_restoration(mut alone: Alone) -> Verdict {
     prepare(&mut alone)?;
     alone.open_unprivileged(0);
-    let (mut restored, all) = (alone.clone(), || PRESENT.map(str::to_owned).to_vec());
+    let mut restored = alone.clone();
+    let all = || PRESENT.map(str::to_owned).to_vec();
     for op in PRESENT
         .into_iter()
         .flat_map(kinds)
@@ -98,7 +99,8 @@ pub fn check_permissions(mut alone: Alone) -> Verdict {
                 alone.send(0, &watch);
                 for path in ["/a", "/a/b"].map(str::to_owned) {
                     let who = AuthId::new("world", "anyone");
-                    let (acl, version) = (vec![Acl { perms, who }], -1);
+                    let acl = vec![Acl { perms, who }];
+                    let version = -1;
                     alone.send(1, &Request::SetAcl { path, acl, version });
                 }
                 let effects = alone.send(1, &change.request(0));
@@ -106,7 +108,8 @@ pub fn check_permissions(mut alone: Alone) -> Verdict {
             };
             let all = outputs(Perms::ALL);
             for perms in (0..Perms::ALL.0).map(Perms) {
-                let (found, may_read) = (outputs(perms), perms.0 & Perms::READ.0 != 0);
+                let found = outputs(perms);
+                let may_read = perms.0 & Perms::READ.0 != 0;
                 ensure!(
                     found == if may_read { &all[..] } else { &[] },
                     "sends {found:?} for {watch:?} after {change:?} to a client with {perms:?}"

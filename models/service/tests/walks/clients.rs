@@ -45,7 +45,8 @@ impl Ensemble {
         request.timeout_ms = rng.below(self.settings.timeouts_ms.1 as u64 + 4) as i32 - 1;
         request.read_only = *rng.pick(&[None, Some(false), Some(true), Some(true)]);
         request.last_zxid_seen = *rng.pick(&[Zxid::ZERO, Zxid(u64::MAX), seen]);
-        let (is_privileged, is_superuser) = (rng.one_in(3), rng.one_in(4));
+        let is_privileged = rng.one_in(3);
+        let is_superuser = rng.one_in(4);
         let auth_ids = [
             is_privileged.then(privileged_id),
             is_superuser.then(AuthId::superuser),
@@ -92,8 +93,11 @@ impl Ensemble {
     /// Specifies the step in which a server looks at a handshake.
     pub fn admit(&mut self, index: usize) {
         let it = &mut self.connections[index];
-        let (at, server, request) = (it.server, &self.servers[it.server], &it.handshake);
-        let (service, session) = (&server.node.service, request.session);
+        let at = it.server;
+        let server = &self.servers[it.server];
+        let request = &it.handshake;
+        let service = &server.node.service;
+        let session = request.session;
         let is_available = if server.is_read_only() {
             request.read_only == Some(true) && server.timeout_ms(session).is_none()
         } else {
@@ -149,16 +153,12 @@ impl Ensemble {
     /// Sends a request, which a view may serve instead of the service.
     fn call(&mut self, index: usize, kind: Kind, request: Request) -> Verdict {
         let xid = self.record(index, kind, &request);
-        let (at, count) = (
-            self.connections[index].server,
-            self.connections[index].pending.len(),
-        );
+        let at = self.connections[index].server;
+        let count = self.connections[index].pending.len();
         let server = &self.servers[at];
         let must_wait = !server.is_serving() && !server.is_read_only() && request != Request::Ping;
-        let (id, view) = (
-            connection(index),
-            server.node.service.view(&server.node.config),
-        );
+        let id = connection(index);
+        let view = server.node.service.view(&server.node.config);
         match view.and_then(|view| view.session_view(id)?.respond(xid, &request)) {
             Some(output) if self.rng.one_in(2) => {
                 self.step(at, &|_, env| {
@@ -221,7 +221,8 @@ impl Ensemble {
     /// Returns the xid for a request, and records the request unless the server must ignore it.
     fn record(&mut self, index: usize, kind: Kind, request: &Request) -> i32 {
         let it = &mut self.connections[index];
-        let (server, caller) = (it.server, it.caller);
+        let server = it.server;
+        let caller = it.caller;
         let first = if caller.session == SessionId::default() {
             EARLY_XIDS
         } else {

@@ -202,7 +202,9 @@ impl Watcher {
             if self.watches.iter().any(|watch| watch.matches(change)) {
                 self.watches
                     .retain(|watch| watch.kind.stays() || !watch.matches(change));
-                let (kind, path, zxid) = (change.kind, change.path.clone(), txn.zxid);
+                let kind = change.kind;
+                let path = change.path.clone();
+                let zxid = txn.zxid;
                 self.due.push_back(WatchEvent { kind, path, zxid });
             }
         }

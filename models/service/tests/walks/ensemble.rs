@@ -251,7 +251,8 @@ impl Ensemble {
 
     fn on_connected(&mut self, index: usize, response: ConnectResponse) -> Verdict {
         let it = &mut self.connections[index];
-        let (request, server) = (&it.handshake, &self.servers[it.server]);
+        let request = &it.handshake;
+        let server = &self.servers[it.server];
         let is_new = request.session == SessionId::default();
         let is_accepted = response.timeout_ms > 0;
         let is_correct = if is_accepted {

@@ -303,10 +303,12 @@ impl Ensemble {
 
     /// Checks that all requests are complete, and that the servers store only what is in use.
     fn check_at_rest(&mut self) -> Verdict {
-        let (mut sessions, mut watches) = (BTreeSet::new(), BTreeSet::new());
+        let mut sessions = BTreeSet::new();
+        let mut watches = BTreeSet::new();
         for (index, it) in self.connections.iter_mut().enumerate() {
             if it.stage == Stage::Abandoned {
-                let (session, service) = (it.caller.session, &self.servers[it.server].node.service);
+                let session = it.caller.session;
+                let service = &self.servers[it.server].node.service;
                 let is_global = service.tree().sessions().contains_key(&session);
                 let lost = it
                     .next_write()

@@ -50,7 +50,8 @@ impl Generator<'_> {
 
     /// Returns a request that needs no transaction.
     pub fn read(&mut self) -> Request {
-        let (path, kind) = (self.path(), self.rng.below(7) as i32);
+        let path = self.path();
+        let kind = self.rng.below(7) as i32;
         match self.rng.below(24) {
             0 | 1 => Request::Ping,
             2 | 3 => Request::Sync {
@@ -112,7 +113,9 @@ impl Generator<'_> {
     }
 
     fn operation(&mut self) -> Request {
-        let (path, data, mode) = (self.path(), self.data(), self.mode());
+        let path = self.path();
+        let data = self.data();
+        let mode = self.mode();
         let stat = self.tree.znodes.get(&*path).map(|znode| znode.stat);
         let version = match stat {
             Some(Stat { version, .. }) if self.rng.one_in(4) => version,

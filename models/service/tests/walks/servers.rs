@@ -102,7 +102,8 @@ impl Ensemble {
 
     /// Delivers a message. The rejection of the current stream starts a new serving period.
     pub fn deliver(&mut self, (from, to, message): (usize, usize, PeerMsg)) -> Verdict {
-        let (from, node) = (self.servers[from].node.config.sid, &self.servers[to].node);
+        let from = self.servers[from].node.config.sid;
+        let node = &self.servers[to].node;
         let before = node.service.stream();
         let restarts = matches!(message, PeerMsg::StreamRejected { stream, began }
             if Some(stream) == before && (began <= node.copy.epoch || !node.config.hold_connections));
@@ -191,7 +192,8 @@ impl Ensemble {
             return self.elect(at);
         }
         let leader = &self.servers[self.leader].node;
-        let (epoch, sid) = (leader.copy.epoch, leader.config.sid);
+        let epoch = leader.copy.epoch;
+        let sid = leader.config.sid;
         if self.servers[at].is_serving() && self.servers[at].node.copy.epoch == epoch {
             return Ok(());
         }
@@ -233,7 +235,8 @@ impl Ensemble {
         }
         self.leave(at)?;
         self.interrupt(at);
-        let (server, last) = (&mut self.servers[at], &self.log[self.log.len() - 1]);
+        let server = &mut self.servers[at];
+        let last = &self.log[self.log.len() - 1];
         let local = server.node.service.local_sessions();
         let has_changes = self.log[applied..]
             .iter()
@@ -287,7 +290,8 @@ impl Ensemble {
     /// arrive at once, so the earliest tick at which a session may expire is known.
     pub fn tick(&mut self) -> Verdict {
         self.now += 1;
-        let (leader, count) = (self.leader, self.servers.len());
+        let leader = self.leader;
+        let count = self.servers.len();
         let proposed = self.servers[leader].node.copy.history.last_zxid();
         self.tick_server(leader)?;
         for entry in self.servers[leader].node.copy.history.after(proposed) {
@@ -311,7 +315,8 @@ impl Ensemble {
         let follower = BelievedRole::Following(self.servers[self.leader].node.config.sid);
         let server = &mut self.servers[at];
         server.node.wait(TICK_MS.into());
-        let (is_serving, was_read_only) = (server.is_serving(), server.is_read_only());
+        let is_serving = server.is_serving();
+        let was_read_only = server.is_read_only();
         let process = &mut server.process;
         process.held_ticks = process.held_ticks.filter(|_| !is_serving).map(|it| it + 1);
         process.leaderless_ticks = process

@@ -202,12 +202,14 @@ impl Live<'_> {
         lasso: &Lasso,
     ) -> (Trace, String) {
         let mut trace = Trace::of(self.model, path, None);
-        let (mut worlds, mut actions) = (vec![path.init.clone()], Vec::new());
+        let mut worlds = vec![path.init.clone()];
+        let mut actions = Vec::new();
         for step in &path.steps {
             worlds.push(step.state.clone());
             actions.push(Some(step.action.step()));
         }
-        let (mut state, mut prefix) = (&explored.states[lasso.first as usize], String::new());
+        let mut state = &explored.states[lasso.first as usize];
+        let mut prefix = String::new();
         for (index, taken) in lasso.stem.iter().chain(&lasso.cycle).enumerate() {
             let (event, _) = self.transitions(state).swap_remove(taken.number);
             state = &explored.states[taken.to as usize];
@@ -223,7 +225,8 @@ impl Live<'_> {
                 Event::Promised { .. } | Event::End { .. } => actions.push(None),
                 Event::Step(action) => actions.push(Some(action)),
             }
-            let (before, after) = (&worlds[worlds.len() - 1], self.world(&state.nodes));
+            let before = &worlds[worlds.len() - 1];
+            let after = self.world(&state.nodes);
             trace.steps.push(trace::Step {
                 action: serde_json::Value::Null,
                 description: format!("{}{event}", std::mem::take(&mut prefix)),
@@ -232,7 +235,8 @@ impl Live<'_> {
             });
             worlds.push(after);
         }
-        let (last, lagging) = (trace.steps.len(), describe_lagging(state));
+        let last = trace.steps.len();
+        let lagging = describe_lagging(state);
         let explanation = match lasso.cycle.len() {
             0 => format!("no fair step is enabled, and {lagging}"),
             1 => format!("step {last} repeats forever; before it, {lagging}"),
@@ -257,7 +261,8 @@ impl Live<'_> {
 
 /// Returns each violated property with a lasso that violates it.
 pub fn violations(explored: &Explored<LiveState>) -> impl Iterator<Item = (&'static str, Lasso)> {
-    let (mut serves, mut is_caught_up) = (Vec::new(), Vec::new());
+    let mut serves = Vec::new();
+    let mut is_caught_up = Vec::new();
     for state in &explored.states {
         let (not_serving, late) = lagging(state).unwrap_or_default();
         serves.push(not_serving.is_empty());
@@ -279,7 +284,8 @@ fn lagging(LiveState { stage, nodes }: &LiveState) -> Option<(ServerSet, ServerS
         Stage::Faults | Stage::Elected(_) | Stage::Held { faults: true } => return None,
     };
     let leads = nodes[leader.0 as usize - 1].process.state.as_ref();
-    let (mut not_serving, mut late) = (ServerSet::EMPTY, ServerSet::EMPTY);
+    let mut not_serving = ServerSet::EMPTY;
+    let mut late = ServerSet::EMPTY;
     for node in nodes.iter().filter(|node| Some(node.id) != faulty) {
         let Some((state, leads)) = node.process.state.as_ref().zip(leads) else {
             not_serving.insert(node.id);

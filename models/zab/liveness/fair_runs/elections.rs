@@ -34,7 +34,8 @@ impl Live<'_> {
                 if max_epochs.is_some_and(|most| self.latest_epoch(&self.world(&nodes)) > most) {
                     continue;
                 }
-                let (stage, class) = (Stage::Held { faults }, class.filter(|_| !faults));
+                let stage = Stage::Held { faults };
+                let class = class.filter(|_| !faults);
                 let to = LiveState { stage, nodes };
                 let step = Step {
                     to,
@@ -83,7 +84,8 @@ impl Live<'_> {
     /// Returns the servers after a step, or `None` if no server changes. A crashed server restarts
     /// at once, because being down for a while is equivalent to being slow.
     fn after(&self, world: &World, action: Action) -> Option<Nodes> {
-        let (environment, server) = (&self.model.environment, action.server());
+        let environment = &self.model.environment;
+        let server = action.server();
         let mut process = environment.step_of(world, action)?.after;
         if process.state.is_none() {
             process = environment.step_at(process, Action::Restart(server))?.after;

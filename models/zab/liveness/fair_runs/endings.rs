@@ -27,8 +27,10 @@ impl Live<'_> {
     /// Returns a transition for each choice of the future leader and each combination of lost
     /// roles.
     pub fn last_faults(&self, nodes: &Nodes) -> Vec<Transition> {
-        let (model, world) = (self.model, self.world(nodes));
-        let (quotient, mut steps) = (model.quotient(&self.cache), Vec::new());
+        let model = self.model;
+        let world = self.world(nodes);
+        let quotient = model.quotient(&self.cache);
+        let mut steps = Vec::new();
         model.environment.actions_of_servers(&world, &mut steps);
         let without_role = |id| {
             let mut endings: Vec<Ending> = Vec::new();
@@ -98,7 +100,8 @@ impl Live<'_> {
             let names = |id| renamings.name(index, id);
             let mut image = nodes.clone();
             for node in nodes {
-                let (id, key) = (names(node.id), mix(node.number().into(), index as u64));
+                let id = names(node.id);
+                let key = mix(node.number().into(), index as u64);
                 image[id.0 as usize - 1] = self.changed_nodes.get(key, || {
                     self.node(
                         id,
@@ -116,13 +119,15 @@ impl Live<'_> {
     /// Returns a transition for each order in which the LOOKING servers may have promised epochs
     /// above all known epochs, combined with each choice of at most one permanently faulty server.
     pub fn promises(&self, leader: ServerId, nodes: &Nodes) -> Vec<Transition> {
-        let (quotient, world) = (self.model.quotient(&self.cache), self.world(nodes));
+        let quotient = self.model.quotient(&self.cache);
+        let world = self.world(nodes);
         let latest = self.latest_epoch(&world);
         let looks = |id: &ServerId| matches!(world.role(*id), Some(Role::Looking(_)));
         let looking: SmallVec<[ServerId; 3]> = world.ids().filter(looks).collect();
         let mut transitions = Vec::new();
         for ranks in orders(looking.len()) {
-            let (mut next, mut by) = (world.clone(), SmallVec::new());
+            let mut next = world.clone();
+            let mut by = SmallVec::new();
             for (id, rank) in looking.iter().zip(ranks).filter(|(_, rank)| *rank > 0) {
                 let process = quotient.with_accepted_epoch(next.server(*id), Epoch(latest + rank));
                 *next.node_mut(*id) = self.node(*id, process);
@@ -131,7 +136,8 @@ impl Live<'_> {
             let (nodes, _) = self.canonical(&next.nodes);
             let others = world.ids().filter(|id| *id != leader).map(Some);
             for faulty in [None].into_iter().chain(others) {
-                let (by, stage) = (by.clone(), Stage::Suffix(Target { leader, faulty }));
+                let by = by.clone();
+                let stage = Stage::Suffix(Target { leader, faulty });
                 transitions.push(Event::Promised { by, faulty }.leads_to(stage, nodes.clone()));
             }
         }

@@ -88,10 +88,12 @@ pub struct Network<'a> {
 
 impl<'a> Network<'a> {
     pub fn of(live: &'a Live<'a>, nodes: &Nodes, faulty: Option<ServerId>) -> Self {
-        let (environment, world) = (&live.model.environment, live.world(nodes));
+        let environment = &live.model.environment;
+        let world = live.world(nodes);
         let heartbeat = |id| environment.step_of(&world, Action::Heartbeat(id));
         let mut steps: SmallVec<[_; 12]> = world.ids().filter_map(heartbeat).collect();
-        let (mut repeated, mut next) = (SmallVec::new(), 0);
+        let mut repeated = SmallVec::new();
+        let mut next = 0;
         while let Some(&step) = steps.get(next) {
             next += 1;
             let effects = step.remote_effects.iter();
@@ -134,7 +136,8 @@ impl<'a> Network<'a> {
     /// Returns an action with its fairness class. There is one class per sender, recipient and
     /// message type, and one per server and kind of local step. A faulty server has no guarantees.
     pub fn fair(&self, action: Action) -> (Action, Option<Class>) {
-        let (server, size) = (action.server(), self.live.model.environment.size());
+        let server = action.server();
+        let size = self.live.model.environment.size();
         let local = |kind| {
             Class::new(size * (size - 1) * MESSAGE_KINDS + (3 * (server.0 - 1)) as u8 + kind)
         };
@@ -230,7 +233,8 @@ impl<'a> Network<'a> {
 
     /// Returns the healthy peers whose repeated messages reset their peer timer at server `id`.
     fn contacts(&self, id: ServerId) -> ServerSet {
-        let (environment, process) = (&self.live.model.environment, self.world.server(id));
+        let environment = &self.live.model.environment;
+        let process = self.world.server(id);
         let resets_timer = |envelope: &&Interned<Envelope>| {
             let key = u64::from(process.number()) << 32 | u64::from(envelope.number());
             *self.live.contacts.get(key, || {

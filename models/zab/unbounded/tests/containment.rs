@@ -55,7 +55,8 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
     };
     let down = |id| {
         let disk = &world.server(id).get().disk;
-        let (history, snapshot) = (&disk.history, disk.history.snapshot());
+        let history = &disk.history;
+        let snapshot = disk.history.snapshot();
         let snapshot = Snapshot {
             zxid: snapshot.zxid,
             state: snapshot.state.iter().map(alike).collect(),
@@ -222,10 +223,12 @@ fn real_election_refines_the_oracle() {
                 .expect("it is known")
                 .unmodified(bounds)
         };
-        let (held, oracle) = (model("ensemble"), model("zab"));
+        let held = model("ensemble");
+        let oracle = model("zab");
         let first = oracle.init_states().remove(0).nodes[0].get().process.get();
         let looking = first.state.as_ref().expect("it is up").role();
-        let (mut compared, mut elected) = (HashSet::new(), 0);
+        let mut compared = HashSet::new();
+        let mut elected = 0;
         for world in one_of_each(&held, |world| world.fingerprint) {
             let mut actions = Vec::new();
             held.actions_of_servers(&world, &mut actions);

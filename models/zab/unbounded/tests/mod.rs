@@ -47,7 +47,8 @@ fn after(model: &Unbounded, memory: &SearchCache, world: &World, action: Action)
 fn search_and_explorer_find_the_same_successors() {
     let changing = Bounds::new(2, 1).with_members(1, 1).with(SNAPSHOT);
     for bounds in [Bounds::new(3, 1).with(PENDING), changing.with_epochs(2)] {
-        let (model, mut memory) = (unmodified(bounds), SearchCache::default());
+        let model = unmodified(bounds);
+        let mut memory = SearchCache::default();
         memory.grow();
         let compare = |world: &World, _| {
             if world.fingerprint.is_multiple_of(32) {
@@ -101,7 +102,8 @@ fn renumbering_commutes_with_steps() {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut world = model.environment.init_states().remove(0);
         for _ in 0..100 {
-            let (draft, mut actions) = (quotient.draft(&world), Vec::new());
+            let draft = quotient.draft(&world);
+            let mut actions = Vec::new();
             quotient.actions(&draft, Deliveries::All, &mut actions);
             // Make role changes rare, so that leaders live long enough to commit.
             let often = random.next_u32() % 8 > 0;
@@ -127,7 +129,8 @@ fn renumbering_commutes_with_steps() {
                 is_within.expect("the state is within the bounds");
                 quotient.world(&draft)
             };
-            let (before, after) = (canonical(&world), canonical(&next));
+            let before = canonical(&world);
+            let after = canonical(&next);
             // The canonical state may have more messages. If a leader discarded only the shared
             // prefix, it can send a DIFF where the original had to send a SNAP.
             let covers = |other: &World| {
@@ -144,7 +147,8 @@ fn renumbering_commutes_with_steps() {
             // Exception: a non-voter adopts an epoch after it promised a later one. The canonical
             // form may omit that promise.
             let mark = |world: &World| world.server(action.step().server()).mark;
-            let (old, new) = (mark(&world), mark(&next));
+            let old = mark(&world);
+            let new = mark(&next);
             let comes_back =
                 old.current_epoch < new.current_epoch && new.current_epoch < new.accepted_epoch;
             // Exception: the leader responds to the outdated report of a non-voter with a DIFF that
@@ -189,7 +193,8 @@ fn epoch_starts(run: &Run) -> Vec<EpochStart> {
         _ => None,
     });
     let begun = datagrams.clone().filter_map(|(at, by)| {
-        let (first, leader) = (by.src, by.dst);
+        let first = by.src;
+        let leader = by.dst;
         let Message::AckEpoch(zab::AckEpoch { epoch, .. }) = by.message else {
             return None;
         };
@@ -345,7 +350,8 @@ impl Shadow<'_> {
     /// Returns whether a server has the same disk in both runs, ignoring promises for epochs that
     /// never start, and has every relevant message in its inbox.
     fn covers(&self, world: &World, id: ServerId) -> bool {
-        let (ours, theirs) = (self.world.node(id).get(), world.node(id).get());
+        let ours = self.world.node(id).get();
+        let theirs = world.node(id).get();
         let accepted = ours.process.disk.accepted_epoch;
         let without_promise = |disk: &Storage<Writes>| Storage {
             accepted_epoch: Epoch(0),
@@ -405,8 +411,10 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
 #[test]
 fn unbounded_model_simulates_random_bounded_runs() {
     let budgets = model::spec(WIDE).unmodified(budgets::Bounds::new(3, 9, 99, 99));
-    let (model, mut memory) = (unchecked(WIDE), SearchCache::default());
-    let (mut epochs, mut delivered) = (0, 0);
+    let model = unchecked(WIDE);
+    let mut memory = SearchCache::default();
+    let mut epochs = 0;
+    let mut delivered = 0;
     for seed in 0..300 {
         memory.grow();
         let run = run_at_random(&budgets, seed);

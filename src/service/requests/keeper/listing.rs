@@ -68,7 +68,8 @@ fn is_one_of(kinds: Kinds, node: &Node<'_>) -> bool {
 /// omitted with its subtree.
 fn below(tree: &Tree, auth: &Identities, top: &str, limit: usize) -> Result<Response, ErrorCode> {
     let mut paths: Vec<String> = Vec::new();
-    let (mut looked_at, mut remaining_bytes) = (0, MAX_RESPONSE_BYTES);
+    let mut looked_at = 0;
+    let mut remaining_bytes = MAX_RESPONSE_BYTES;
     let mut above = top.to_owned();
     loop {
         for name in visible::children(tree, &above).unwrap_or_default() {
@@ -101,7 +102,8 @@ mod tests {
     #[test]
     fn listing_larger_than_64_mib_is_rejected() {
         let half = MAX_RESPONSE_BYTES / 2;
-        let (name, data) = ("a".repeat(half), Data::from(vec![0; half]));
+        let name = "a".repeat(half);
+        let data = Data::from(vec![0; half]);
         let full = Node {
             data: (&data).into(),
             ..Node::initial()

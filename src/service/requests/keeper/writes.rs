@@ -116,7 +116,8 @@ fn removal(
         Err(error) => return Err(error),
     }
     let mut paths = vec![path];
-    let (mut looked_at, mut bytes) = (0, 0);
+    let mut looked_at = 0;
+    let mut bytes = 0;
     while let Some(above) = paths.get(looked_at).cloned() {
         looked_at += 1;
         bytes += above.len() + DELETION_BYTES;

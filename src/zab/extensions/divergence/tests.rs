@@ -186,7 +186,8 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
     let mut server = with_history(&[], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
     let storage = &mut server.state.to_mut().storage;
     (storage.accepted_epoch, storage.current_epoch) = (Epoch(1), Epoch(1));
-    let (leader, mut other) = (ServerId(2), record(1, Zxid::ZERO, &[1, 2, 3]));
+    let leader = ServerId(2);
+    let mut other = record(1, Zxid::ZERO, &[1, 2, 3]);
     other.id.leader = leader;
     server.step().follow(leader, round(1));
     let proposal = NewEpoch {

@@ -32,7 +32,8 @@ fn recovering_voters(
 
 /// Returns the recovering voters of an epoch with three voters, or `None` if it cannot start.
 fn recovering(txns: &[u8], records: &[EpochRecord], disks: DiskGroups) -> Option<ServerSet> {
-    let (zab, lineage) = (TestServer::new().zab, Lineage::of(records.to_vec()));
+    let zab = TestServer::new().zab;
+    let lineage = Lineage::of(records.to_vec());
     recovering_voters(&zab, &history(txns), &lineage, disks)
 }
 
@@ -106,12 +107,15 @@ fn servers_are_grouped_by_disk_state() {
 fn leader_reports_the_empty_disks_that_block_discovery() {
     let blocking = |own, theirs: Option<_>| {
         let reports = theirs.map(|theirs| (ServerId(3), report(theirs, 0)));
-        let (epoch, reports) = (Epoch(2), reports.into_iter().collect());
+        let epoch = Epoch(2);
+        let reports = reports.into_iter().collect();
         let mut server = leader_in(Stage::NewEpoch { epoch, reports });
         server.state.to_mut().storage.disk_state = own;
         server.step().blocking_empty_disks()
     };
-    let (intact, new, wiped) = (DiskState::Intact, DiskState::New, DiskState::Wiped);
+    let intact = DiskState::Intact;
+    let new = DiskState::New;
+    let wiped = DiskState::Wiped;
     assert_eq!(blocking(intact, Some(new)), Some(set(&[3])));
     assert_eq!(blocking(wiped, Some(new)), Some(set(&[1, 3])));
     assert_eq!(blocking(intact, Some(intact)), None);
@@ -157,7 +161,8 @@ fn new_disks_count_when_the_configured_voters_change() {
 #[test]
 fn wiped_disks_count_in_the_first_epoch_after_a_forced_recovery() {
     let lineage = Lineage::new_ensemble(record(1, Zxid(5), &[1]));
-    let (zab, disks) = (TestServer::new().zab, disks(&[1], &[], &[], &[2]));
+    let zab = TestServer::new().zab;
+    let disks = disks(&[1], &[], &[], &[2]);
     let recovering = recovering_voters(&zab, &history(&[1]), &lineage, disks);
     assert_eq!(recovering, Some(set(&[])));
 }
@@ -169,7 +174,9 @@ fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
         let lineage = Lineage::of(vec![record(1, Zxid::ZERO, previous)]);
         recovering_voters(&zab, &history(&[1]), &lineage, disks)
     };
-    let (two, four, all_count) = (&[1, 2], &[1, 2, 3, 4], Some(set(&[])));
+    let two = &[1, 2];
+    let four = &[1, 2, 3, 4];
+    let all_count = Some(set(&[]));
     assert_eq!(start(two, two, disks(&[1], &[], &[], &[2])), all_count);
     assert_eq!(start(four, four, disks(&[1, 2], &[], &[3], &[])), all_count);
     assert_eq!(
@@ -214,7 +221,8 @@ fn noop_is_proposed_after_catching_up_and_after_a_commit() {
 #[test]
 fn recovering_voter_receives_the_noop_once() {
     let mut server = established(2, NOT_CAUGHT_UP);
-    let (epoch, zxid) = (Epoch(1), at(1));
+    let epoch = Epoch(1);
+    let zxid = at(1);
     let _ = server.step().on_ack(ServerId(2), Ack::new(epoch, zxid));
     let proposals = server
         .sent()
@@ -272,7 +280,8 @@ fn leader_marks_its_disk_as_intact_once_as_soon_as_it_counts() {
         let caught_up_at = server.step().broadcast().recovering[&ServerId(voter)];
         (server.state.storage.disk_state, saved, caught_up_at)
     };
-    let (new, intact) = (DiskState::New, DiskState::Intact);
+    let new = DiskState::New;
+    let intact = DiskState::Intact;
     assert_eq!(readmit(2, new), (intact, vec![intact], NOT_CAUGHT_UP));
     assert_eq!(readmit(2, intact), (intact, vec![], NOT_CAUGHT_UP));
     // A recovering leader has the whole history, so it has caught up.

@@ -60,7 +60,8 @@ async fn session() -> Result<(), Error> {
     let mut writer = client.new_multi_writer();
     writer.add_delete("/t", Some(1))?;
     writer.add_set_data("/a", b"y", Some(7))?;
-    let (index, source) = (1, Error::BadVersion);
+    let index = 1;
+    let source = Error::BadVersion;
     assert_eq!(
         writer.commit().await.unwrap_err(),
         MultiWriteError::OperationFailed { index, source }

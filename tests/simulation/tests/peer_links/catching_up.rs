@@ -49,7 +49,8 @@ impl Ensemble {
     fn await_serving(&mut self, sid: u8) -> usize {
         // An encoding takes longer than one step, so the loop below sees each one start.
         self.world.encoding = Duration::from_millis(2);
-        let (mut encodings, mut was_encoding) = (0, false);
+        let mut encodings = 0;
+        let mut was_encoding = false;
         for _ in 0..20_000 {
             if self.state(sid).serving() {
                 return encodings;
@@ -127,8 +128,10 @@ fn lost_transactions_are_retransmitted_about_once() {
 fn nothing_is_sent_to_or_queued_for_a_dead_follower() {
     for bytes in [100, 2000] {
         let mut ensemble = Ensemble::with_client(NETWORK, 5);
-        let (leader, learners) = (ensemble.leader(), ensemble.learners());
-        let (dead, other) = (learners[0], learners[1]);
+        let leader = ensemble.leader();
+        let learners = ensemble.learners();
+        let dead = learners[0];
+        let other = learners[1];
         let queued = |ensemble: &Ensemble| {
             let transport = ensemble.server(leader).link_layer.transport();
             transport.buffered_bytes(ServerId(u64::from(dead)))
@@ -171,8 +174,10 @@ fn learner_serves_only_after_applying_what_was_committed_when_it_joined() {
 #[test]
 fn large_synchronization_is_encoded_once_and_in_the_background() {
     let mut ensemble = Ensemble::with_client(NETWORK, 6);
-    let (leader, learners) = (ensemble.leader(), ensemble.learners());
-    let (late, next) = (learners[0], learners[1]);
+    let leader = ensemble.leader();
+    let learners = ensemble.learners();
+    let late = learners[0];
+    let next = learners[1];
     ensemble.miss_30_mb(late);
     ensemble.world.kill(leader);
     ensemble.world.start(late);

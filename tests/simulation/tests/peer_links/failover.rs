@@ -102,7 +102,8 @@ fn leader_that_was_replaced_during_a_short_partition_joins_its_successor() {
 #[test]
 fn short_pauses_and_one_bad_path_cause_no_election() {
     let mut ensemble = Ensemble::with_client(NETWORK, 15);
-    let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
+    let leader = ensemble.leader();
+    let follower = ensemble.learners()[0];
     let epoch = ensemble.state(leader).zab().epoch();
     // Each pause of the leader lets it pause for longer.
     for (sid, pause_ms) in [(follower, 400), (leader, 140), (leader, 190), (leader, 280)] {
@@ -143,7 +144,8 @@ fn server_that_starts_during_an_election_leaves_no_server_following_a_follower()
 #[test]
 fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
     let mut ensemble = Ensemble::with_client(NETWORK, 13);
-    let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
+    let leader = ensemble.leader();
+    let follower = ensemble.learners()[0];
     let epoch = ensemble.state(follower).zab().epoch().unwrap();
     for (ended, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
         ensemble.world.iterate(leader, |server| {

@@ -39,7 +39,8 @@ impl Ensemble {
     /// Fails these links. Asserts that within 4 s there is exactly one working leader if one is
     /// possible, and otherwise no leader.
     fn assert_leader_if_possible(mut self, failed: FailedLinks) {
-        let (before, since) = (self.leaders(), self.world.now);
+        let before = self.leaders();
+        let since = self.world.now;
         self.world.network.cut = failed;
         while self.world.now - since < Duration::from_secs(4) {
             self.run_ms(50);
@@ -52,7 +53,8 @@ impl Ensemble {
                 return;
             }
         }
-        let (failed, after) = (&self.world.network.cut, self.leaders());
+        let failed = &self.world.network.cut;
+        let after = self.leaders();
         panic!("with failed links {failed:?}, the leaders changed from {before:?} to {after:?}");
     }
 }
@@ -94,7 +96,8 @@ fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
 fn leader_is_established_soon_after_every_link_change() {
     // Five voters may split between two leaders that have no link, which costs a second election.
     for (size, seed, limit_ms) in [(3, 1, 1000), (5, 2, 1500)] {
-        let (mut ensemble, mut rng) = (Ensemble::of_voters(size, seed), Rng::new(seed));
+        let mut ensemble = Ensemble::of_voters(size, seed);
+        let mut rng = Rng::new(seed);
         let end = ensemble.world.now + Duration::from_secs(600);
         let mut checks = 0;
         while ensemble.world.now < end {

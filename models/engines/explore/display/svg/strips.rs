@@ -26,7 +26,8 @@ impl Diagram {
     }
 
     fn strip(&self, index: usize, rails: &[Rail]) -> String {
-        let (row, mut svg) = (&self.rows[index], String::new());
+        let row = &self.rows[index];
+        let mut svg = String::new();
         let previous = index.checked_sub(1).map(|before| &self.rows[before]);
         for (lane, state) in row.states.iter().enumerate() {
             let before = previous.map(|row| (row.states[lane].kind, -OVERHANG_PX));
@@ -116,7 +117,8 @@ impl Diagram {
         label: &str,
         is_lost: bool,
     ) -> String {
-        let (from, to) = (self.percent(lanes.0), self.percent(lanes.1));
+        let from = self.percent(lanes.0);
+        let to = self.percent(lanes.1);
         let sign = if to > from { 1 } else { -1 };
         let (class, head) = if is_lost {
             ("lost", format!("M{} -4l8 8m0 -8l-8 8", -12 * sign - 4))
@@ -124,7 +126,8 @@ impl Diagram {
             ("arrow", format!("M{} 0l{} -4v8z", -3 * sign, -8 * sign))
         };
         // The line of a shifted message overshoots its destination, so clip it there.
-        let (left, width) = (from.min(to), (to - from).abs());
+        let left = from.min(to);
+        let width = (to - from).abs();
         let mut svg = format!("<g class='{class}'>");
         let _ = write!(
             svg,
