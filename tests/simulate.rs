@@ -60,33 +60,66 @@ fn failure_is_shrunk_and_can_be_repeated_and_replayed() {
     assert_eq!(code, Some(1));
 }
 
-/// The explorer has found this plan. A disk hangs during a counter rollover.
+/// Repeats a run in which the explorer has found a bug.
+fn assert_passes(plan: &str) {
+    let (text, code) = check(&format!("simulate --plan {plan}"));
+    assert_eq!(code, Some(0), "{text}");
+}
+
+/// A disk hangs during a counter rollover.
 #[test]
 fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {
     let plan = "20338/4/StaleFile,968,0,4175,1,62,59781/StaleFile,1008,0,3,1,256,3809/\
                 StaleFile,1865,1,2228,1,213,25265/StaleFile,6476,0,1604,1,40,56735/\
                 HungDisk,15941,0,18000,1,525,25484";
-    let (text, code) = check(&format!("simulate --plan {plan}"));
-    assert_eq!(code, Some(0), "{text}");
+    assert_passes(plan);
 }
 
-/// The explorer has found this plan. A server gets a copy from its time as the sole voter.
+/// A server gets a copy from its time as the sole voter.
 #[test]
 fn server_that_knows_none_of_the_other_voters_finds_the_leader() {
     let plan = "186/1/Reconfiguration,9695,0,2541,1,467,59076/OldCopy,14980,0,13367,1,43,24411";
-    let (text, code) = check(&format!("simulate --plan {plan}"));
-    assert_eq!(code, Some(0), "{text}");
+    assert_passes(plan);
 }
 
-/// The explorer has found this plan. The leader also has no link to one of its two followers.
+/// The leader also has no link to one of its two followers.
 #[test]
 fn leader_whose_disk_hangs_during_synchronization_steps_down() {
     let plan = "3102390/0/SlowDisk,17875,0,15093,1,1158,1581/\
                 SlowDisk,26841,0,3863,1,296,23134/SlowDisk,27212,0,51,1,349,22279/\
                 EditedFile,28395,0,1692,1,425,20622/EditedFile,28759,0,96,1,4,35947/\
                 HungDisk,30028,0,18000,1,636,20521/Links,30050,0,18000,1,54,53072";
-    let (text, code) = check(&format!("simulate --plan {plan}"));
-    assert_eq!(code, Some(0), "{text}");
+    assert_passes(plan);
+}
+
+#[test]
+fn replaced_disk_does_not_serve_in_place_of_its_successor() {
+    assert_passes(
+        "4015037/0/HungDisk,810,0,5314,1,99,40925/\
+         EmptyDisk,2565,0,84,1,174,28937/OldDisk,3154,0,91,1,70,30633/\
+         EmptyDisk,4128,0,2947,1,296,50623",
+    );
+}
+
+#[test]
+fn replaced_disk_does_not_win_an_election() {
+    assert_passes(
+        "4031594/0/EmptyDisk,3106,0,1749,1,73,41167/\
+         Pause,9555,0,5274,1,684,29880/Pause,9680,1,5922,1,75,60648/\
+         OldDisk,9705,0,4547,1,267,9806/Links,11002,0,18000,1,193,48421",
+    );
+}
+
+#[test]
+fn server_that_has_missed_its_promotion_joins_an_earlier_round() {
+    assert_passes(
+        "4019650/1/Reconfiguration,4114,1,2179,1,786,24539/\
+         DegradedNetwork,4531,0,16985,1,759,28650/SilentClient,6145,1,1090,1,79,5238/\
+         SilentClient,6936,1,88,1,211,35259/EditedFile,7762,1,172,1,30,17552/\
+         Reconfiguration,8755,0,4971,1,66,32334/SilentClient,9693,0,14863,1,57,17390/\
+         Reconfiguration,10042,0,1730,1,162,26597/Power,10712,1,321,24,76,56137/\
+         Reconfiguration,13782,0,17172,1,85,2459/HungDisk,15234,0,18000,1,54,57658",
+    );
 }
 
 #[test]

@@ -49,6 +49,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let info = FollowerInfo {
             accepted_epoch: self.state.storage.accepted_epoch,
             is_voter: self.is_voter(self.me),
+            disk_id: self.state.storage.disk_id,
         };
         self.send(self.follower().leader, Message::FollowerInfo(info));
     }
@@ -226,6 +227,10 @@ impl<P: Payload> Step<'_, '_, P> {
             self.propose_epoch(info.accepted_epoch);
         } else {
             self.announce_epoch(ServerSet::of(peer));
+        }
+        if self.state.broadcast().is_some() && self.is_replaced(peer, info.disk_id) {
+            // The Acks of the recorded disk must not let another disk serve.
+            self.broadcast_mut().acked.remove(&peer);
         }
         self.activate(peer);
         StepOutcome::Handled

@@ -120,6 +120,8 @@ pub struct FollowerInfo {
     /// Whether the learner is a voter according to its own history. Such a learner cannot join an
     /// earlier epoch, even if it has missed a reconfiguration that made it an observer.
     pub is_voter: bool,
+    /// The identity of the learner's disk.
+    pub disk_id: DiskId,
 }
 
 impl FollowerInfo {
@@ -128,6 +130,7 @@ impl FollowerInfo {
         Self {
             accepted_epoch,
             is_voter: true,
+            disk_id: DiskId::NONE,
         }
     }
 }

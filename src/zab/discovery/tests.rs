@@ -268,8 +268,8 @@ fn observer_forces_a_later_epoch_only_if_it_considers_itself_a_voter() {
         server.zab.config.membership = Membership::majority(set(&[1])).with_observers(set(&[3]));
         server.step().lead(Round::default());
         let info = FollowerInfo {
-            accepted_epoch: Epoch(5),
             is_voter,
+            ..FollowerInfo::new(Epoch(5))
         };
         let _ = server.step().on_follower_info(ServerId(3), info);
         server.state.epoch()
