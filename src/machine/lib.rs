@@ -31,7 +31,7 @@
 //! let servers = ["10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.3:7000"];
 //! let node = Node::<Counter>::start(&Options::new(1, servers, "data"))?;
 //! let total = node.submit(&5)?;
-//! # Ok::<(), machine::Error>(())
+//! # Ok::<(), keepright_machine::Error>(())
 //! ```
 //!
 //! The crate `keepright-machine-check` explores a state machine on the same [`replica`] actor.

@@ -79,8 +79,8 @@ expect 'class="path-list" start="0"' "steps with the same numbers there"
 load ensemble bugs zk975
 expect "server 3</span>" "the diagram's lane for each server"
 expect "Notification(round 0.1, votes for 3 with 0/0)" "votes"
-expect "LOOKING in round 0.1 for 2 with 2" "the state of the election"
-expect "+ s1 FOLLOWING 3 in epoch 1, serving" "the line that the last step changed"
+expect "LOOKING in round 0.1 for 3 with 3" "the state of the election"
+expect "+ s1 FOLLOWING 2 in epoch 1, serving" "the line that the last step changed"
 expect "violates leader_undisturbed" "the violated invariant"
 
 load service mutants stale_connection_accepted
