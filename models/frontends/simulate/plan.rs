@@ -64,7 +64,9 @@ impl Plan {
         let mut rng = Rng::new(!seed);
         let count = rng.pick(&[1, 2, 3, 5, 8, 16]);
         let mut kinds: Vec<FaultKind> = (0..count).map(|_| rng.pick(&KINDS)).collect();
-        if Setup::draw(seed).reconfigures && rng.one_in(2) {
+        // An old copy matters most if the membership has changed since.
+        if Setup::draw(seed).reconfigures && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
+        {
             kinds.extend(vec![FaultKind::Reconfiguration; 1 + count / 4]);
             // Some servers must miss the changes.
             kinds.push(rng.pick(&OUTAGES));

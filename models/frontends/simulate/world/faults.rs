@@ -11,6 +11,8 @@ use types::rng::Rng;
 const SKEWS_MS: [i64; 3] = [3000, 3_600_000, 30 * 86_400_000];
 /// The longest time for which a leader that is stopping waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which the operator checks whether an old copy may be restored.
+const RESTORE_RETRY: Duration = Duration::from_millis(70);
 
 impl World<'_> {
     pub(super) fn inject(&mut self, fault: Fault) {
@@ -27,6 +29,13 @@ impl World<'_> {
             self.faults_end = self.faults_end.max(self.now + lasts);
             self.count(&format!("{:?}", fault.kind));
             self.note(Some(index), Mark::Fault, |_| text);
+        } else if fault.kind == FaultKind::OldCopy && self.now < self.faults_end {
+            // The conditions for a restore rarely hold at a given moment, so the operator waits.
+            let again = Fault {
+                waits: false,
+                ..fault
+            };
+            self.schedule(RESTORE_RETRY, Event::Fault(again));
         }
     }
 

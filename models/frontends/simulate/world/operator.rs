@@ -313,6 +313,7 @@ impl World<'_> {
         }
         let copy = self.operator.copies.remove(choice);
         self.swap_data(copy, Duration::ZERO);
+        self.restore_removed_servers();
         let is_down: Vec<bool> = self
             .machines
             .iter()
@@ -328,8 +329,34 @@ impl World<'_> {
         self.operator.restores_until = self.now + RESTORE_TIME;
         let id = self.setup.ids[index];
         Some(format!(
-            "server {id} gets an old copy of its directory, and all servers start"
+            "server {id} and removed servers get old copies of their directories, and all servers start"
         ))
+    }
+
+    /// Gives the removed servers their old copies too, so that they have missed their removal. A
+    /// copy must list a member that serves, because its server could not reach the ensemble otherwise.
+    fn restore_removed_servers(&mut self) {
+        let members: ServerSet = self.members().servers().keys().copied().collect();
+        let serving = self
+            .machines
+            .iter()
+            .filter(|it| it.serves())
+            .map(|it| it.id);
+        let serving = members.intersection(&serving.collect());
+        for copy in std::mem::take(&mut self.operator.copies) {
+            let voters = copy
+                .disk
+                .history
+                .voter_config(copy.file.members.membership())
+                .voters();
+            if members.contains(self.setup.ids[copy.machine])
+                || voters.intersection(&serving).is_empty()
+            {
+                self.operator.copies.push(copy);
+            } else {
+                self.swap_data(copy, Duration::ZERO);
+            }
+        }
     }
 
     fn copy_directories(&mut self) {
