@@ -509,6 +509,7 @@ pub const ALL: &[Spec] = &[
         bounds: &[
             Bounds::new(3, 1, 0, 0).with(BATCHES).with_por(),
             Bounds::new(3, 1, 0, 1).with(BATCHES).with_por(),
+            Bounds::new(3, 0, 1, 0).with_por(),
             Bounds::new(2, 1, 1, 1).with(BATCHES | LINK_FAILURE),
         ],
         invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
