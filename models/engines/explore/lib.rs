@@ -12,6 +12,7 @@ mod error;
 pub mod exact;
 pub mod exploration;
 pub mod explorer;
+pub mod fault_free;
 pub mod mutant;
 pub mod output;
 pub mod progress;

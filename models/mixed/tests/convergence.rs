@@ -9,6 +9,7 @@ use crate::keepright::Stimulus;
 use crate::shared::Shared;
 use crate::world::{Internal, Item, Run, Server, Setup, Timer, World};
 use crate::zookeeper::{Disk, ZooKeeper};
+use explore::fault_free::{Driver, End};
 use migration::{Event, Link, POLL_INTERVAL};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
@@ -20,8 +21,12 @@ use types::{Epoch, ServerId, Zxid};
 
 /// The time for one delivery or disk write.
 const STEP: Duration = Duration::from_micros(200);
-/// ZooKeeper can wait for initLimit, 20 s, in each failed attempt.
-const LIMIT: Duration = Duration::from_secs(70);
+/// The time between two writes after the faults have ended.
+const ROUND: Duration = Duration::from_millis(400);
+/// The number of rounds in 70 s. ZooKeeper can wait for initLimit, 20 s, in each failed attempt.
+const MAX_ROUNDS: usize = 175;
+/// The number of rounds for which the ensemble must keep its leader.
+const STABLE_ROUNDS: usize = 10;
 
 struct Simulation {
     setup: Setup,
@@ -259,14 +264,18 @@ fn ensemble_converges_whenever_a_quorum_runs() {
         if !it.world.servers.values().any(|it| it.is_keepright()) {
             continue; // The outcome would depend only on the ZooKeeper actor.
         }
-        let deadline = it.now + LIMIT;
-        let mut stable = (None, 0);
-        while stable.0.is_none() || stable.1 < 10 {
-            it.ensure(it.now < deadline, "no stable leader");
+        let mut leader = None;
+        let mut since = 0;
+        let run = Driver::new(MAX_ROUNDS).run(&mut it, |it, round| {
             it.write();
-            it.advance(Duration::from_millis(400));
-            let leader = it.converged();
-            stable = (leader, u32::from(leader == stable.0) * (stable.1 + 1));
-        }
+            it.advance(ROUND);
+            let current = it.converged();
+            if current != leader {
+                leader = current;
+                since = round;
+            }
+            leader.filter(|_| round == since + STABLE_ROUNDS)
+        });
+        it.ensure(run.end != End::Limit, "no stable leader");
     }
 }

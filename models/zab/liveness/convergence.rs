@@ -22,10 +22,10 @@ use crate::bounded::model::{Disks, Environment, LivenessCheck, Setting};
 use crate::bounded::state::{World, Writes};
 use explore::checked::Checked as _;
 use explore::display::style::{Palette, wrapped};
+use explore::fault_free::{Driver, End};
 use explore::run;
 use explore::trace::Trace;
-use search::engine::{self, End, Limits};
-use search::schedule;
+use search::engine::{self, Limits};
 use stateright::Property;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -212,7 +212,7 @@ impl ConvergenceModel {
         Outcome {
             model: info,
             runs: Runs::Scheduled(recoveries),
-            is_complete: search.end == End::Complete,
+            is_complete: search.end == engine::End::Complete,
             elapsed: search.elapsed,
             failure: model.missing_timer.get().cloned().or(diverges),
             trace,
@@ -406,39 +406,40 @@ impl Scheduler<'_> {
 
     /// Runs rounds until the state has a cached result, the state repeats, or [`MAX_ROUNDS`] is
     /// reached.
-    pub fn walk(&self, start: RoundState) -> Walk {
+    pub fn walk(&self, mut ensemble: RoundState) -> Walk {
+        // The election-only model drops the messages of later phases, so the agreement could not
+        // last. With a faulty server, only the time until the first write matters.
+        let ends_early = self.model.setting.election_alone || self.schedule.faulty().is_some();
+        let key = |ensemble: &RoundState, _| Some(self.key(ensemble));
+        let driver = Driver::new(MAX_ROUNDS)
+            .with_keys(&key)
+            .with_cache(&self.cache.walks);
         let mut rounds = Vec::new();
-        let mut walk = None;
-        let run = schedule::follow(start, MAX_ROUNDS, |ensemble| {
-            let key = self.key(ensemble);
-            if let Some(cached) = self.cache.walks.find(key) {
-                walk = cached;
-                return None;
-            }
+        let run = driver.run(&mut ensemble, |ensemble, _| {
             let is_converged = self.is_converged(ensemble);
-            // The election-only model drops the messages of later phases, so the agreement could not
-            // last. With a faulty server, only the time until the first write matters.
-            let ends = self.model.setting.election_alone || self.schedule.faulty().is_some();
-            let (next, length) = if is_converged && ends {
-                (ensemble.clone(), Length::default())
-            } else {
-                self.round(ensemble)
-            };
-            rounds.push((key, is_converged, length));
-            Some(next)
+            let mut length = Length::default();
+            if !(is_converged && ends_early) {
+                (*ensemble, length) = self.round(ensemble);
+            }
+            rounds.push((is_converged, length));
+            None
         });
-        let cycle = run.cycle_start.map(|first| &rounds[first..]);
-        if cycle.is_some_and(|cycle| cycle.iter().all(|(_, is_converged, _)| *is_converged)) {
-            walk = Some((Length::default(), &*Box::leak(Box::new(run.last))));
-        }
-        for (key, is_converged, length) in rounds.into_iter().rev() {
+        let mut walk = match run.end {
+            End::Decided(cached) => cached,
+            End::Cycle(first) if rounds[first..].iter().all(|(converged, _)| *converged) => {
+                Some((Length::default(), &*Box::leak(Box::new(ensemble))))
+            }
+            End::Cycle(_) | End::Limit => None,
+        };
+        run.store(|number| {
+            let (is_converged, length) = rounds[number];
             if let Some((rest, _)) = &mut walk
                 && (rest.rounds > 0 || !is_converged)
             {
                 *rest = *rest + length;
             }
-            self.cache.walks.insert(key, walk);
-        }
+            walk
+        });
         walk
     }
 
@@ -526,23 +527,29 @@ impl Scheduler<'_> {
     /// first `printed` of them.
     fn describe(&self, world: &World, max_rounds: usize, printed: usize) -> String {
         let mut text = format!("\nWithout faults from here ({}):\n", self.schedule);
-        let Some((_, start)) = self.start(world) else {
+        let Some((_, mut start)) = self.start(world) else {
             return text;
         };
         if matches!(self.schedule, Schedule::Delayed | Schedule::VeryLate) {
             text += "the old messages arrive in this state, and the rounds are counted from it\n";
             text += &changes(&self.start_from(world), &start);
         }
-        let run = schedule::follow(start, max_rounds, |ensemble| Some(self.round(ensemble).0));
-        for (number, ensemble) in (1..=printed).zip(&run.rounds) {
-            text += &format!("round {number}\n");
-            for step in self.describe_round(ensemble) {
-                text += &format!("    {step}\n");
+        let key = |ensemble: &RoundState, _| Some(self.key(ensemble));
+        let driver = Driver::<_, ()>::new(max_rounds).with_keys(&key);
+        let run = driver.run(&mut start, |ensemble, number| {
+            let (next, _) = self.round(ensemble);
+            if number < printed {
+                text += &format!("round {}\n", number + 1);
+                for step in self.describe_round(ensemble) {
+                    text += &format!("    {step}\n");
+                }
+                text += &changes(ensemble, &next);
             }
-            text += &changes(ensemble, &self.round(ensemble).0);
-        }
-        let last = run.rounds.len();
-        if let Some(first) = run.cycle_start {
+            *ensemble = next;
+            None
+        });
+        let last = run.rounds();
+        if let End::Cycle(first) = run.end {
             text += &format!(
                 "the state after round {last} equals the state after round {first}, so the run repeats forever\n"
             );

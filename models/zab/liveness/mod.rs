@@ -9,8 +9,7 @@
 //!   `spec/verification/liveness.md`.
 //!
 //! Both produce an `outcome`, and `report` runs them and prints the outcomes. The searches
-//! themselves are [`search::schedule`] and [`search::fair`], which the service model and the other
-//! protocols also use.
+//! themselves are [`explore::fault_free`] and [`search::fair`], which other models also use.
 //!
 //! This module may depend on `bounded`, `unbounded`, `explore` and `search`.
 

@@ -172,14 +172,14 @@ impl std::ops::Add for Length {
 }
 
 /// The state of the ensemble between two rounds.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct RoundState {
     /// The servers, indexed by id minus 1.
     pub members: SmallVec<[Member; 3]>,
 }
 
 /// The state of one server between two rounds.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub struct Member {
     pub process: Interned<CachedProcess>,
     pub timers: Timers,

@@ -10,8 +10,7 @@ use crate::bounded::model::Action;
 use crate::bounded::properties::EvaluationCache;
 use crate::bounded::state::Writes;
 use crate::liveness::scheduler;
-
-use std::collections::BTreeSet;
+use explore::fault_free::Driver;
 use types::ServerId;
 use zab::{Role, State};
 
@@ -20,15 +19,24 @@ const MAX_STEPS: usize = 400;
 
 /// Extends `run` until it is quiescent or violates another invariant. Returns the new steps.
 pub fn steps(run: &mut Run) -> Vec<Step> {
-    let mut seen = BTreeSet::new();
-    run.extend(MAX_STEPS, |run| {
-        let frame = run.last();
-        next(run, frame).or_else(|| {
-            // Retry only once per state, because a second retry would repeat the same cycle.
-            let is_new = seen.insert(EvaluationCache::key(&frame.world));
-            retry(run, frame).filter(|_| is_new)
-        })
-    })
+    let first = run.frames.len();
+    let violated = run.last().violated.len();
+    // A round takes steps until only a retry is possible, and the next round begins with that
+    // retry. A second retry in the same state would repeat the same cycle.
+    let key = |run: &Run, round| (round > 0).then(|| (EvaluationCache::key(&run.last().world), 0));
+    let driver = Driver::new(MAX_STEPS).with_keys(&key);
+    driver.run(run, |run, round| {
+        let start = run.frames.len();
+        run.extend(first + MAX_STEPS - start, |run| {
+            if round > 0 && run.frames.len() == start {
+                retry(run, run.last())
+            } else {
+                next(run, run.last())
+            }
+        });
+        (run.last().violated.len() > violated).then_some(())
+    });
+    run.steps(first)
 }
 
 /// Returns the next step that needs no retry: a save, a delivery, a timeout or an election.
