@@ -27,15 +27,20 @@ pub fn add_sections(page: &mut String, parent: &Command, heading: &str) {
     }
 }
 
-/// Asserts that `file` in `docs/src/reference` contains `page`. If the environment variable
-/// `UPDATE_DOCS` is set, rewrites the file first.
+/// Asserts that `file` in `docs/src/reference` contains `page`. See [`assert_generated`].
 pub fn assert_up_to_date(file: &str, page: &str) {
-    let path = crate::root().join("docs/src/reference").join(file);
+    assert_generated(&format!("docs/src/reference/{file}"), page);
+}
+
+/// Asserts that `file` in the repository contains `text`. If the environment variable `UPDATE_DOCS`
+/// is set, rewrites the file first.
+pub fn assert_generated(file: &str, text: &str) {
+    let path = crate::root().join(file);
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&path, page).unwrap();
+        fs::write(&path, text).unwrap();
     }
     assert!(
-        fs::read_to_string(&path).unwrap() == page,
+        fs::read_to_string(&path).unwrap() == text,
         "{file} is out of date; run this test with UPDATE_DOCS=1"
     );
 }

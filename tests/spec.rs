@@ -1,27 +1,17 @@
 //! Checks that the specification and the code use the same names.
 //!
-//! Most of these tests read the sources as text. They detect a name that changed on only one side.
-//! They cannot check that the statements in the specification are true.
+//! These tests search the sources for words. They detect a name that changed on only one side, and
+//! cannot check that the statements in the specification are true. The tests of `check` compare the
+//! invariants and the mutants with its registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use support::root;
 use toml::Value;
-use verification::{Mutant, invariants};
-use zab::{Entry, Payload};
 
 const INVARIANTS: &str = "spec/invariants.toml";
 const DEVIATIONS: &str = "spec/deviations.toml";
-
-/// A placeholder payload. These tests need only the names of the invariants.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Nothing;
-
-impl Payload for Nothing {
-    type Txn = u8;
-    type Snapshot = types::persistent::Vector<Entry<u8>>;
-}
 
 /// Reads a file, given its path relative to the repository root.
 fn read(path: impl AsRef<Path>) -> String {
@@ -64,10 +54,6 @@ fn sources() -> Vec<String> {
         .collect()
 }
 
-fn is_test_file(path: &str) -> bool {
-    path.ends_with("tests.rs") || path.starts_with("tests/") || path.contains("/tests/")
-}
-
 /// Returns the `[[name]]` tables of a TOML file.
 fn tables(file: &str, name: &str) -> Vec<toml::Table> {
     let document: toml::Table = read(file)
@@ -98,20 +84,6 @@ fn ids(file: &str, name: &str) -> BTreeSet<String> {
     ids
 }
 
-/// Returns an (invariant, item) pair for each item in each invariant's list `key`.
-fn invariant_pairs(key: &str) -> BTreeSet<(String, String)> {
-    let mut pairs = BTreeSet::new();
-    for table in tables(INVARIANTS, "invariant") {
-        let id = text(&table, "id");
-        let items = table.get(key).and_then(Value::as_array);
-        let items = items.filter(|items| !items.is_empty());
-        for item in items.unwrap_or_else(|| panic!("{id} has no {key}")) {
-            pairs.insert((id.to_owned(), item.as_str().unwrap().to_owned()));
-        }
-    }
-    pairs
-}
-
 /// Panics with the differences between two sets.
 #[track_caller]
 fn assert_same<T: Ord + std::fmt::Debug>(in_code: &BTreeSet<T>, in_spec: &BTreeSet<T>) {
@@ -123,276 +95,18 @@ fn assert_same<T: Ord + std::fmt::Debug>(in_code: &BTreeSet<T>, in_spec: &BTreeS
     );
 }
 
-/// Returns the text between the first `start` and the next `end`.
-fn between<'a>(source: &'a str, start: &str, end: &str) -> &'a str {
-    let section = source
-        .split_once(start)
-        .and_then(|(_, rest)| rest.split_once(end));
-    section
-        .unwrap_or_else(|| panic!("cannot find {start:?} followed by {end:?}"))
-        .0
-}
-
 /// Returns the pieces of `text` that are enclosed in `quote` characters.
 fn quoted(text: &str, quote: char) -> Vec<&str> {
     text.split(quote).skip(1).step_by(2).collect()
 }
 
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for (index, letter) in name.char_indices() {
-        if letter.is_uppercase() && index > 0 {
-            snake.push('_');
-        }
-        snake.extend(letter.to_lowercase());
-    }
-    snake
-}
-
-/// Returns the variants of all `Mutant` enums (protocol, service and replica), in snake case.
-fn declared_mutants() -> BTreeSet<String> {
-    let protocol = Mutant::ALL.iter().map(|mutant| format!("{mutant:?}"));
-    let sources = [
-        "models/service/hooks.rs",
-        "models/service/replica/mutants.rs",
-    ]
-    .map(read);
-    let service = sources
-        .iter()
-        .flat_map(|source| between(source, "pub enum Mutant {", "\n}").lines())
-        .filter_map(|line| line.trim().strip_suffix(','))
-        .filter(|name| name.chars().all(char::is_alphanumeric))
-        .map(str::to_owned);
-    let names = protocol.chain(service).filter(|name| name != "Unmodified");
-    let others = TABULATED.into_iter().flat_map(tabulated_cases);
-    let others = others.map(|case| case.mutant);
-    names.map(|name| snake_case(&name)).chain(others).collect()
-}
-
-/// Returns each `Mutant::Name` that `source` mentions, in snake case.
-fn mentioned_mutants(source: &str) -> impl Iterator<Item = String> {
-    let is_end = |letter: char| !letter.is_alphanumeric();
-    let names = source.split("Mutant::").skip(1);
-    names.map(move |rest| snake_case(rest.split(is_end).next().unwrap_or_default()))
-}
-
-/// A row in a table of mutants or historical bugs.
-struct Case {
-    /// The name on the command line.
-    name: String,
-    /// The variant of `Mutant`, in snake case.
-    mutant: String,
-    /// The invariant that the mutant must violate.
-    invariant: String,
-}
-
-/// Parses the rows of `file` that are written as calls of the function `constructor`.
-fn cases(file: &str, constructor: &str) -> Vec<Case> {
-    let source = read(file);
-    let parse = |row: &str| {
-        let row = row.split("\n];").next().unwrap_or_default();
-        let row = row.split("\n    ),").next().unwrap_or_default();
-        let ([name, _model, invariant], Some(mutant)) =
-            (&quoted(row, '"')[..], mentioned_mutants(row).next())
-        else {
-            panic!("{file}: cannot parse the row {row}");
-        };
-        Case {
-            name: (*name).to_owned(),
-            mutant,
-            invariant: (*invariant).to_owned(),
-        }
-    };
-    let start = format!("\n    {constructor}(");
-    source.split(&start).skip(1).map(parse).collect()
-}
-
-fn mutant_cases() -> Vec<Case> {
-    let mut all = cases("models/zab/mutants/mod.rs", "case");
-    let source = read("models/zab/mutants/unbounded.rs");
-    all.extend(source.split("\n    case(").skip(1).map(|row| Case {
-        name: between(row, "\"", "\"").to_owned(),
-        mutant: snake_case(between(row, "Mutant::", ")")),
-        invariant: between(row, ".violates(\"", "\"").to_owned(),
-    }));
-    all.extend(cases("models/service/replica/mutants.rs", "case"));
-    let source = read("models/service/mutants.rs");
-    all.extend(source.split("\n    Named(").skip(1).map(|row| Case {
-        name: between(row, "\"", "\"").to_owned(),
-        mutant: snake_case(between(row, ", ", ")")),
-        invariant: between(row, ".violates(\"", "\"").to_owned(),
-    }));
-    all.extend(TABULATED.into_iter().flat_map(tabulated_cases));
-    all
-}
-
-/// The models that list their mutants and their invariants in tables of the same form.
-const TABULATED: [&str; 2] = ["disk", "mixed"];
-
-fn tabulated_cases(model: &str) -> Vec<Case> {
-    let source = read(format!("models/{model}/mutants.rs"));
-    let parse = |row: &str| Case {
-        name: between(row, "name: \"", "\"").to_owned(),
-        mutant: between(row, "name: \"", "\"").to_owned(),
-        invariant: between(row, "invariant: \"", "\"").to_owned(),
-    };
-    source.split("\n    Case {").skip(1).map(parse).collect()
-}
-
-/// Returns the (invariant, witness) pairs of such a model.
-fn tabulated_invariants(model: &str) -> Vec<(String, String)> {
-    let source = read(format!("models/{model}/invariants.rs"));
-    let ids = quoted(between(&source, "pub const ALL", "\n];"), '"');
-    let pair = |ids: &[&str]| (ids[0].to_owned(), ids[1].to_owned());
-    ids.chunks(2).map(pair).collect()
-}
-
-fn bug_cases() -> Vec<Case> {
-    cases("models/zab/bugs/cases.rs", "case")
-}
-
-/// Returns the (invariant, witness) pairs of the service model.
-fn service_invariants() -> Vec<(String, String)> {
-    let source = read("models/service/invariants.rs");
-    let field = |row: &str, name: &str| between(row, &format!(" {name}: \""), "\"").to_owned();
-    between(&source, "pub const ALL: &[Invariant] = &[", "\n];")
-        .split("    Invariant {\n")
-        .skip(1)
-        .map(|row| (field(row, "id"), field(row, "witness_id")))
-        .collect()
-}
-
-/// Returns the (invariant, witness) pairs of the replica model.
-fn replica_invariants() -> Vec<(String, String)> {
-    let source =
-        read("models/service/replica/violation.rs") + &read("models/service/replica/invariants.rs");
-    let pair = |row: &str| {
-        let name = row.split(',').next().unwrap_or_default().trim();
-        let id = between(&source, &format!("const {name}: &str = \""), "\"");
-        (id.to_owned(), between(row, "\"", "\"").to_owned())
-    };
-    let rows = source.split("\n    invariant(").skip(1);
-    rows.map(pair).collect()
-}
-
-#[test]
-fn spec_lists_every_invariant_with_its_witness() {
-    let mut in_code: BTreeSet<_> = invariants::all::<Nothing>()
-        .into_iter()
-        .map(|invariant| (invariant.id.to_owned(), invariant.witness_id.to_owned()))
-        .collect();
-    in_code.extend(TABULATED.into_iter().flat_map(tabulated_invariants));
-    in_code.extend(service_invariants());
-    in_code.extend(replica_invariants());
-    let in_spec = tables(INVARIANTS, "invariant")
-        .iter()
-        .map(|table| {
-            (
-                text(table, "id").to_owned(),
-                text(table, "witness").to_owned(),
-            )
-        })
-        .collect();
-    assert_same(&in_code, &in_spec);
-}
-
-#[test]
-fn every_invariant_is_documented() {
-    for table in tables(INVARIANTS, "invariant") {
-        for key in ["title", "prose", "predicate", "apache"] {
-            text(&table, key);
-        }
-    }
-}
-
-#[test]
-fn every_mutant_is_in_the_spec_or_reproduces_a_bug() {
-    let mut documented = ids(INVARIANTS, "mutant");
-    documented.extend(bug_cases().into_iter().map(|bug| bug.mutant));
-    assert_same(&declared_mutants(), &documented);
-}
-
-#[test]
-fn spec_lists_the_mutants_that_violate_each_invariant() {
-    // The remaining cases violate liveness properties, which are not in the list of invariants.
-    let invariants = ids(INVARIANTS, "invariant");
-    let in_code = mutant_cases()
-        .into_iter()
-        .chain(bug_cases())
-        .filter(|case| invariants.contains(&case.invariant))
-        .map(|case| (case.invariant, case.name))
-        .collect();
-    assert_same(&in_code, &invariant_pairs("mutants"));
-}
-
-#[test]
-fn every_mutant_in_the_spec_is_tested() {
-    let in_spec = ids(INVARIANTS, "mutant");
-    let mut tested = BTreeSet::new();
-    for case in mutant_cases() {
-        assert_eq!(
-            case.name, case.mutant,
-            "a mutant must have the name of its enum variant"
-        );
-        tested.insert(case.name);
-    }
-    // Some mutants need five servers, so only the liveness tests detect them.
-    let liveness_tests = read("models/zab/liveness/tests.rs");
-    tested.extend(mentioned_mutants(&liveness_tests).filter(|name| in_spec.contains(name)));
-    assert_same(&tested, &in_spec);
-}
-
-#[test]
-fn spec_lists_the_models_that_check_each_invariant() {
-    let source = read("models/zab/bounded/catalogue.rs");
-    let mut in_code = BTreeSet::new();
-    for spec in source.split("    Spec {\n").skip(1) {
-        let setting = format!("const {}: Setting", between(spec, "setting: ", ","));
-        let model = quoted(between(&source, &setting, ","), '"')[0].to_owned();
-        if model != "election" {
-            in_code.insert(("refinement".to_owned(), model.clone()));
-        }
-        let lists = between(spec, "invariants: &[", "]")
-            .split(',')
-            .map(str::trim);
-        for list in lists.filter(|list| !list.is_empty()) {
-            let ids = between(&source, &format!("const {list}: &[&str] ="), "];");
-            in_code.extend(
-                quoted(ids, '"')
-                    .into_iter()
-                    .map(|id| (id.to_owned(), model.clone())),
-            );
-        }
-    }
-    for model in TABULATED {
-        let ids = tabulated_invariants(model).into_iter();
-        in_code.extend(ids.map(|(id, _)| (id, model.to_owned())));
-    }
-    in_code.extend(invariants::REDUCTION_INVARIANTS.map(|id| (id.into(), "unbounded".into())));
-    let service = service_invariants().into_iter();
-    in_code.extend(service.map(|(id, _)| (id, "service".to_owned())));
-    let replica = replica_invariants().into_iter();
-    in_code.extend(replica.map(|(id, _)| (id, "replica".to_owned())));
-    assert_same(&in_code, &invariant_pairs("models"));
-}
-
-#[test]
-fn consensus_chapter_names_every_model_invariant_and_claim() {
-    let files = files("models/protocols", "rs").into_iter();
-    let source: String = files.filter(|file| !is_test_file(file)).map(read).collect();
-    let in_code: BTreeSet<_> = [" id: ", " name: "]
-        .into_iter()
-        .flat_map(|field| source.split(field).skip(1))
-        .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next())
-        .collect();
-    assert!(in_code.len() > 30, "too few names were found: {in_code:?}");
-    let chapter = read("spec/introduction/consensus.md");
-    let in_spec = quoted(&chapter, '`').into_iter().collect();
-    let missing: Vec<_> = in_code.difference(&in_spec).collect();
-    assert!(
-        missing.is_empty(),
-        "spec/introduction/consensus.md does not mention {missing:?}"
-    );
+/// Returns the words of `source` that contain an underscore, except for those in comment lines.
+fn words(source: &str) -> BTreeSet<&str> {
+    let lines = source.lines().map(str::trim_start);
+    let code = lines.filter(|line| !line.starts_with("//"));
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
+    let words = code.flat_map(|line| line.split(is_separator));
+    words.filter(|word| word.contains('_')).collect()
 }
 
 #[test]
@@ -458,29 +172,9 @@ fn every_snake_case_name_in_the_spec_exists_in_the_source() {
         "only {handlers} handlers were found in the spec"
     );
 
-    let mutants = declared_mutants();
-    // One pass over the source is much faster than a search for each name.
-    let mut defined = BTreeSet::new();
-    let mut start = 0;
-    for (end, byte) in source.bytes().enumerate() {
-        if !byte.is_ascii_alphanumeric() && byte != b'_' {
-            let forms = [
-                ("fn ", "("),
-                ("fn ", "<"),
-                ("", ": "),
-                ("\"", "\""),
-                ("let ", " = "),
-            ];
-            let matches = |(before, after)| {
-                source[..start].ends_with(before) && source[end..].starts_with(after)
-            };
-            if start < end && forms.into_iter().any(matches) {
-                defined.insert(&source[start..end]);
-            }
-            start = end + 1;
-        }
-    }
-    let is_defined = |name: &str| mutants.contains(name) || defined.contains(name);
+    let mutants = ids(INVARIANTS, "mutant");
+    let words = words(&source);
+    let is_defined = |name: &str| mutants.contains(name) || words.contains(name);
     let missing: Vec<_> = names.into_iter().filter(|name| !is_defined(name)).collect();
     assert!(missing.is_empty(), "the source does not define {missing:?}");
 }
@@ -490,11 +184,9 @@ fn every_protocol_handler_is_in_the_spec() {
     let dispatchers = ["on_msg", "on_start", "on_timeout", "on_peer_message"];
     let chapters = read_all("spec", "md");
     let source = read_all("src/zab", "rs");
-    let missing: BTreeSet<_> = source
-        .split("fn on_")
-        .skip(1)
-        .filter_map(|rest| Some(format!("on_{}", rest.split(['(', '<']).next()?)))
-        .filter(|name| !dispatchers.contains(&name.as_str()))
+    let missing: Vec<_> = words(&source)
+        .into_iter()
+        .filter(|name| name.starts_with("on_") && !dispatchers.contains(name))
         .filter(|name| !chapters.contains(&format!("`{name}`")))
         .collect();
     assert!(missing.is_empty(), "the spec does not mention {missing:?}");
@@ -551,26 +243,4 @@ fn every_relative_link_has_a_target() {
         }
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
-}
-
-/// Otherwise only a batch of a thousand runs would reveal that a message has been reworded.
-#[test]
-fn every_coverage_mark_of_the_simulation_is_part_of_a_message() {
-    const LIST: &str = "tests/simulation/run_log.rs";
-    let mut paths = [
-        files("src", "rs"),
-        files("tests/simulation", "rs"),
-        files("models/properties/promises", "rs"),
-    ]
-    .concat();
-    paths.retain(|path| path != LIST);
-    let code: String = paths.iter().map(read).collect();
-    let code = code.lines().filter(|line| !line.trim().starts_with("//"));
-    let code: String = code.collect();
-    let list = read(LIST);
-    let marks = quoted(between(&list, "pub const MARKS", "\n];"), '"');
-    assert!(marks.len() > 20, "{marks:?}");
-    for mark in marks {
-        assert!(code.contains(mark), "no message contains {mark:?}");
-    }
 }

@@ -10,8 +10,8 @@ use crate::starts::script;
 use crate::state::{Action, Budget, Expected, Phase, Server, State, Task};
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
-use explore::mutant::{Case, Mutation};
 use explore::properties::{self, IndexedProperties};
+use explore::registry::Case;
 use search::engine::Expand;
 use stateright::Property;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,11 @@ use types::Zxid;
 
 /// Builds the model, optionally with a mutant. It checks those of the invariants `ids` that apply
 /// within `bounds`.
-pub fn open(bounds: Bounds, mutant: Option<Case<Bug>>, ids: &[&str]) -> Box<dyn Exploration> {
+pub fn open(
+    bounds: Bounds,
+    mutant: Option<Case<Bug, Bounds>>,
+    ids: &[&str],
+) -> Box<dyn Exploration> {
     let mut model = Model::new(bounds, mutant);
     model
         .invariants
@@ -31,7 +35,7 @@ pub fn open(bounds: Bounds, mutant: Option<Case<Bug>>, ids: &[&str]) -> Box<dyn 
 }
 
 impl Model {
-    pub fn new(bounds: Bounds, mutant: Option<Case<Bug>>) -> Self {
+    pub fn new(bounds: Bounds, mutant: Option<Case<Bug, Bounds>>) -> Self {
         let options = bounds.options;
         let devices = &["/data", "/logs"].map(PathBuf::from)[..options.devices.into()];
         let (limits, compression) = if options.small_limits {
@@ -264,18 +268,4 @@ impl IndexedProperties for Model {
 
 impl Expand for Model {
     type Memory = ();
-}
-
-impl Mutation for Bug {
-    const MODEL: &'static str = crate::NAME;
-    type Bounds = Bounds;
-    type Model = Box<dyn Exploration>;
-
-    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
-        open(case.bounds, Some(case), ids)
-    }
-
-    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
-        bounds.smaller()
-    }
 }

@@ -12,6 +12,7 @@ pub mod bounds;
 mod changes;
 mod checks;
 mod corruption;
+mod definition;
 mod explain;
 pub mod invariants;
 mod model;
@@ -25,14 +26,11 @@ mod tests;
 
 pub use actions::open;
 use bounds::{Bounds, Corruptions, Start};
+pub use definition::entry;
 use explore::exploration::Exploration;
 
 /// The name of the model on the command line.
 pub const NAME: &str = "disk";
-
-/// The description of the model in `check list`.
-pub const ABOUT: &str = "The log writer and recovery of one server on a simulated file system, \
-    with a power loss, a kill or an I/O error at any file operation, and with corrupt files.";
 
 /// The configurations that `check run disk` and `check --all` search.
 pub const BOUNDS: &[Bounds] = &[

@@ -4,7 +4,7 @@ use crate::bounds::Bounds;
 use crate::mutants::Bug;
 use crate::payload::{Format, RECORD_BYTES};
 use crate::state::Action;
-use explore::mutant::Case;
+use explore::registry::Case;
 use std::path::{Path, PathBuf};
 use storage::Layout;
 use storage::testing::Limits;
@@ -25,7 +25,7 @@ pub(crate) const SMALL_LIMITS: Limits = Limits {
 /// One server and its disk, within bounds.
 pub struct Model {
     pub bounds: Bounds,
-    pub mutant: Option<Case<Bug>>,
+    pub mutant: Option<Case<Bug, Bounds>>,
     /// The indices of the invariants to check.
     pub invariants: Vec<usize>,
     pub layout: Layout,

@@ -7,7 +7,7 @@
 use crate::bounds::{Bounds, Corruptions, Start};
 use crate::model::{Model, file_name};
 use crate::state::Task;
-use explore::mutant::Case;
+use explore::registry::Case;
 use storage::testing::{FileOp, FileSystem};
 
 /// A change to the file operations. Each string is a prefix of file names.
@@ -24,7 +24,7 @@ pub enum Bug {
 }
 
 /// All mutants.
-pub const ALL: &[Case<Bug>] = &[
+pub const ALL: &[Case<Bug, Bounds>] = &[
     Case {
         name: "log_not_flushed",
         invariant: "reported_saves_survive",

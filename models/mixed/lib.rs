@@ -10,6 +10,7 @@
 
 pub mod bounds;
 mod bug;
+mod definition;
 mod explain;
 pub mod invariants;
 mod keepright;
@@ -22,15 +23,12 @@ mod world;
 mod zookeeper;
 
 use bounds::{ANY_ORDER, Bounds};
+pub use definition::entry;
 use explore::exploration::Exploration;
 pub use model::open;
 
 /// The name of the model on the command line.
 pub const NAME: &str = "mixed";
-
-/// The description of the model in `check list`.
-pub const ABOUT: &str = "ZooKeeper and keepright servers in one ensemble during a migration, with \
-    any election results, crashes, broken connections and replaced servers.";
 
 /// The configurations that `check run mixed` and `check --all` search.
 pub const BOUNDS: &[Bounds] = &[

@@ -10,8 +10,8 @@ use crate::world::{Internal, Run, Server, Setup, World};
 use crate::zookeeper::{Disk, Role, Step, ZooKeeper};
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
-use explore::mutant::{Case, Mutation};
 use explore::properties::{self, IndexedProperties};
+use explore::registry::Case;
 use search::engine::Expand;
 use stateright::Property;
 use types::quorum::ServerSet;
@@ -22,7 +22,7 @@ pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 /// Three servers, within bounds.
 pub struct Model {
     pub bounds: Bounds,
-    pub mutant: Option<Case<Bug>>,
+    pub mutant: Option<Case<Bug, Bounds>>,
     /// The indices of the invariants to check.
     pub invariants: Vec<usize>,
     setup: Setup,
@@ -60,7 +60,11 @@ pub enum Action {
 }
 
 /// Builds the model, optionally with a mutant. It checks the invariants `ids`.
-pub fn open(bounds: Bounds, mutant: Option<Case<Bug>>, ids: &[&str]) -> Box<dyn Exploration> {
+pub fn open(
+    bounds: Bounds,
+    mutant: Option<Case<Bug, Bounds>>,
+    ids: &[&str],
+) -> Box<dyn Exploration> {
     let zookeeper = ZooKeeper {
         voters: SERVERS.into_iter().collect(),
         elects: false,
@@ -224,20 +228,6 @@ impl IndexedProperties for Model {
 
     fn is_witness(&self, index: usize, state: &State) -> bool {
         state.world.is_witness(index)
-    }
-}
-
-impl Mutation for Bug {
-    const MODEL: &'static str = crate::NAME;
-    type Bounds = Bounds;
-    type Model = Box<dyn Exploration>;
-
-    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
-        open(case.bounds, Some(case), ids)
-    }
-
-    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
-        bounds.smaller()
     }
 }
 

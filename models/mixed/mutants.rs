@@ -8,14 +8,14 @@ use crate::bounds::Bounds;
 use crate::bug::Bug;
 use crate::keepright::Zxids;
 use crate::world::{Server, is_start};
-use explore::mutant::Case;
+use explore::registry::Case;
 use migration::{Event, Link, Packet};
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
 use zab::{Commit, Message};
 
 /// All mutants.
-pub const ALL: &[Case<Bug>] = &[
+pub const ALL: &[Case<Bug, Bounds>] = &[
     Case {
         name: "commit_before_uptodate",
         invariant: "mixed_committed_survives",

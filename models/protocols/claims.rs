@@ -7,7 +7,7 @@ use super::protocol::PropertyKind;
 use explore::display::conclusion::{Conclusion, Verdict};
 use explore::display::style::wrapped;
 use explore::display::table;
-use explore::exploration::MutantCase;
+use explore::registry::AnyCase;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use search::engine::{End, Limits, Outcome};
@@ -30,7 +30,7 @@ pub struct Claimed {
     /// The description of the weakness.
     pub property: Property,
     /// The model and bounds.
-    pub case: Box<dyn MutantCase>,
+    pub case: AnyCase,
 }
 
 /// The result of the search for one claim.
@@ -48,7 +48,7 @@ pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
     let mut all = Vec::new();
     for claimed in claims {
         let Claimed { property, case } = claimed;
-        let title = format!("{} in {}", property.id, case.configuration());
+        let title = format!("{} in {}", property.id, case.configuration);
         let (outcome, trace) = case.exploration().find_violation(&title, limits, true);
         all.push(Found {
             claimed,
@@ -96,7 +96,7 @@ pub fn table(all: &[Found<'_>]) -> String {
         let steps = found.outcome.discoveries.first();
         table.add_row([
             id,
-            &found.claimed.case.configuration(),
+            &found.claimed.case.configuration.to_string(),
             &steps.map_or(String::new(), |found| (found.depth - 1).to_string()),
             &table::grouped(steps.map_or(found.outcome.distinct, |found| found.states)),
             found.verdict(),
@@ -129,7 +129,7 @@ pub fn json(all: &[Found<'_>]) -> Value {
             "id": property.id,
             "term": format!("{:?}", property.category).to_lowercase(),
             "prose": property.prose,
-            "configuration": case.configuration(),
+            "configuration": case.configuration.to_string(),
             "verdict": found.verdict(),
             "steps": found.outcome.discoveries.first().map(|found| found.depth - 1),
             "trace": found.trace.as_ref().map(|trace| &trace.trace),

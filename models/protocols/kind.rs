@@ -1,20 +1,23 @@
 //! A type-erased interface to the protocols, through which the command line selects them by name.
 
-use super::bounds::Bounds;
+use super::bounds::{Bounds, Options};
 use super::claims::{Claimed, Property};
 use super::cost::{self, Cost};
 use super::environment::Ensemble;
 use super::protocol::{Protocol, ProtocolInfo};
 use super::spawn::{Deployable, Deployment};
+use explore::checked::{InvariantIds, ids};
 use explore::display::unknown::unknown;
 use explore::erased::AnyModel;
-use explore::exploration::{Exploration, MutantCase};
+use explore::exploration::Exploration;
+use explore::flags::Flags;
+use explore::registry::{self, AnyCase, Case, Configuration, Definition, Description, Entry};
+use std::sync::Arc;
 
 /// The reason why a command could not select or run a protocol.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A protocol, mutant, claim or invariant does not exist. The field is the message for the
-    /// user.
+    /// A protocol or a claim does not exist. The field is the message for the user.
     #[error("{0}")]
     UnknownName(String),
     /// An operation on the named file or socket failed.
@@ -29,12 +32,13 @@ pub enum Error {
     /// The options of a program, or the bounds in a trace file, do not fit the protocol.
     #[error("{0}")]
     Usage(String),
-    /// A trace file or the explorer's port is unusable.
+    /// A mutant, a trace file or the explorer's port is unusable.
     #[error(transparent)]
     Explore(#[from] explore::Error),
 }
 
 /// A protocol with its types erased.
+#[derive(Clone)]
 pub struct Kind {
     /// The name, description and default bounds.
     pub info: ProtocolInfo,
@@ -43,24 +47,15 @@ pub struct Kind {
     /// Returns the cost of the first command and, for a protocol with a log, of the second.
     pub cost: fn() -> (Cost, Option<Cost>),
     pub(crate) deploy: Option<fn() -> postcard::Result<Deployment>>,
-    claims: Vec<Case>,
-    mutants: Vec<Case>,
+    ids: Vec<InvariantIds>,
+    claims: Vec<(Property, Bounds)>,
+    mutants: Vec<Case<(), Bounds>>,
     model: Constructor,
 }
 
 /// Calls [`Ensemble::new`] and erases the model's type, so that the search is compiled only once.
 type Constructor =
     &'static (dyn Fn(Bounds, Option<&'static str>, Vec<&'static str>, bool) -> AnyModel + Sync);
-
-/// A configuration in which one property must be violated.
-#[derive(Clone, Copy)]
-struct Case {
-    protocol: &'static str,
-    model: Constructor,
-    bounds: Bounds,
-    mutant: Option<&'static str>,
-    property: Property,
-}
 
 impl Kind {
     /// Erases the type of a protocol. Call [`Self::main`] to check it.
@@ -84,13 +79,6 @@ impl Kind {
             configure(&mut model.protocol, &bounds);
             AnyModel::of(model)
         }));
-        let case = |property, bounds, mutant| Case {
-            protocol: P::INFO.name,
-            model,
-            bounds,
-            mutant,
-            property,
-        };
         let mut invariants = Vec::new();
         let mut mutants = Vec::new();
         let mut claims = Vec::new();
@@ -103,18 +91,27 @@ impl Kind {
             let property = property(invariant.id, invariant.category, invariant.prose);
             invariants.push(property);
             for &(name, _, bounds) in invariant.mutants {
-                mutants.push(case(property, bounds, Some(name)));
+                mutants.push(Case {
+                    name,
+                    mutant: (),
+                    invariant: invariant.id,
+                    bounds,
+                });
             }
         }
         for claim in P::CLAIMS {
             let property = property(claim.id, claim.category, claim.prose);
-            claims.push(case(property, claim.bounds, None));
+            claims.push((property, claim.bounds));
         }
         Self {
             info: P::INFO,
             invariants,
             cost: cost::measure::<P>,
             deploy: None,
+            ids: P::INVARIANTS
+                .iter()
+                .map(|it| ids(it.id, it.witness_id))
+                .collect(),
             claims,
             mutants,
             model,
@@ -125,121 +122,133 @@ impl Kind {
     /// `bounds`, or one for each of the default bounds.
     pub fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>> {
         let chosen = bounds.map_or_else(|| self.info.bounds.to_vec(), |bounds| vec![bounds]);
-        let run = |bounds| (self.model)(bounds, None, self.invariant_ids(), true).into();
+        let run = |bounds| self.unmodified(bounds);
         chosen.into_iter().map(run).collect()
     }
 
-    /// Returns a search for one claim, for the invariants that a mutant violates, or otherwise for
-    /// all invariants.
-    ///
-    /// # Errors
-    /// Fails if the mutant or the claim does not exist.
-    pub fn open(
-        &self,
-        bounds: Option<Bounds>,
-        mutant: Option<&str>,
-        claim: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, Error> {
-        let mutant = self.mutant(mutant)?;
-        let cases: Vec<&Case> = if let Some(id) = claim {
-            let claim = self.claims.iter().find(|case| case.property.id == id);
-            vec![claim.ok_or_else(|| self.no_claim(id))?]
-        } else if mutant.is_some() {
-            let cases = self.mutants.iter();
-            cases.filter(|case| case.mutant == mutant).collect()
-        } else {
-            return Ok(self.runs(bounds).swap_remove(0));
-        };
-        let bounds = bounds.unwrap_or(cases[0].bounds);
-        let ids = cases.iter().map(|case| case.property.id).collect();
-        Ok((self.model)(bounds, mutant, ids, false).into())
-    }
-
-    /// Returns the model in which a saved counterexample for the property `id` was found.
-    ///
-    /// # Errors
-    /// Fails if the mutant or the property does not exist.
-    pub fn reopen(
-        &self,
-        bounds: Bounds,
-        mutant: Option<&str>,
-        id: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, Error> {
-        let mutant = self.mutant(mutant)?;
-        let mut ids = self.invariant_ids();
-        if let Some(id) = id {
-            ids.extend(self.claims.iter().map(Case::invariant));
-            ids.retain(|known| *known == id);
-            if ids.is_empty() {
-                let model = self.info.name;
-                return Err(Error::UnknownName(format!(
-                    "{model} has no invariant {id}: the file is corrupt or from another version"
-                )));
-            }
-        }
-        Ok((self.model)(bounds, mutant, ids, false).into())
-    }
-
-    /// Returns each mutant's name with a configuration in which it violates an invariant.
-    pub fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)> {
-        let row = |case: &Case| Some((case.mutant?, case.within(case.bounds)));
-        self.mutants.iter().filter_map(row).collect()
+    /// Returns the protocol's entry in the registry.
+    pub fn entry(&self) -> Entry {
+        Entry::of(self.clone())
     }
 
     /// Returns the known weaknesses, each within `bounds` or within its own default bounds.
     pub fn claims(&self, bounds: Option<Bounds>) -> Vec<Claimed> {
-        let all = self.claims.iter().map(|case| Claimed {
-            property: case.property,
-            case: case.within(bounds.unwrap_or(case.bounds)),
+        let all = self.claims.iter().map(|&(property, default)| Claimed {
+            property,
+            case: AnyCase {
+                name: property.id,
+                mutant: None,
+                invariant: property.id,
+                configuration: self.within(bounds.unwrap_or(default)),
+            },
         });
         all.collect()
     }
 
-    /// Returns the error for an unknown claim, which lists the known claims.
-    pub fn no_claim(&self, id: &str) -> Error {
-        let known = self.claims.iter().map(Case::invariant);
-        let what = format!("claim about {}", self.info.name);
-        Error::UnknownName(unknown(&what, id, known))
+    /// Returns one known weakness, optionally in another configuration or with a mutant.
+    ///
+    /// # Errors
+    /// Fails if the claim or the mutant does not exist.
+    pub fn claim(
+        &self,
+        id: &str,
+        given: Option<Configuration>,
+        mutant: Option<&str>,
+    ) -> Result<Claimed, Error> {
+        let mut all = self.claims(None).into_iter();
+        let Some(mut claimed) = all.find(|it| it.property.id == id) else {
+            let known = self.claims.iter().map(|(property, _)| property.id);
+            let what = format!("claim about {}", self.info.name);
+            return Err(Error::UnknownName(unknown(&what, id, known)));
+        };
+        if let Some(given) = given {
+            claimed.case.configuration = given;
+        }
+        if let Some(name) = mutant {
+            claimed.case.mutant = self.entry().case(name)?.mutant;
+        }
+        Ok(claimed)
     }
 
-    /// Looks up the name of a mutant, if one is given.
-    fn mutant(&self, name: Option<&str>) -> Result<Option<&'static str>, Error> {
-        let Some(name) = name else { return Ok(None) };
-        let known = self.mutants.iter().filter_map(|case| case.mutant);
-        let what = format!("mutant of {}", self.info.name);
-        match known.clone().find(|known| *known == name) {
-            None => Err(Error::UnknownName(unknown(&what, name, known))),
-            mutant => Ok(mutant),
+    /// Returns this protocol within `bounds`.
+    pub fn within(&self, bounds: Bounds) -> Configuration {
+        registry::configuration(&Arc::new(self.clone()), bounds)
+    }
+}
+
+impl Definition for Kind {
+    type Bounds = Bounds;
+    /// A protocol finds its mutants by name.
+    type Mutant = ();
+    type Options = Options;
+
+    fn description(&self) -> Description {
+        Description {
+            name: self.info.name,
+            about: self.info.about,
+            shared_options: if self.info.bounds.iter().any(|it| it.servers > 0) {
+                &["servers", "writes", "timeouts", "crashes"]
+            } else {
+                &["timeouts", "crashes"]
+            },
+            invariants: self.ids.clone(),
+            other_properties: self.claims.iter().map(|(it, _)| it.id).collect(),
+            ..Description::default()
         }
     }
 
-    fn invariant_ids(&self) -> Vec<&'static str> {
-        self.invariants.iter().map(|property| property.id).collect()
-    }
-}
-
-impl Case {
-    fn within(self, bounds: Bounds) -> Box<dyn MutantCase> {
-        Box::new(Self { bounds, ..self })
-    }
-}
-
-impl MutantCase for Case {
-    fn configuration(&self) -> String {
-        format!("{} {}", self.protocol, self.bounds)
+    fn recorded(&self) -> Vec<Bounds> {
+        self.info.bounds.to_vec()
     }
 
-    fn invariant(&self) -> &'static str {
-        self.property.id
+    fn mutants(&self) -> Vec<Case<(), Bounds>> {
+        self.mutants.clone()
     }
 
-    fn exploration(&self) -> Box<dyn Exploration> {
-        let ids = vec![self.property.id];
-        (self.model)(self.bounds, self.mutant, ids, false).into()
+    fn bounds(&self, options: Options, flags: &Flags) -> Result<Bounds, explore::Error> {
+        let first = self.info.bounds[0];
+        let (size, is_valid_size) = if first.servers > 0 {
+            let size = Bounds::servers(flags.value("servers")).writes(flags.value("writes"));
+            (size, options.proposers.or(options.acceptors).is_none())
+        } else {
+            let proposers = options.proposers.unwrap_or(first.proposers);
+            let acceptors = options.acceptors.unwrap_or(first.acceptors);
+            let size = Bounds::roles(proposers, acceptors);
+            (size, acceptors == 1 || first.acceptors > 1)
+        };
+        if !is_valid_size {
+            return Err(explore::Error::Usage(format!(
+                "the model {} has {}; its only other bounds are --timeouts, --crashes, \
+                 --partitions and --timely",
+                self.info.name,
+                first.size_options()
+            )));
+        }
+        Ok(Bounds {
+            timeouts: flags.value("timeouts"),
+            crashes: flags.value("crashes"),
+            partitions: options.partitions,
+            timely: options.timely,
+            ..size
+        })
     }
 
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        let smaller = self.bounds.smaller().into_iter();
-        smaller.map(|bounds| self.within(bounds)).collect()
+    fn smaller(&self, bounds: Bounds) -> Vec<Bounds> {
+        bounds.smaller()
+    }
+
+    fn unmodified(&self, bounds: Bounds) -> Box<dyn Exploration> {
+        let ids = self.ids.iter().map(|ids| ids.id).collect();
+        (self.model)(bounds, None, ids, true).into()
+    }
+
+    fn build(
+        &self,
+        bounds: Bounds,
+        case: Option<Case<(), Bounds>>,
+        ids: &[&'static str],
+    ) -> Box<dyn Exploration> {
+        let witnesses = case.is_none() && self.ids.iter().any(|it| ids.contains(&it.id));
+        (self.model)(bounds, case.map(|case| case.name), ids.to_vec(), witnesses).into()
     }
 }

@@ -11,7 +11,7 @@ use explore::display::conclusion::{Conclusion, Verdict};
 use explore::exploration::Exploration;
 use explore::run::{Run, interrupted};
 use explore::summary::{self, Witnesses};
-use explore::{trace, trace_file};
+use explore::trace_file;
 use search::engine::{End, Limits};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -144,7 +144,7 @@ impl Kind {
                 port,
             }) => {
                 self.ensure_is(model.as_deref().unwrap_or(self.info.name))?;
-                self.select(selection)?.serve(*port)?;
+                self.select(selection)?.erased().serve(*port)?;
                 Ok(true)
             }
         }
@@ -156,9 +156,12 @@ impl Kind {
     }
 
     fn select(&self, selection: &Selection) -> Result<Box<dyn Exploration>, Error> {
-        let mutant = &selection.mutant;
-        let claim = &selection.others.claim;
-        self.open(self.bounds(selection)?, mutant.as_deref(), claim.as_deref())
+        let mutant = selection.mutant.as_deref();
+        let given = self.bounds(selection)?.map(|bounds| self.within(bounds));
+        Ok(match &selection.others.claim {
+            Some(id) => self.claim(id, given, mutant)?.case.exploration(),
+            None => self.entry().open(given, mutant)?,
+        })
     }
 
     fn ensure_is(&self, model: &str) -> Result<(), Error> {
@@ -209,9 +212,10 @@ impl Kind {
             outln!("{}", claims::table(&found));
             conclusion = conclusion.and(claims::conclusion(&found, claimed.len()));
         }
-        for (name, case) in self.mutants() {
+        for case in self.entry().mutants {
+            let name = case.name;
             let (outcome, _) = case.exploration().find_violation(name, limits(), false);
-            let id = case.invariant();
+            let id = case.invariant;
             let (verdict, reason) = match outcome.end {
                 End::Violation => {
                     outln!("The mutant {name} violates {id}. To see how, add --mutant {name}");
@@ -235,9 +239,8 @@ impl Kind {
         let invalid = || Error::Usage(format!("{} has invalid bounds", file.display()));
         let cli = Cli::try_parse_from(flags).map_err(|_| invalid())?;
         let bounds = self.bounds(&cli.selection)?.ok_or_else(invalid)?;
-        let mutant = Some(&*saved.mutant).filter(|name| *name != trace::UNMODIFIED);
-        let model = self.reopen(bounds, mutant, saved.invariant.as_deref())?;
-        model.replay(&saved)?.print();
+        let model = self.entry().reopen(&self.within(bounds), &saved)?;
+        model.erased().replay(&saved)?.print();
         Ok(saved.invariant.is_none())
     }
 }

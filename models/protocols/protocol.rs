@@ -102,6 +102,7 @@ pub trait Protocol:
 }
 
 /// The description of a protocol.
+#[derive(Clone)]
 pub struct ProtocolInfo {
     /// The name of the model on the command line.
     pub name: &'static str,

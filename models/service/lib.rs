@@ -16,6 +16,7 @@ mod cache;
 mod client;
 mod committed;
 mod convergence;
+mod definition;
 mod diagnosis;
 mod diagram;
 mod explain;
@@ -44,6 +45,7 @@ use bounds::Bounds;
 use bounds::Fault::{Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
 use cache::{Cached, Store};
 use committed::{Cause, CommittedHistory};
+pub use definition::entry;
 pub use hooks::Mutant;
 use invariants::Invariant;
 use oracle::{Log, Transaction};
@@ -68,9 +70,6 @@ use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 
 /// The name of the model on the command line.
 pub const NAME: &str = "service";
-
-/// A one-line description of the model.
-pub const ABOUT: &str = "client sessions, watches and requests, with an oracle in place of Zab";
 
 /// The recorded configurations of the model.
 pub const BOUNDS: &[Bounds] = &[

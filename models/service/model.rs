@@ -172,7 +172,7 @@ impl Checked for Model {
             .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)));
         // A mutant can have several rows, which all have the same name.
         match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
-            Some(case) => about.with_mutant(case.name, format!("{:?}", self.mutant)),
+            Some(case) => about.with_optional_mutant(Some(case.name)),
             None => about,
         }
     }

@@ -8,8 +8,7 @@
 use super::bounds::Bounds;
 use super::bounds::Fault::{self, Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
 use super::hooks::Mutant::{self, *};
-use super::{Model, NAME};
-use explore::mutant::{Case, Mutation};
+use explore::registry::Case;
 use service::hooks::Hooks;
 
 /// The name, the mutant and the bounds of a case that has no invariant yet.
@@ -26,7 +25,7 @@ impl Named {
 }
 
 /// All mutants of the service. Each invariant appears in at least one row.
-pub const ALL: &[Case<Mutant>] = &[
+pub const ALL: &[Case<Mutant, Bounds>] = &[
     Named("validate_against_committed", ValidateAgainstCommitted)
         .within("conditional", &[])
         .violates("writes_linearizable"),
@@ -190,12 +189,6 @@ pub const ALL: &[Case<Mutant>] = &[
         .violates("handshakes_checked"),
 ];
 
-/// Returns the mutant whose enum variant is called `name`, as in a trace file.
-pub fn find(name: &str) -> Option<Mutant> {
-    let mut all = ALL.iter().map(|case| case.mutant).chain([Unmodified]);
-    all.find(|mutant| format!("{mutant:?}") == name)
-}
-
 /// Returns the hooks that inject `mutant`, or `None` for the unmodified service.
 pub fn hooks(mutant: Mutant) -> Option<&'static dyn Hooks> {
     let case = ALL.iter().find(|case| case.mutant == mutant)?;
@@ -211,7 +204,7 @@ impl Row {
         Self(self.0, self.1, self.2.sending(operations))
     }
 
-    const fn violates(self, invariant: &'static str) -> Case<Mutant> {
+    const fn violates(self, invariant: &'static str) -> Case<Mutant, Bounds> {
         let Self(name, mutant, bounds) = self;
         Case {
             name,
@@ -219,19 +212,5 @@ impl Row {
             invariant,
             bounds,
         }
-    }
-}
-
-impl Mutation for Mutant {
-    const MODEL: &'static str = NAME;
-    type Bounds = Bounds;
-    type Model = Model;
-
-    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
-        Model::new(case.bounds, case.mutant, ids, false)
-    }
-
-    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
-        bounds.smaller()
     }
 }

@@ -5,10 +5,12 @@
 
 pub mod bounded;
 pub mod bugs;
-mod erase;
+mod definition;
 pub mod liveness;
 pub mod mutants;
 pub mod playground;
 #[cfg(test)]
 mod tests;
 pub mod unbounded;
+
+pub use definition::entries;

@@ -51,26 +51,11 @@ fn every_known_weakness_is_found() {
     }
 }
 
-/// `models/frontends/cli/tests/traces.rs` tests that each mutant violates its invariant.
-#[test]
-fn every_invariant_has_a_mutant() {
-    for kind in ALL.iter() {
-        let mutants = kind.mutants();
-        for invariant in &kind.invariants {
-            let name = kind.info.name;
-            let mut cases = mutants.iter().map(|(_, case)| case.invariant());
-            let id = invariant.id;
-            assert!(cases.any(|broken| broken == id), "{name}: none for {id}");
-        }
-    }
-}
-
 /// Returns whether the search finds a claim in a mutant.
 fn is_found(protocol: &str, claim: &str, mutant: &str, bounds: Option<Bounds>) -> bool {
     let kind = protocols::find(protocol).expect("it is there");
-    let model = kind
-        .open(bounds, Some(mutant), Some(claim))
-        .expect("both exist");
+    let claimed = kind.claim(claim, bounds.map(|it| kind.within(it)), Some(mutant));
+    let model = claimed.expect("both exist").case.exploration();
     model.find_violation(claim, LIMITS, false).0.end == End::Violation
 }
 

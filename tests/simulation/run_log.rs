@@ -180,3 +180,35 @@ impl Visit for Line {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::MARKS;
+    use std::fs;
+    use std::path::Path;
+
+    /// Appends the Rust sources under `path` to `code`, except for this file and comment lines.
+    fn read_code(path: &Path, code: &mut String) {
+        if path.is_dir() && !path.ends_with("target") {
+            for entry in fs::read_dir(path).unwrap() {
+                read_code(&entry.unwrap().path(), code);
+            }
+        } else if path.extension().is_some_and(|it| it == "rs") && !path.ends_with("run_log.rs") {
+            let text = fs::read_to_string(path).unwrap();
+            code.extend(text.lines().filter(|line| !line.trim().starts_with("//")));
+        }
+    }
+
+    /// Otherwise only a batch of a thousand runs would reveal that a message has been reworded.
+    #[test]
+    fn every_mark_is_part_of_a_message() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let mut code = String::new();
+        for directory in ["src", "tests/simulation", "models/properties/promises"] {
+            read_code(&root.join(directory), &mut code);
+        }
+        for mark in MARKS {
+            assert!(code.contains(mark), "no message contains {mark:?}");
+        }
+    }
+}

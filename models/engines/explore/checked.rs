@@ -103,8 +103,6 @@ pub struct ModelInfo {
     pub flags: String,
     /// The mutant's name on the command line, or `None` for the unmodified protocol.
     pub mutant: Option<String>,
-    /// The mutant's name in a trace file, or `None` for the unmodified protocol.
-    pub mutant_in_trace: Option<String>,
     /// The invariants that the model checks.
     pub invariants: Vec<InvariantIds>,
     /// Whether the model checks random samples, so that even a finished search is not exhaustive.
@@ -120,7 +118,6 @@ impl ModelInfo {
             flags: bounds_as_flags.clone(),
             bounds_as_flags,
             mutant: None,
-            mutant_in_trace: None,
             invariants: Vec::new(),
             is_sampled: false,
         }
@@ -139,22 +136,13 @@ impl ModelInfo {
         Self { is_sampled, ..self }
     }
 
-    /// Sets the mutant. `mutant` is its name on the command line, and `in_trace` in a trace file.
-    pub fn with_mutant(self, mutant: &str, in_trace: String) -> Self {
-        Self {
-            flags: format!("--mutant {mutant} {}", self.flags),
-            mutant: Some(mutant.to_owned()),
-            mutant_in_trace: Some(in_trace),
-            ..self
+    /// Sets the mutant, if there is one.
+    pub fn with_optional_mutant(mut self, mutant: Option<&str>) -> Self {
+        if let Some(name) = mutant {
+            self.flags = format!("--mutant {name} {}", self.flags);
+            self.mutant = Some(name.to_owned());
         }
-    }
-
-    /// Sets the mutant, if there is one. It has the same name in a trace file.
-    pub fn with_optional_mutant(self, mutant: Option<&str>) -> Self {
-        match mutant {
-            Some(name) => self.with_mutant(name, name.to_owned()),
-            None => self,
-        }
+        self
     }
 
     /// Returns the name and bounds, followed by the mutant if there is one.

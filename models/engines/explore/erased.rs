@@ -1,7 +1,8 @@
 //! Type erasure for models, so that generic code is compiled once instead of once per model.
 //!
-//! The explorer uses it for every model, and the search for small models. An erased model behaves
-//! exactly like the original, with one optional exception: see [`AnyModel::keep_idle_steps`].
+//! The explorer, replays, stateright's checker and the exact count use it for every model, and the
+//! search uses it for small models. An erased model takes the same single steps as the original,
+//! with one optional exception: see [`AnyModel::keep_idle_steps`].
 
 use super::checked::StateLine;
 use super::checked::{Checked, ModelInfo};
@@ -56,6 +57,13 @@ impl AnyModel {
             model,
             keeps_idle_steps: false,
         }
+    }
+
+    /// Returns the successors that a search of the original model visits. With partial-order
+    /// reduction, these are several steps away.
+    pub(crate) fn reduced_successors(&self, state: &AnyState) -> Vec<AnyState> {
+        let ends = self.model.sequence_ends(state);
+        ends.unwrap_or_else(|| self.model.successors(state))
     }
 
     /// Turns actions without an effect into self-loops. A search omits such actions, but the
@@ -138,6 +146,8 @@ trait Erased: Send + Sync {
     fn actions(&self, state: &AnyState) -> Vec<AnyAction>;
     fn next_state(&self, state: &AnyState, action: &AnyAction) -> Option<AnyState>;
     fn successors(&self, state: &AnyState) -> Vec<AnyState>;
+    fn sequence_ends(&self, state: &AnyState) -> Option<Vec<AnyState>>;
+    fn collisions(&self) -> f64;
     /// Returns the ids of the invariants and the ids of the witnesses, in index order.
     fn property_ids(&self) -> [Vec<&'static str>; 2];
     fn holds(&self, index: usize, state: &AnyState) -> bool;
@@ -159,6 +169,8 @@ trait Erased: Send + Sync {
     fn is_same(&self, one: &AnyState, other: &AnyState) -> bool;
     fn disable_caches(&mut self);
     fn coverage(&self) -> Option<&Coverage>;
+    fn remark(&self) -> Option<String>;
+    fn unbounded_claim(&self) -> Option<String>;
     fn epilogue(&self, last: &AnyState, property: &str) -> String;
 }
 
@@ -188,6 +200,16 @@ impl<M: Checked + Send> Erased for WithProperties<M> {
         let next = |action| self.model.next_state(state, action);
         let next = actions.into_iter().filter_map(next);
         next.map(AnyState::of).collect()
+    }
+
+    fn sequence_ends(&self, state: &AnyState) -> Option<Vec<AnyState>> {
+        let sequences = self.model.step_sequences(inner(&state.state))?;
+        let ends = sequences.into_iter().filter_map(|mut states| states.pop());
+        Some(ends.map(AnyState::of).collect())
+    }
+
+    fn collisions(&self) -> f64 {
+        self.model.collisions()
     }
 
     fn property_ids(&self) -> [Vec<&'static str>; 2] {
@@ -262,6 +284,14 @@ impl<M: Checked + Send> Erased for WithProperties<M> {
         self.model.coverage()
     }
 
+    fn remark(&self) -> Option<String> {
+        self.model.remark()
+    }
+
+    fn unbounded_claim(&self) -> Option<String> {
+        self.model.unbounded_claim()
+    }
+
     fn epilogue(&self, last: &AnyState, property: &str) -> String {
         self.model.epilogue(inner(&last.state), property)
     }
@@ -319,6 +349,10 @@ impl Model for AnyModel {
 
 impl Expand for AnyModel {
     type Memory = ();
+
+    fn collisions(&self) -> f64 {
+        self.model.collisions()
+    }
 
     fn successors(&self, (): &(), states: &[AnyState], found: &mut Vec<Successor<AnyState>>) {
         for (parent, state) in states.iter().enumerate() {
@@ -381,6 +415,14 @@ impl Checked for AnyModel {
 
     fn coverage(&self) -> Option<&Coverage> {
         self.model.coverage()
+    }
+
+    fn remark(&self) -> Option<String> {
+        self.model.remark()
+    }
+
+    fn unbounded_claim(&self) -> Option<String> {
+        self.model.unbounded_claim()
     }
 
     fn epilogue(&self, last: &AnyState, property: &str) -> String {

@@ -1,11 +1,15 @@
 //! The error type of this crate.
 
+use crate::display::unknown::unknown;
 use std::io;
 use std::path::PathBuf;
 
-/// A failure to read, write or replay a trace, or to start the explorer.
+/// A failure to select a model, to read, write or replay a trace, or to start the explorer.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// A name or a bound is invalid. The field is the message for the user.
+    #[error("{0}")]
+    Usage(String),
     /// A trace file cannot be read.
     #[error("cannot read {}: {}", .0.display(), .1)]
     Read(PathBuf, #[source] io::Error),
@@ -42,6 +46,13 @@ pub enum Error {
     /// The explorer cannot listen on this port.
     #[error("cannot listen on localhost:{0}: {1}; choose another port with --port")]
     Listen(u16, #[source] io::Error),
+}
+
+impl Error {
+    /// Returns the error that no `kind` (such as "mutant") among the `known` ones is called `name`.
+    pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
+        Self::Usage(unknown(kind, name, known))
+    }
 }
 
 /// The reason why a file is not a valid trace file.

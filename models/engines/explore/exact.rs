@@ -6,10 +6,11 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use super::checked::Checked;
-use super::run;
+use super::erased::{AnyModel, AnyState};
 use hashbrown::HashTable;
-use search::engine::{End, Limits, fingerprint};
+use search::engine::{End, Limits, Outcome, fingerprint};
 use search::memory;
+use stateright::Model as _;
 
 /// The result of a search that compares full states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,10 +67,9 @@ impl Comparison {
     }
 }
 
-/// Counts the states of a model both by hash and by full state.
-pub fn compare<M: Checked>(mut model: M, limits: Limits) -> Comparison {
+/// Counts the states of a model by full state. `outcome` is the result of its search by hash.
+pub(crate) fn compare(mut model: AnyModel, outcome: &Outcome, limits: Limits) -> Comparison {
     let heading = model.info().heading();
-    let outcome = run::explore(&heading, &model, limits, &|_, _| {});
     let by_hash = (outcome.end == End::Complete).then_some(outcome.distinct);
     model.disable_caches();
     let exact = by_hash.map(|_| search(&model, limits));
@@ -81,11 +81,11 @@ pub fn compare<M: Checked>(mut model: M, limits: Limits) -> Comparison {
 }
 
 /// Visits every state of a model, comparing full states.
-fn search<M: Checked>(model: &M, limits: Limits) -> ExactCount {
-    let mut states = Vec::<M::State>::new();
+fn search(model: &AnyModel, limits: Limits) -> ExactCount {
+    let mut states = Vec::<AnyState>::new();
     let mut indices = HashTable::<(u64, u32)>::new();
     let mut collisions = 0;
-    let mut add = |states: &mut Vec<M::State>, state: M::State| {
+    let mut add = |states: &mut Vec<AnyState>, state: AnyState| {
         let hash = fingerprint(&state);
         let same = |(known, index): &(u64, u32)| {
             *known == hash && model.is_same(&states[*index as usize], &state)
@@ -101,7 +101,6 @@ fn search<M: Checked>(model: &M, limits: Limits) -> ExactCount {
         add(&mut states, state);
     }
     let mut next = 0;
-    let mut actions = Vec::new();
     let mut complete = true;
     let out_of_memory = || {
         limits
@@ -110,17 +109,8 @@ fn search<M: Checked>(model: &M, limits: Limits) -> ExactCount {
     };
     while next < states.len() && complete {
         let state = states[next].clone();
-        match model.step_sequences(&state) {
-            None => model.actions(&state, &mut actions),
-            Some(paths) => {
-                let ends = paths.into_iter().filter_map(|mut path| path.pop());
-                ends.for_each(|end| add(&mut states, end));
-            }
-        }
-        for action in actions.drain(..) {
-            if let Some(successor) = model.next_state(&state, action) {
-                add(&mut states, successor);
-            }
+        for successor in model.reduced_successors(&state) {
+            add(&mut states, successor);
         }
         next += 1;
         complete = next % 4096 != 0 || !out_of_memory();

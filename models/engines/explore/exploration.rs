@@ -1,4 +1,7 @@
-//! Object-safe traits that let the command line handle models of different types uniformly.
+//! The operations of the command line on a model of any type.
+//!
+//! Only the search is compiled for each model. The other operations are compiled once, for
+//! [`AnyModel`].
 
 use super::checked::{Checked, ModelInfo};
 use super::erased::AnyModel;
@@ -20,9 +23,6 @@ pub trait Exploration {
     /// Searches the model and reports progress on standard error.
     fn run(&self, limits: Limits) -> Run;
 
-    /// Searches the model with stateright's checker.
-    fn run_by_stateright(self: Box<Self>, limits: Limits) -> Run;
-
     /// Searches a mutant for a violation. `title` labels the progress report. Also returns the
     /// counterexample if one is found and `with_trace` is set.
     fn find_violation(
@@ -32,22 +32,43 @@ pub trait Exploration {
         with_trace: bool,
     ) -> (Outcome, Option<TraceReport>);
 
+    /// Also erases the types of the states and the actions.
+    fn erased(self: Box<Self>) -> AnyModel;
+}
+
+impl dyn Exploration {
+    /// Counts the states twice: by their hashes, and by comparing full states.
+    pub fn compare(self: Box<Self>, limits: Limits) -> Comparison {
+        let heading = self.model_info().heading();
+        let (outcome, _) = self.find_violation(&heading, limits, false);
+        exact::compare(self.erased(), &outcome, limits)
+    }
+}
+
+impl AnyModel {
+    /// Searches the model with stateright's checker.
+    pub fn run_by_stateright(self, limits: Limits) -> Run {
+        engine::search_by_stateright(self, limits, Run::of)
+    }
+
     /// Replays the steps of a saved trace.
     ///
     /// # Errors
     ///
     /// Fails at the first step that is not enabled or that differs from the trace.
-    fn replay(&self, trace: &Trace) -> Result<TraceReport, Error>;
+    pub fn replay(&self, trace: &Trace) -> Result<TraceReport, Error> {
+        let path = replay::replay(self, trace)?;
+        Ok(TraceReport::of(self, &path, trace.invariant.as_deref()))
+    }
 
     /// Serves the explorer on localhost until the process exits.
     ///
     /// # Errors
     ///
     /// Fails if it cannot listen on `port`.
-    fn serve(self: Box<Self>, port: u16) -> Result<(), Error>;
-
-    /// Counts the states twice: by their hashes, and by comparing full states.
-    fn compare(self: Box<Self>, limits: Limits) -> Comparison;
+    pub fn serve(self, port: u16) -> Result<(), Error> {
+        explorer::serve(self.keep_idle_steps(), port)
+    }
 }
 
 impl<M: Checked + Send + 'static> Exploration for M {
@@ -73,10 +94,6 @@ impl<M: Checked + Send + 'static> Exploration for M {
         Run::of(self, outcome)
     }
 
-    fn run_by_stateright(self: Box<Self>, limits: Limits) -> Run {
-        engine::search_by_stateright(*self, limits, Run::of)
-    }
-
     fn find_violation(
         &self,
         title: &str,
@@ -89,17 +106,8 @@ impl<M: Checked + Send + 'static> Exploration for M {
         (outcome, trace)
     }
 
-    fn replay(&self, trace: &Trace) -> Result<TraceReport, Error> {
-        let path = replay::replay(self, trace)?;
-        Ok(TraceReport::of(self, &path, trace.invariant.as_deref()))
-    }
-
-    fn serve(self: Box<Self>, port: u16) -> Result<(), Error> {
-        explorer::serve(*self, port)
-    }
-
-    fn compare(self: Box<Self>, limits: Limits) -> Comparison {
-        exact::compare(*self, limits)
+    fn erased(self: Box<Self>) -> AnyModel {
+        AnyModel::of(*self)
     }
 }
 
@@ -109,20 +117,4 @@ impl From<AnyModel> for Box<dyn Exploration> {
     fn from(model: AnyModel) -> Self {
         Box::new(model)
     }
-}
-
-/// A mutant, the invariant that it must violate, and bounds that are large enough to show that.
-pub trait MutantCase {
-    /// Returns the model and its bounds, for display.
-    fn configuration(&self) -> String;
-
-    /// Returns the id of the invariant that the mutant must violate.
-    fn invariant(&self) -> &'static str;
-
-    /// Builds the model of the mutant. It checks only that invariant.
-    fn exploration(&self) -> Box<dyn Exploration>;
-
-    /// Returns the same case within each of the next smaller bounds. If the bounds of this case are
-    /// minimal, none of those has a violation.
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>>;
 }

@@ -1,8 +1,8 @@
 //! Model-independent parts of the model checker: running a search, reporting its result, and
 //! printing, saving and browsing counterexamples.
 //!
-//! A model implements [`checked::Checked`]. The command line handles models of different types
-//! through [`exploration::Exploration`]. The search engine itself is in the `search` crate.
+//! A model implements [`checked::Checked`], and describes its bounds, invariants and mutants with a
+//! [`registry::Definition`]. The search engine itself is in the `search` crate.
 
 pub mod checked;
 pub mod coverage;
@@ -13,11 +13,12 @@ pub mod exact;
 pub mod exploration;
 pub mod explorer;
 pub mod fault_free;
-pub mod mutant;
+pub mod flags;
 pub mod output;
 pub mod progress;
 pub mod properties;
 pub mod random;
+pub mod registry;
 mod replay;
 pub mod rng;
 pub mod run;

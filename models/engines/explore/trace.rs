@@ -83,9 +83,7 @@ impl Trace {
         Self {
             model: info.name.to_owned(),
             bounds: info.bounds_as_flags,
-            mutant: info
-                .mutant_in_trace
-                .unwrap_or_else(|| UNMODIFIED.to_owned()),
+            mutant: info.mutant.unwrap_or_else(|| UNMODIFIED.to_owned()),
             invariant: invariant.map(str::to_owned),
             explanation: invariant.and_then(|invariant| explain(model, path, invariant)),
             start: Start {

@@ -3,13 +3,14 @@
 use crate::controls::Controls;
 use crate::error::{Error, Result};
 use crate::mutants::{CaseOptions, caught};
+use crate::registry::find_mutant;
 use crate::report::bugs::{BugResult, comparison_with_tlc, count, explanation, heading, table};
 use crate::report::cases::{LEGEND, Search};
 use crate::report::json;
-use crate::select::find_mutant;
 use crate::select::{hint, zab_mutant};
 use clap::Args;
 use explore::display::conclusion::{Conclusion, Verdict};
+use explore::registry::AnyCase;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use std::collections::BTreeMap;
@@ -68,7 +69,11 @@ impl Bugs {
         let Some(case) = bug.mutant().and_then(find_mutant) else {
             return (vec![BugResult { bug, search: None }], Vec::new());
         };
-        let (mut searches, traces) = self.options.search("bug", vec![(&bug.name, case)], true);
+        let case = AnyCase {
+            name: &bug.name,
+            ..case
+        };
+        let (mut searches, traces) = self.options.search("bug", vec![case], true);
         self.options.print("");
         let search = searches.pop().map(Rc::new);
         (vec![BugResult { bug, search }], traces)
@@ -81,7 +86,7 @@ impl Bugs {
         let mut searches = BTreeMap::new();
         let mut search = |name| {
             let case = find_mutant(name)?;
-            let run = || Rc::new(Search::run((name, case), limits, false).0);
+            let run = || Rc::new(Search::run(case, limits, false).0);
             Some(Rc::clone(searches.entry(name).or_insert_with(run)))
         };
         let mut results = Vec::new();

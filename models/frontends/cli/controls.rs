@@ -6,7 +6,8 @@
 use crate::report::cases::Search;
 use console::outln;
 use explore::display::conclusion::{Conclusion, Verdict};
-use explore::exploration::{Exploration, MutantCase};
+use explore::exploration::Exploration;
+use explore::registry::AnyCase;
 use explore::run::interrupted;
 use search::engine::{End, Limits};
 use serde::Serialize;
@@ -29,8 +30,11 @@ impl Controls {
     pub fn unmodified<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limits) -> Self {
         let mut controls = Self::default();
         let mut seen = BTreeSet::new();
-        for case in cases.filter(|case| seen.insert(case.configuration())) {
-            let configuration = case.configuration();
+        for case in cases {
+            let configuration = format!("{} {}", case.model, case.bounds);
+            if !seen.insert(configuration.clone()) {
+                continue;
+            }
             let title = format!("unmodified {configuration}");
             let failure = format!("The unmodified protocol does not pass {configuration}");
             controls.search(&title, case.unmodified().into(), limits, failure);
@@ -41,10 +45,14 @@ impl Controls {
     /// Repeats each of `searches` within its next smaller bounds.
     pub fn smaller(searches: &[&Search], limits: Limits) -> Self {
         let mut controls = Self::default();
-        for Search { name, case, .. } in searches {
+        for Search { case, .. } in searches {
             for case in case.smaller_cases() {
-                let invariant = case.invariant();
-                let configuration = case.configuration();
+                let AnyCase {
+                    name,
+                    invariant,
+                    configuration,
+                    ..
+                } = &case;
                 let title = format!("{name} in {configuration}");
                 let failure = format!("{name}: {invariant} is also violated in {configuration}");
                 controls.search(&title, case.exploration(), limits, failure);

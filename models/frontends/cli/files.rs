@@ -3,11 +3,11 @@
 //! The `explore` crate compares each replayed step of a trace with the recorded one.
 
 use crate::error::{Error, Result};
-use crate::reopen::model_of;
+use crate::select::model_of;
 use clap::Args;
 use console::outln;
 use explore::display::table::counted;
-use explore::exploration::Exploration;
+use explore::erased::AnyModel;
 use explore::output::OutputFiles;
 use explore::trace::TraceReport;
 use explore::trace_file;
@@ -80,10 +80,10 @@ pub fn run(paths: &[PathBuf], port: Option<u16>, output: &OutputFiles) -> Result
 }
 
 /// Replays one trace file, and returns its model and its report. Every error names the file.
-pub fn file(path: &Path) -> Result<(Box<dyn Exploration>, TraceReport)> {
+pub fn file(path: &Path) -> Result<(AnyModel, TraceReport)> {
     let trace = trace_file::load(path)?;
     let in_file = |error| Error::InFile(path.to_owned(), Box::new(error));
-    let model = model_of(&trace).map_err(in_file)?;
+    let model = model_of(&trace).map_err(in_file)?.erased();
     let report = model
         .replay(&trace)
         .map_err(|error| in_file(error.into()))?;

@@ -2,7 +2,6 @@
 //!
 //! Commands return `Ok(false)` if a check fails, and an error if they cannot run.
 
-mod bounds;
 mod bugs;
 mod checkpoint;
 mod compare;
@@ -15,7 +14,7 @@ mod limits;
 mod live;
 mod mutants;
 mod prove;
-mod reopen;
+mod registry;
 mod report;
 mod run;
 mod select;
@@ -24,7 +23,6 @@ mod suite;
 mod tests;
 mod workers;
 
-use bounds::AllBounds;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use console::{errln, outln};
@@ -32,6 +30,7 @@ use error::{Error, Result};
 use explore::display::style::wrapped;
 use explore::output::{OutputFiles, OutputOptions};
 use limits::{BasicLimits, SearchLimits};
+use registry::ModelOptions;
 use report::{json, list};
 use select::Plan;
 use std::io::IsTerminal;
@@ -98,8 +97,16 @@ struct Cli {
 struct Scope {
     /// The model to search (see check list models) [default: all models]
     model: Option<String>,
+    /// Check only this invariant, even if another one is violated earlier
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "model",
+        conflicts_with = "claim"
+    )]
+    invariant: Option<String>,
     #[command(flatten)]
-    bounds: AllBounds,
+    bounds: ModelOptions,
 }
 
 #[derive(Subcommand)]
@@ -177,7 +184,7 @@ enum Command {
         #[arg(long, value_name = "NAME", requires = "model")]
         mutant: Option<String>,
         #[command(flatten)]
-        bounds: AllBounds,
+        bounds: ModelOptions,
         #[command(
             flatten,
             next_help_heading = "A run of check simulate (the model simulation)"
@@ -224,7 +231,11 @@ enum Command {
 
 impl Scope {
     fn plan(&self) -> Result<Plan> {
-        Plan::new(self.model.as_deref(), &self.bounds)
+        let flags = &self.bounds.flags;
+        match (self.model.as_deref(), &self.invariant) {
+            (Some(model), Some(id)) => Plan::of_invariant(model, id, flags),
+            (model, _) => Plan::new(model, flags),
+        }
     }
 }
 
@@ -275,18 +286,20 @@ impl Cli {
             } => {
                 match model {
                     Some(model) if model == simulate::NAME => {
-                        bounds.check_applicable(None)?;
+                        registry::reject_options(&bounds.flags)?;
                         let recording = run.record(mutant.as_deref(), &select::bugs())?;
                         let address = recording.address();
                         outln!("The whole run is at http://localhost:{port}/#/steps/{address}");
-                        recording.into_exploration().serve(port)?;
+                        recording.into_exploration().erased().serve(port)?;
                     }
                     _ if run != simulate::RunOptions::default() => {
                         return Err(Error::usage(
                             "--plan and --only apply only to check explore simulation",
                         ));
                     }
-                    Some(model) => select::open(&model, mutant.as_deref(), &bounds)?.serve(port)?,
+                    Some(model) => select::open(&model, mutant.as_deref(), &bounds.flags)?
+                        .erased()
+                        .serve(port)?,
                     None => serve_playground(&bounds, port)?,
                 }
                 Ok(true)
@@ -300,8 +313,8 @@ impl Cli {
     }
 }
 
-fn serve_playground(bounds: &AllBounds, port: u16) -> Result<()> {
-    bounds.check_applicable(None)?;
+fn serve_playground(bounds: &ModelOptions, port: u16) -> Result<()> {
+    registry::reject_options(&bounds.flags)?;
     let playground = Playground::new(list::INVARIANTS).expect("the list of invariants is valid");
     let respond = |request: &str| playground.respond(request);
     Ok(explore::explorer::serve_playground(port, &respond)?)

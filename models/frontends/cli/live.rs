@@ -6,14 +6,16 @@
 //!
 //! Spec: `spec/verification/convergence.md`, `spec/verification/liveness.md`.
 
-use super::bounds::{AllBounds, DEFAULT, Target};
+use super::registry::{self, ModelOptions};
 use super::run::{self, Engine, Format};
 use super::select::{Plan, zab_mutant};
 use crate::error::{Error, Result};
 use clap::Args;
 use console::errln;
 use explore::coverage::Coverage;
+use explore::flags::Flags;
 use explore::output::OutputFiles;
+use explore::registry::Configuration;
 use explore::trace_file;
 use protocols::protocol::PropertyKind;
 use search::engine::Limits;
@@ -23,6 +25,9 @@ use zab_models::bounded::catalogue::{self, Spec};
 use zab_models::bounded::coverage;
 use zab_models::liveness::report::{self, Detail};
 use zab_models::unbounded;
+
+/// The values of the shared bounds whose options are not given.
+const DEFAULT: Bounds = Bounds::new(3, 2, 1, 0);
 
 /// The options of `check live`.
 #[derive(Args)]
@@ -41,12 +46,8 @@ pub struct Options {
     /// Write the counterexample as an SVG sequence diagram (model unbounded only)
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     svg: Option<PathBuf>,
-    #[command(flatten, next_help_heading = "Bounds")]
-    bounds: Option<Bounds>,
     #[command(flatten)]
-    service: Option<service_models::bounds::Options>,
-    #[command(flatten)]
-    unbounded: Option<unbounded::bounds::Options>,
+    bounds: ModelOptions<true>,
 }
 
 /// One part of a liveness check.
@@ -61,23 +62,22 @@ pub enum Check {
 impl Options {
     /// Returns the selected checks. Fails if an option does not apply to the selected model.
     pub fn checks(&self) -> Result<Vec<Check>> {
-        let given = AllBounds {
-            shared: self.bounds,
-            service: self.service.clone(),
-            unbounded: self.unbounded,
-            ..AllBounds::default()
-        };
-        let needs_unbounded =
-            self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
+        let flags = &self.bounds.flags;
+        let has_unbounded_option =
+            flags.group::<unbounded::bounds::Options>() != Default::default();
+        let needs_unbounded = self.mutant.is_some() || self.svg.is_some() || has_unbounded_option;
         let implied = needs_unbounded.then_some(unbounded::NAME);
-        let model = self.model.as_deref().or(implied);
-        given.check_applicable(model)?;
-        let Some(model) = model else {
+        let Some(model) = self.model.as_deref().or(implied) else {
+            registry::reject_options(flags)?;
             let mut of_zab = report::default_checks(None);
             of_zab.push(self.fair_runs_check()?);
             let others = progress_check(protocols::ALL.iter().map(|kind| kind.info.name))?;
-            return Ok(vec![Check::Zab(of_zab), service_check(None), others]);
+            let recorded = registry::all().iter().flat_map(|it| it.recorded.clone());
+            let searched = search_check(&Vec::from_iter(recorded), flags);
+            return Ok(vec![Check::Zab(of_zab), searched, others]);
         };
+        let entry = registry::find(model)?;
+        entry.check_options(flags)?;
         let is_bounded_zab = catalogue::find(model).is_some();
         if self.worst && !is_bounded_zab {
             let problem = "--worst applies only to the bounded Zab models";
@@ -90,30 +90,32 @@ impl Options {
             let problem = "--mutant and --svg apply only to the model unbounded";
             return Err(Error::usage(problem));
         }
-        Ok(vec![match given.target(model)? {
-            Target::Zab(spec, bounds) => convergence_check(spec, bounds)?,
-            Target::Service(bounds) => service_check(bounds),
-            Target::Replica(_) => {
-                return Err(Error::usage(
-                    "the replica model checks liveness in every search: check run replica",
-                ));
-            }
-            Target::Protocol(_, None) => progress_check([model].into_iter())?,
-            _ => {
-                let problem = format!("to check {model} with other bounds, use check run {model}");
-                return Err(Error::Usage(problem));
-            }
-        }])
+        let check = if let Some(spec) = catalogue::find(model) {
+            convergence_check(spec, flags.has_bounds().then(|| flags.group()))?
+        } else if entry.recorded[0].converging().is_some() {
+            search_check(&entry.selected(flags)?, flags)
+        } else if protocols::find(model).is_none() {
+            return Err(Error::usage(format!(
+                "the model {model} has no separate liveness check; use check run {model}"
+            )));
+        } else if flags.has_bounds() {
+            let problem = format!("to check {model} with other bounds, use check run {model}");
+            return Err(Error::Usage(problem));
+        } else {
+            progress_check([model].into_iter())?
+        };
+        Ok(vec![check])
     }
 
     fn fair_runs_check(&self) -> Result<report::Check> {
-        let given = self.bounds.unwrap_or(DEFAULT);
+        let flags = &self.bounds.flags;
+        let given: Bounds = flags.group();
         if given != DEFAULT && given != DEFAULT.with_pending_saves() {
             return Err(Error::usage(
                 "check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves",
             ));
         }
-        let mut bounds = self.unbounded.unwrap_or_default().of(given);
+        let mut bounds = flags.group::<unbounded::bounds::Options>().of(given);
         if bounds.election {
             bounds.epochs.get_or_insert(1); // Two epochs take far longer.
         }
@@ -140,12 +142,10 @@ fn convergence_check(spec: &'static Spec, bounds: Option<Bounds>) -> Result<Chec
     Ok(Check::Zab(checks))
 }
 
-fn service_check(bounds: Option<service_models::bounds::Bounds>) -> Check {
-    Check::Search(Plan::within(
-        bounds,
-        service_models::BOUNDS,
-        service_models::converging,
-    ))
+/// Plans the searches of those `configurations` whose models check liveness during a search.
+fn search_check(configurations: &[Configuration], flags: &Flags) -> Check {
+    let runs = configurations.iter().filter_map(|it| it.converging());
+    Check::Search(Plan::of_runs(runs.collect(), !flags.has_bounds()))
 }
 
 /// Plans the searches of other protocols, with only the known weaknesses that concern progress.

@@ -3,19 +3,20 @@
 use crate::controls::Controls;
 use crate::error::{Error, Result};
 use crate::limits::SearchLimits;
+use crate::registry::{self, all_mutants, find_mutant};
 use crate::report::cases::{self, Search};
 use crate::report::json;
-use crate::select::find_mutant;
-use crate::select::{all_mutants, hint};
+use crate::select::hint;
 use clap::Args;
 use console::outln;
 use explore::display::conclusion::{Conclusion, Verdict};
 use explore::output::OutputOptions;
+use explore::registry::AnyCase;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use search::engine::End;
 use serde_json::Value;
-use zab_models::mutants::{Named, unbounded};
+use zab_models::unbounded;
 
 /// The options of `check mutants`.
 #[derive(Args)]
@@ -58,16 +59,16 @@ impl Mutants {
         Ok(options.finish("mutants", fields, &searches, conclusion))
     }
 
-    fn selected(&self) -> Result<Vec<Named>> {
+    fn selected(&self) -> Result<Vec<AnyCase>> {
         let all: Vec<_> = if self.unbounded {
-            unbounded::all().collect()
+            registry::find(unbounded::NAME)?.cases().cloned().collect()
         } else {
             all_mutants().collect()
         };
         let Some(name) = &self.name else {
             return Ok(all);
         };
-        let (selected, others): (Vec<_>, _) = all.into_iter().partition(|(known, _)| known == name);
+        let (selected, others): (Vec<_>, _) = all.into_iter().partition(|case| case.name == name);
         if !selected.is_empty() {
             Ok(selected)
         } else if self.unbounded && find_mutant(name).is_some() {
@@ -75,7 +76,7 @@ impl Mutants {
                 "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
             )))
         } else {
-            let known = others.iter().map(|(name, _)| *name);
+            let known = others.iter().map(|case| case.name);
             Err(hint(name).map_or_else(|| Error::unknown("mutant", name, known), Error::Usage))
         }
     }
@@ -104,7 +105,7 @@ impl CaseOptions {
     pub fn search(
         &self,
         title: &'static str,
-        selected: Vec<Named>,
+        selected: Vec<AnyCase>,
         with_traces: bool,
     ) -> (Vec<Search>, Vec<TraceReport>) {
         let table = cases::table(title, &selected);
@@ -112,8 +113,8 @@ impl CaseOptions {
         self.print(&format!("{}\n{}", cases::LEGEND, table.header()));
         let mut searches = Vec::new();
         let mut traces = Vec::new();
-        for named in selected {
-            let (search, trace) = Search::run(named, limits, with_traces);
+        for case in selected {
+            let (search, trace) = Search::run(case, limits, with_traces);
             self.print(&table.row(search.row()));
             searches.push(search);
             traces.extend(trace);

@@ -160,7 +160,7 @@ fn search_all(
     for model in models {
         let run = match engine {
             Engine::Check => model.run(limits),
-            Engine::Stateright => model.run_by_stateright(limits),
+            Engine::Stateright => model.erased().run_by_stateright(limits),
         };
         let name = run.name;
         let must_stop = matches!(run.outcome.end, End::Violation | End::Failed) || interrupted();

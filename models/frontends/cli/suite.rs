@@ -1,7 +1,7 @@
 //! `check` without a subcommand: the quick suite, or every recorded configuration with `--all`.
 
-use super::bounds::model_names;
 use super::limits::SearchLimits;
+use super::registry::model_names;
 use super::run::{self, Engine, Format};
 use super::select::Plan;
 use crate::error::Result;

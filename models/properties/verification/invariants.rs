@@ -66,6 +66,49 @@ pub enum Scope {
     Ensemble,
 }
 
+/// A set of invariants that hold and have witnesses under the same conditions. Each bounded model
+/// of Zab checks some of these sets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Group {
+    /// Invariants of the leader election.
+    Election,
+    /// Invariants that a run with one write can exercise.
+    SingleWrite,
+    /// Invariants that need several writes or a reconfiguration.
+    MultiWrite,
+    /// Invariants that one batch of two transactions can exercise.
+    Batch,
+    /// Invariants that state one rule of the protocol each. The unbounded model omits them.
+    Rule,
+    /// Invariants about quorums and histories, which a run can exercise although only leaders deliver.
+    Quorum,
+    /// Invariants that hold while at most one disk at a time is replaced or used standalone.
+    DiskFault,
+    /// Additional invariants that hold when the disk of one server is replaced.
+    ReplacedDisk,
+    /// Additional invariants that hold after one server has run standalone.
+    Standalone,
+    /// Invariants that hold if a reconfiguration waits for its new voters.
+    Joining,
+    /// The invariants of flow control, and those that it could break.
+    Progress,
+    /// Invariants that hold as long as one server keeps its data.
+    Bootstrap,
+    /// Invariants that hold although a lineage remembers only one earlier epoch.
+    Lineage,
+    /// Invariants that need three epochs.
+    ThreeEpoch,
+}
+
+impl Group {
+    /// Returns the ids of the invariants that are in any of `groups`.
+    pub fn ids(groups: &[Self]) -> Vec<&'static str> {
+        let mut all = all::<Writes>();
+        all.retain(|invariant| invariant.groups.iter().any(|it| groups.contains(it)));
+        all.iter().map(|invariant| invariant.id).collect()
+    }
+}
+
 /// An invariant together with its witness.
 pub struct Invariant<P: Payload> {
     /// The id in `spec/invariants.toml`.
@@ -80,6 +123,8 @@ pub struct Invariant<P: Payload> {
     pub witness_scope: Scope,
     /// The id of the witness.
     pub witness_id: &'static str,
+    /// The groups through which the models select this invariant.
+    groups: &'static [Group],
 }
 
 impl<P: Recorded> Invariant<P> {
@@ -481,10 +526,12 @@ pub fn general<P: Recorded>() -> Vec<Invariant<P>> {
     all
 }
 
-/// Returns all invariants with their witnesses.
+/// Returns all invariants. Each row names an invariant and its witness, each with its [`Scope`],
+/// and then each [`Group`] that contains the invariant. Models add those without a group by name.
 pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
     macro_rules! invariants {
-        ($($check:ident of $scope:ident / $witness:ident of $witness_scope:ident),* $(,)?) => {
+        ($($check:ident of $scope:ident / $witness:ident of $witness_scope:ident
+            in [$($group:ident),*]),* $(,)?) => {
             vec![$(Invariant {
                 id: stringify!($check),
                 check: $check::<P>,
@@ -492,47 +539,54 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
                 witness: $witness::<P>,
                 witness_scope: Scope::$witness_scope,
                 witness_id: stringify!($witness),
+                groups: &[$(Group::$group),*],
             }),*]
         };
     }
     invariants![
-        leadership1 of Pair / two_leaders_at_once of Pair,
-        leadership2 of Record / two_epochs_led of Record,
-        prefix_consistency of Pair / two_have_delivered of Pair,
-        integrity of Server / follower_delivered of Pair,
-        agreement of Pair / two_have_delivered of Pair,
-        total_order of Pair / two_have_delivered_two of Pair,
-        local_primary_order of Server / two_of_one_epoch_delivered of Pair,
-        global_primary_order of Pair / two_epochs_delivered of Pair,
-        primary_integrity of Server / proposal_after_older_delivery of Server,
-        committed_survives of Ensemble / leader_after_delivery of Server,
-        history_identified of Pair / histories_fork of Pair,
-        initial_history of Server / history_adopted of Server,
-        epochs_ordered of Pair / epoch_promised of Pair,
-        durable_before_sent of Record / leader_established of Record,
-        refinement of Record / leader_established of Record,
-        initial_history_integrity of Server / nonempty_epoch_replaced of Server,
-        history_consistency of Pair / leader_is_ahead of Pair,
-        leader_completeness of Server / leader_after_delivery of Server,
-        acknowledged_is_held of Pair / transaction_acknowledged of Pair,
-        commit_held of Pair / follower_delivered of Pair,
-        up_to_date of Record / serving_adopted_history of Server,
-        late_joiner_caught_up of Record / late_joiner_behind of Pair,
-        retained_log_bounded of Pair / log_kept_for_learner of Pair,
-        reconfigured_by_both of Ensemble / reconfiguration_delivered of Record,
-        standalone_writes_kept of Server / peer_rejected of Pair,
-        one_ensemble_serves of Pair / ensemble_found of Pair,
-        member_never_rejected of Pair / member_missed_forgotten_epoch of Pair,
-        activated_after_commit of Server / membership_activated of Server,
-        membership_follows_history of Server / membership_activated of Server,
-        promised_by_quorum of Ensemble / epoch_started_while_joint of Server,
-        promise_kept of Record / epoch_promised of Pair,
-        commit_never_decreases of Record / follower_delivered of Pair,
-        reconfig_survives_leader of Ensemble / leader_dispensable of Server,
-        canonical_steps_match of Record / follower_delivered of Pair,
-        obsolete_ignored of Record / two_epochs_led of Record,
-        one_leader_per_round of Ensemble / leader_supported of Ensemble,
-        highest_vote_wins of Record / leader_elected of Pair,
+        leadership1 of Pair / two_leaders_at_once of Pair in [SingleWrite, ReplacedDisk],
+        leadership2 of Record / two_epochs_led of Record in [SingleWrite, Quorum, ReplacedDisk],
+        prefix_consistency of Pair / two_have_delivered of Pair
+            in [MultiWrite, Batch, DiskFault, Progress],
+        integrity of Server / follower_delivered of Pair in [SingleWrite, Progress],
+        agreement of Pair / two_have_delivered of Pair in [MultiWrite, Batch, DiskFault],
+        total_order of Pair / two_have_delivered_two of Pair in [MultiWrite, Batch, DiskFault],
+        local_primary_order of Server / two_of_one_epoch_delivered of Pair
+            in [MultiWrite, Batch, Progress],
+        global_primary_order of Pair / two_epochs_delivered of Pair in [MultiWrite],
+        primary_integrity of Server / proposal_after_older_delivery of Server in [MultiWrite],
+        committed_survives of Ensemble / leader_after_delivery of Server in [SingleWrite, Quorum],
+        history_identified of Pair / histories_fork of Pair in [MultiWrite, Quorum, ReplacedDisk],
+        initial_history of Server / history_adopted of Server in [SingleWrite, Quorum],
+        epochs_ordered of Pair / epoch_promised of Pair in [SingleWrite, DiskFault],
+        durable_before_sent of Record / leader_established of Record
+            in [SingleWrite, DiskFault, Progress],
+        refinement of Record / leader_established of Record in [],
+        initial_history_integrity of Server / nonempty_epoch_replaced of Server in [ThreeEpoch],
+        history_consistency of Pair / leader_is_ahead of Pair in [SingleWrite, Quorum, Progress],
+        leader_completeness of Server / leader_after_delivery of Server
+            in [SingleWrite, Quorum, DiskFault, Bootstrap],
+        acknowledged_is_held of Pair / transaction_acknowledged of Pair
+            in [SingleWrite, Quorum, Progress],
+        commit_held of Pair / follower_delivered of Pair in [SingleWrite, Progress],
+        up_to_date of Record / serving_adopted_history of Server in [SingleWrite],
+        late_joiner_caught_up of Record / late_joiner_behind of Pair in [SingleWrite, Progress],
+        retained_log_bounded of Pair / log_kept_for_learner of Pair in [Progress],
+        reconfigured_by_both of Ensemble / reconfiguration_delivered of Record
+            in [MultiWrite, Quorum],
+        standalone_writes_kept of Server / peer_rejected of Pair in [Standalone],
+        one_ensemble_serves of Pair / ensemble_found of Pair in [Bootstrap],
+        member_never_rejected of Pair / member_missed_forgotten_epoch of Pair in [Lineage],
+        activated_after_commit of Server / membership_activated of Server in [MultiWrite, Quorum],
+        membership_follows_history of Server / membership_activated of Server in [Rule, Quorum],
+        promised_by_quorum of Ensemble / epoch_started_while_joint of Server in [Rule, Quorum],
+        promise_kept of Record / epoch_promised of Pair in [Rule, Quorum],
+        commit_never_decreases of Record / follower_delivered of Pair in [Rule],
+        reconfig_survives_leader of Ensemble / leader_dispensable of Server in [Joining],
+        canonical_steps_match of Record / follower_delivered of Pair in [],
+        obsolete_ignored of Record / two_epochs_led of Record in [],
+        one_leader_per_round of Ensemble / leader_supported of Ensemble in [Election],
+        highest_vote_wins of Record / leader_elected of Pair in [Election],
     ]
 }
 

@@ -22,6 +22,7 @@
 mod actions;
 mod actor;
 pub mod catalogue;
+mod definition;
 mod explain;
 pub mod fixtures;
 pub mod invariants;
@@ -41,14 +42,12 @@ mod walk;
 pub use actions::Action;
 pub use state::World;
 
+pub use definition::entry;
 use mutants::Mutant;
 use scenario::{Bounds, Scenario};
 
 /// The name of the model on the command line.
 pub const NAME: &str = "replica";
-
-/// A one-line description of the model.
-pub const ABOUT: &str = "whole servers: the service on Zab, with real elections and clients";
 
 /// The replica model for one set of bounds.
 pub struct Model {

@@ -8,10 +8,10 @@
 
 use crate::Mutant as ServiceMutant;
 use crate::replica::actor::Output;
+use crate::replica::catalogue;
 use crate::replica::scenario::Bounds;
 use crate::replica::scenario::Fault::{self, *};
-use crate::replica::{Model, NAME, catalogue};
-use explore::mutant::{Case, Mutation};
+use explore::registry::Case;
 use service::replica::read_index::{RoundId, RoundStep::Index};
 use service::replica::{State, Timer};
 use service::{ClientInput, ClientOutput, Input, PeerMsg};
@@ -67,7 +67,7 @@ impl Row {
         Self(self.0, self.1, bounds)
     }
 
-    const fn violates(self, invariant: &'static str) -> Case<Mutant> {
+    const fn violates(self, invariant: &'static str) -> Case<Mutant, Bounds> {
         let Self(name, mutant, bounds) = self;
         Case {
             name,
@@ -79,7 +79,7 @@ impl Row {
 }
 
 /// The cases of all mutants. Each invariant appears in at least one.
-pub const ALL: &[Case<Mutant>] = &[
+pub const ALL: &[Case<Mutant, Bounds>] = &[
     case("saves_reported_early", Mutant::SavesReportedEarly)
         .within("recovery", &[])
         .violates("zab_invariants_hold"),
@@ -237,19 +237,5 @@ impl Mutant {
                 Output::SetTimer(Timer::Retransmit, _)
             ) | (Self::CloseNotSent, Output::Client(_, ClientOutput::Close))
         )
-    }
-}
-
-impl Mutation for Mutant {
-    const MODEL: &'static str = NAME;
-    type Bounds = Bounds;
-    type Model = Model;
-
-    fn model(case: Case<Self>, ids: &[&'static str]) -> Self::Model {
-        Model::new(case.bounds, Some(case.mutant), ids)
-    }
-
-    fn smaller(bounds: Bounds) -> impl Iterator<Item = Bounds> {
-        bounds.smaller()
     }
 }

@@ -19,7 +19,7 @@ mod walks;
 use crate::alone::Alone;
 use crate::bounds::Bounds;
 use crate::script::{EMPTY, Op, Scenario, without_reconnect};
-use crate::{BOUNDS, Model, NAME, diagnosis, invariants, mutants, record, unmodified};
+use crate::{BOUNDS, Model, NAME, diagnosis, mutants, record, unmodified};
 use search::engine::{self, End, Limits, Outcome, Progress};
 use service::Config;
 use stateright::Model as _;
@@ -88,15 +88,6 @@ impl Bounds {
             && self.expirations >= other.expirations
             && self.snapshots >= other.snapshots
             && self.sweeps >= other.sweeps
-    }
-}
-
-#[test]
-fn every_invariant_of_the_service_has_a_mutant() {
-    for invariant in invariants::ALL {
-        let id = invariant.id;
-        let has_mutant = mutants::ALL.iter().any(|mutant| mutant.invariant == id);
-        assert!(has_mutant, "none for {id}");
     }
 }
 
@@ -185,7 +176,8 @@ fn hashed_and_exact_state_counts_agree() {
     for (scenario, elections, reconnects) in [("moves", 0, 1), ("locks", 0, 0), ("registers", 1, 0)]
     {
         let bounds = of(scenario).with(elections, 0, reconnects, 0).sending(1);
-        let compared = explore::exact::compare(unmodified(bounds), Limits::none_in_tests(1));
+        let compared = Box::<dyn explore::exploration::Exploration>::from(unmodified(bounds))
+            .compare(Limits::none_in_tests(1));
         assert!(compared.agree(), "{}", compared.line());
     }
 }

@@ -76,7 +76,12 @@ fn every_mutant_of_the_service_is_caught_without_reductions_too() {
     for mutant in mutants::ALL {
         let mut case = *mutant;
         case.bounds = case.bounds.without_reductions();
-        match explore(&case.model()) {
+        match explore(&Model::new(
+            case.bounds,
+            case.mutant,
+            &[case.invariant],
+            false,
+        )) {
             None => too_large.push(mutant.name),
             Some(outcome) => assert_eq!(outcome.end, End::Violation, "{}", mutant.name),
         }

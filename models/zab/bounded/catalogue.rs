@@ -5,18 +5,21 @@ use super::bounds::{Bounds, BoundsError, Weights};
 use super::features::*;
 use super::model::{Disks, Environment, Setting};
 use verification::Mutant;
+use verification::invariants::Group;
 use zab::Elections;
 
 /// The definition of a model.
 pub struct Spec {
     /// The name and the options of the model.
     pub setting: Setting,
+    /// A few words for the overview that `check` prints.
+    pub subject: &'static str,
     /// A one-line description for `check list`.
     pub about: &'static str,
     /// The configurations whose state counts are recorded in `spec/checked.txt`.
     pub bounds: &'static [Bounds],
-    /// The ids of the invariants that the model checks, in groups.
-    invariants: &'static [&'static [&'static str]],
+    /// The groups of invariants that the model checks.
+    invariants: &'static [Group],
 }
 
 const ELECTION: Setting = Setting {
@@ -132,109 +135,6 @@ const FRESH: Setting = Setting {
     ..PRODUCTION
 };
 
-const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
-
-/// Invariants that a run with one write can exercise.
-const SINGLE_WRITE_INVARIANTS: &[&str] = &[
-    "leadership1",
-    "leadership2",
-    "integrity",
-    "committed_survives",
-    "initial_history",
-    "epochs_ordered",
-    "durable_before_sent",
-    "history_consistency",
-    "leader_completeness",
-    "acknowledged_is_held",
-    "commit_held",
-    "up_to_date",
-    "late_joiner_caught_up",
-];
-
-/// Invariants that need several writes or a reconfiguration.
-const MULTI_WRITE_INVARIANTS: &[&str] = &[
-    "prefix_consistency",
-    "agreement",
-    "total_order",
-    "local_primary_order",
-    "global_primary_order",
-    "primary_integrity",
-    "history_identified",
-    "reconfigured_by_both",
-    "activated_after_commit",
-];
-
-/// Invariants that one batch of two transactions can exercise.
-const BATCH_INVARIANTS: &[&str] = &[
-    "prefix_consistency",
-    "agreement",
-    "total_order",
-    "local_primary_order",
-];
-
-/// Invariants that state one rule of the protocol each. The unbounded model omits them.
-const RULE_INVARIANTS: &[&str] = &[
-    "membership_follows_history",
-    "promised_by_quorum",
-    "promise_kept",
-    "commit_never_decreases",
-];
-
-/// Invariants about quorums and histories, which a run can exercise although only leaders deliver.
-const QUORUM_INVARIANTS: &[&str] = &[
-    "leadership2",
-    "committed_survives",
-    "leader_completeness",
-    "history_identified",
-    "history_consistency",
-    "initial_history",
-    "acknowledged_is_held",
-    "reconfigured_by_both",
-    "activated_after_commit",
-    "membership_follows_history",
-    "promised_by_quorum",
-    "promise_kept",
-];
-
-/// Invariants that hold while at most one disk at a time is replaced or used standalone.
-const DISK_FAULT_INVARIANTS: &[&str] = &[
-    "prefix_consistency",
-    "agreement",
-    "total_order",
-    "epochs_ordered",
-    "durable_before_sent",
-    "leader_completeness",
-];
-
-/// Additional invariants that hold when the disk of one server is replaced.
-const REPLACED_DISK_INVARIANTS: &[&str] = &["leadership1", "leadership2", "history_identified"];
-
-/// Additional invariants that hold after one server has run standalone.
-const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
-
-const JOINING_INVARIANTS: &[&str] = &["reconfig_survives_leader"];
-
-/// The invariants of flow control, and those that it could break.
-const PROGRESS_INVARIANTS: &[&str] = &[
-    "retained_log_bounded",
-    "late_joiner_caught_up",
-    "prefix_consistency",
-    "integrity",
-    "local_primary_order",
-    "durable_before_sent",
-    "history_consistency",
-    "acknowledged_is_held",
-    "commit_held",
-];
-/// Invariants that hold as long as one server keeps its data.
-const BOOTSTRAP_INVARIANTS: &[&str] = &["one_ensemble_serves", "leader_completeness"];
-
-/// Invariants that hold although a lineage remembers only one earlier epoch.
-const LINEAGE_INVARIANTS: &[&str] = &["member_never_rejected"];
-
-/// Invariants that need three epochs.
-pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
-
 /// Two epochs of two writes each. The third epoch forgets the first.
 pub const FORGOTTEN_EPOCH: Bounds = Bounds {
     max_counter: 2,
@@ -248,12 +148,14 @@ pub const FORGOTTEN_EPOCH: Bounds = Bounds {
 pub const ALL: &[Spec] = &[
     Spec {
         setting: ELECTION,
+        subject: "leader election",
         about: "leader election only, with every order of starts, crashes and restarts",
         bounds: &[Bounds::new(3, 0, 0, 1), Bounds::new(3, 0, 1, 1)],
-        invariants: &[ELECTION_INVARIANTS],
+        invariants: &[Group::Election],
     },
     Spec {
         setting: ZAB,
+        subject: "discovery, synchronization and broadcast",
         about: "discovery, synchronization and broadcast, with an oracle that may elect any server",
         bounds: &[
             // Leader changes, crashes and writes.
@@ -334,14 +236,15 @@ pub const ALL: &[Spec] = &[
                 .without_reductions(),
         ],
         invariants: &[
-            SINGLE_WRITE_INVARIANTS,
-            MULTI_WRITE_INVARIANTS,
-            THREE_EPOCH_INVARIANTS,
-            RULE_INVARIANTS,
+            Group::SingleWrite,
+            Group::MultiWrite,
+            Group::ThreeEpoch,
+            Group::Rule,
         ],
     },
     Spec {
         setting: PHASES,
+        subject: "growing, shrinking and replacing voters",
         about: "the model zab with up to five voters that change, and a whole phase in each step",
         bounds: &[
             // Grow from three voters to five.
@@ -358,10 +261,11 @@ pub const ALL: &[Spec] = &[
                 .with(SNAPSHOT)
                 .with_reconfiguration(2, 1, 2),
         ],
-        invariants: &[QUORUM_INVARIANTS],
+        invariants: &[Group::Quorum],
     },
     Spec {
         setting: ENSEMBLE,
+        subject: "all four phases together",
         about: "all four phases, with the real leader election",
         bounds: &[
             Bounds::new(3, 1, 0, 0),
@@ -378,14 +282,11 @@ pub const ALL: &[Spec] = &[
             },
             Bounds::new(3, 1, 0, 0).without_reductions(),
         ],
-        invariants: &[
-            SINGLE_WRITE_INVARIANTS,
-            MULTI_WRITE_INVARIANTS,
-            ELECTION_INVARIANTS,
-        ],
+        invariants: &[Group::SingleWrite, Group::MultiWrite, Group::Election],
     },
     Spec {
         setting: REPLACED,
+        subject: "voters whose disks are replaced",
         about: "the model zab, with the disk of one voter replaced by an empty one",
         bounds: &[
             Bounds::new(3, 2, 1, 0).with(WIPE),
@@ -405,14 +306,11 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
             Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | RECONFIG),
         ],
-        invariants: &[
-            DISK_FAULT_INVARIANTS,
-            REPLACED_DISK_INVARIANTS,
-            LINEAGE_INVARIANTS,
-        ],
+        invariants: &[Group::DiskFault, Group::ReplacedDisk, Group::Lineage],
     },
     Spec {
         setting: JOINING,
+        subject: "new servers that become voters",
         about: "the model zab, with new servers that start with empty disks and become voters",
         bounds: &[
             Bounds::new(1, 2, 0, 1)
@@ -421,10 +319,11 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 1, 3),
             Bounds::new(2, 2, 0, 0).with_reconfiguration(2, 1, 3),
         ],
-        invariants: &[DISK_FAULT_INVARIANTS, JOINING_INVARIANTS],
+        invariants: &[Group::DiskFault, Group::Joining],
     },
     Spec {
         setting: BOOTSTRAP,
+        subject: "first starts and stale configurations",
         about: "all four phases from empty disks, with lost disks and stale configuration files",
         bounds: &[
             Bounds::new(3, 0, 0, 0).with(WIPE),
@@ -437,54 +336,60 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 0, 1).with(WIPE | PENDING),
             FORGOTTEN_EPOCH.with(WIPE),
         ],
-        invariants: &[BOOTSTRAP_INVARIANTS, LINEAGE_INVARIANTS],
+        invariants: &[Group::Bootstrap, Group::Lineage],
     },
     Spec {
         setting: STRICT,
+        subject: "first starts that wait for every voter",
         about: "the model bootstrap, with bootstrapWait=forever and no assumption about time",
         bounds: &[
             Bounds::new(3, 0, 0, 0).with(WIPE),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
         ],
-        invariants: &[BOOTSTRAP_INVARIANTS],
+        invariants: &[Group::Bootstrap],
     },
     Spec {
         setting: ALONE,
+        subject: "a server that was run standalone",
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
             Bounds::new(3, 2, 0, 0).with(WIPE),
             Bounds::new(3, 0, 1, 0).with(WIPE),
             Bounds::new(3, 1, 1, 0).with(WIPE),
         ],
-        invariants: &[DISK_FAULT_INVARIANTS, STANDALONE_INVARIANTS],
+        invariants: &[Group::DiskFault, Group::Standalone],
     },
     Spec {
         setting: LINKS,
+        subject: "partial network partitions",
         about: "all four phases, with right or wrong reports about which peers are reachable",
         bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
-        invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
+        invariants: &[Group::SingleWrite, Group::Election],
     },
     Spec {
         setting: HEALTH,
+        subject: "hung disks and leadership transfer",
         about: "all four phases, with right or wrong reports about disks and transfers",
         bounds: &[
             Bounds::new(3, 1, 0, 0).with(LINK_FAILURE),
             Bounds::new(3, 0, 1, 0),
         ],
-        invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
+        invariants: &[Group::SingleWrite, Group::Election],
     },
     Spec {
         setting: PROGRESS,
+        subject: "stalled learners and gap repair",
         about: "the model zab with flow control: stalled learners, gap repair and a bounded log",
         bounds: &[
             Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS | PENDING),
             Bounds::new(1, 2, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE),
             Bounds::new(2, 2, 1, 0),
         ],
-        invariants: &[PROGRESS_INVARIANTS],
+        invariants: &[Group::Progress],
     },
     Spec {
         setting: PRODUCTION,
+        subject: "elections, flow control and batches",
         about: "all four phases, with the real election, flow control and batches",
         bounds: &[
             Bounds::new(3, 1, 0, 1)
@@ -497,14 +402,11 @@ pub const ALL: &[Spec] = &[
                 .with(BATCHES | LINK_FAILURE)
                 .without_reductions(),
         ],
-        invariants: &[
-            SINGLE_WRITE_INVARIANTS,
-            BATCH_INVARIANTS,
-            ELECTION_INVARIANTS,
-        ],
+        invariants: &[Group::SingleWrite, Group::Batch, Group::Election],
     },
     Spec {
         setting: FRESH,
+        subject: "the same from empty disks",
         about: "the model production from empty disks, with the bootstrap rule and epoch ids",
         bounds: &[
             Bounds::new(3, 1, 0, 0).with(BATCHES).with_por(),
@@ -512,7 +414,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 0, 1, 0).with_por(),
             Bounds::new(2, 1, 1, 1).with(BATCHES | LINK_FAILURE),
         ],
-        invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
+        invariants: &[Group::DiskFault, Group::ReplacedDisk],
     },
 ];
 
@@ -524,7 +426,7 @@ pub fn find(name: &str) -> Option<&'static Spec> {
 impl Spec {
     /// Returns the ids of the invariants that the model checks.
     pub fn invariants(&self) -> Vec<&'static str> {
-        let mut ids = self.invariants.concat();
+        let mut ids = Group::ids(self.invariants);
         // An election alone takes no action of the abstract specification.
         ids.extend((!self.setting.election_alone).then_some(verification::refinement::ID));
         ids

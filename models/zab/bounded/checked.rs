@@ -33,12 +33,7 @@ impl Checked for Environment {
             .with_invariants(self.invariants.iter().map(named));
         match self.zab.mutant() {
             Mutant::Unmodified => about,
-            // A mutant can have cases with different bounds, so the trace records the bounds as
-            // well.
-            mutant => {
-                let mutant = format!("{mutant:?}");
-                about.with_mutant(self.mutant.unwrap_or(&mutant), mutant.clone())
-            }
+            mutant => about.with_optional_mutant(self.mutant.or(Some(&format!("{mutant:?}")))),
         }
     }
 

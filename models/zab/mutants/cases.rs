@@ -5,7 +5,7 @@ use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::{Environment, Setting};
 use crate::bugs::{self, case::Case};
 use crate::liveness::convergence;
-use explore::exploration::{Exploration, MutantCase};
+use explore::registry;
 use verification::Mutant;
 
 /// Returns the cases of all mutants and reproduced bugs of the Zab actor.
@@ -30,15 +30,14 @@ pub fn environment(
 }
 
 impl Case {
-    /// Returns this case with its name and with its type erased.
-    pub fn named(&self) -> super::Named {
-        (self.name, Box::new(*self))
-    }
-
-    /// Returns this case within each of the next smaller bounds.
-    pub fn smaller(&self) -> impl Iterator<Item = Self> {
-        let with = |bounds| Self { bounds, ..*self };
-        self.bounds.smaller().into_iter().map(with)
+    /// Returns this case as a row of the registry, with the bounds of any model.
+    pub(crate) fn with_bounds<B>(&self, bounds: B) -> registry::Case<Mutant, B> {
+        registry::Case {
+            name: self.name,
+            mutant: self.mutant,
+            invariant: self.invariant,
+            bounds,
+        }
     }
 
     /// Returns the model in which the mutant is searched.
@@ -61,23 +60,5 @@ impl Case {
             return convergence::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified).model;
         }
         spec.unmodified(self.bounds)
-    }
-}
-
-impl MutantCase for Case {
-    fn configuration(&self) -> String {
-        format!("{} {}", self.model, self.bounds)
-    }
-
-    fn invariant(&self) -> &'static str {
-        self.invariant
-    }
-
-    fn exploration(&self) -> Box<dyn Exploration> {
-        Box::new(self.environment())
-    }
-
-    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        self.smaller().map(|case| case.named().1).collect()
     }
 }

@@ -9,7 +9,7 @@
 pub mod cases;
 #[cfg(test)]
 mod tests;
-pub mod unbounded;
+pub(crate) mod unbounded;
 
 use crate::bounded::bounds::{Bounds, Weights};
 use crate::bounded::catalogue::FORGOTTEN_EPOCH;
@@ -17,17 +17,13 @@ use crate::bounded::features::{
     BATCHES, DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
 };
 use crate::bugs::case::{Case, case};
-use explore::exploration::MutantCase;
 use verification::Mutant;
-
-/// The name of a mutant of any model, and one of its cases.
-pub type Named = (&'static str, Box<dyn MutantCase>);
 
 /// Two servers. The first write changes the voters from servers 1 and 2 to servers 2 and 3.
 const REPLACE_ONE_VOTER: Bounds = Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 2, 3);
 
-/// The cases of all mutants of the Zab actor. If a mutant has several cases, the first one shows
-/// the most serious consequence.
+/// The cases of all mutants of the Zab actor. If a mutant has several cases in one model, the first
+/// one shows the most serious consequence.
 pub const ALL: &[Case] = &[
     case("commit_without_quorum", Mutant::CommitWithoutQuorum)
         .within("zab", Bounds::new(3, 2, 1, 0))

@@ -2,8 +2,10 @@
 
 use crate::bounded::bounds::Bounds;
 use crate::bounded::catalogue;
+use explore::erased::AnyModel;
+use explore::exploration::Exploration;
+use explore::explorer;
 use explore::progress::LevelSizes;
-use explore::{exact, explorer};
 use search::engine::{self, Limits, Progress};
 use serde_json::Value;
 use std::io::{Read as _, Write as _};
@@ -37,7 +39,7 @@ fn explorer_serves_the_model_title_steps_and_distinct_states() {
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let port = free.local_addr().expect("a port").port();
     drop(free);
-    thread::spawn(move || explorer::serve(model, port));
+    thread::spawn(move || AnyModel::of(model).serve(port));
     assert!(
         get(port, "/stateright").contains(explorer::STEP_LIST_PATCH[1]),
         "stateright's page has changed"
@@ -68,7 +70,7 @@ fn hashed_and_exact_state_counts_agree() {
         let writes = u8::from(spec.setting.name != "fresh");
         let small = [Bounds::new(3, writes, 0, 0), Bounds::new(2, 1, 1, 0)];
         for bounds in small {
-            let compared = exact::compare(spec.unmodified(bounds), LIMITS);
+            let compared = Box::<dyn Exploration>::from(spec.unmodified(bounds)).compare(LIMITS);
             assert!(compared.agree(), "{}", compared.line());
         }
     }

@@ -347,17 +347,6 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
     }
 }
 
-#[test]
-fn every_invariant_has_a_mutant_or_a_bug() {
-    for invariant in catalogue::ALL.iter().flat_map(|spec| spec.invariants()) {
-        let mut cases = cases::all();
-        assert!(
-            cases.any(|case| case.invariant == invariant),
-            "none for {invariant}"
-        );
-    }
-}
-
 /// The unmodified protocol passes in the recorded bounds, so each violation is caused by the
 /// mutation.
 #[test]

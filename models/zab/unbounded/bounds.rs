@@ -7,7 +7,7 @@ use std::fmt;
 use types::Zxid;
 
 /// The command-line options that apply only to the unbounded model.
-#[derive(Args, Clone, Copy, Debug, Default)]
+#[derive(Args, Clone, Copy, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Unbounded model")]
 #[group(id = "Unbounded")]
 pub struct Options {

@@ -23,12 +23,9 @@ impl Checked for Unbounded {
 
     fn info(&self) -> ModelInfo {
         let inner = self.environment.info();
-        let info = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
-            .with_invariants(inner.invariants.into_iter());
-        match inner.mutant.zip(inner.mutant_in_trace) {
-            Some((mutant, in_trace)) => info.with_mutant(&mutant, in_trace),
-            None => info,
-        }
+        ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_invariants(inner.invariants.into_iter())
+            .with_optional_mutant(inner.mutant.as_deref())
     }
 
     fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {

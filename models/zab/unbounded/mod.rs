@@ -43,14 +43,10 @@ mod tests;
 pub use checked::NAME;
 pub use model::Unbounded;
 
-use crate::bounded::catalogue::THREE_EPOCH_INVARIANTS;
 use crate::bounded::features::{OBSERVER, PENDING, SNAPSHOT};
 use bounds::Bounds;
 use verification::Mutant;
-use verification::invariants::REDUCTION_INVARIANTS;
-
-/// The description of the model in `check list`.
-pub const ABOUT: &str = "Zab with any number of crashes, timeouts, elections and writes, and a limit on transactions in flight";
+use verification::invariants::{Group, REDUCTION_INVARIANTS};
 
 /// The recorded configurations. `spec/protocol/assumptions.md` lists larger ones.
 pub const BOUNDS: &[Bounds] = &[
@@ -83,9 +79,10 @@ pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     let mut ids = model::spec(bounds).invariants();
     ids.retain(|id| !verification::invariants::RULES.contains(id));
     ids.retain(|id| bounds.shared.reconfigure.is_some() || !RECONFIG_INVARIANTS.contains(id));
-    ids.retain(|id| {
-        bounds.epochs.is_none_or(|epochs| epochs > 2) || !THREE_EPOCH_INVARIANTS.contains(id)
-    });
+    if bounds.epochs.is_some_and(|epochs| epochs < 3) {
+        let vacuous = Group::ids(&[Group::ThreeEpoch]);
+        ids.retain(|id| !vacuous.contains(id));
+    }
     // The model of the election drops no messages.
     let applies = |id: &&str| !(bounds.election && *id == assumptions::OBSOLETE_IGNORED);
     ids.extend(REDUCTION_INVARIANTS.into_iter().filter(applies));

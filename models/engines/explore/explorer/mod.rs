@@ -31,15 +31,7 @@ struct Explorer {
 }
 
 /// Serves the explorer on localhost until the process exits.
-///
-/// # Errors
-///
-/// Fails if it cannot listen on `port`.
-pub fn serve(model: impl Checked + Send + 'static, port: u16) -> Result<(), Error> {
-    serve_erased(AnyModel::of(model).keep_idle_steps(), port)
-}
-
-fn serve_erased(model: AnyModel, port: u16) -> Result<(), Error> {
+pub(crate) fn serve(model: AnyModel, port: u16) -> Result<(), Error> {
     let server = listen(port)?;
     let heading = model.info().heading();
     let stateright = StaterightProxy::start(model.clone(), heading.clone())

@@ -1,7 +1,7 @@
 //! The text that `check bugs` prints about historical bugs.
 
 use super::cases::Search;
-use crate::select::find_mutant;
+use crate::registry::find_mutant;
 use explore::display::style::wrapped;
 use explore::display::table::{
     StreamingTable, align_right, grouped, number_column, table_of, text_column,
@@ -41,7 +41,7 @@ pub fn heading(category: Category) -> &'static str {
 pub fn table(bugs: &[&Bug]) -> StreamingTable {
     let name_width = bugs.iter().map(|bug| bug.name.len()).max();
     let cases = bugs.iter().filter_map(|bug| find_mutant(bug.mutant()?));
-    let invariant_width = cases.map(|case| case.invariant().len()).max();
+    let invariant_width = cases.map(|case| case.invariant.len()).max();
     let mut columns = vec![
         text_column("bug", name_width.unwrap_or(0)),
         text_column("summary", 80),
@@ -62,7 +62,7 @@ impl BugResult {
     pub fn cells(&self) -> Vec<String> {
         let mut cells = vec![self.bug.name.clone(), self.bug.title.clone()];
         if let Some(search) = &self.search {
-            cells.push(search.case.invariant().to_owned());
+            cells.push(search.case.invariant.to_owned());
             cells.extend(search.cost());
         }
         cells

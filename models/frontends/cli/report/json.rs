@@ -85,9 +85,10 @@ pub fn bugs(results: &[BugResult], traces: &[TraceReport], unmodified: &Controls
 
 /// Returns the report of `check list`.
 pub fn list(filter: &Filter) -> Value {
-    let mutants = filter.mutants().map(|(name, case)| {
-json!({ "name": name, "configuration": case.configuration(), "invariant": case.invariant() })
-});
+    let mutants = filter.mutants().map(|case| {
+        let configuration = case.configuration.to_string();
+        json!({ "name": case.name, "configuration": configuration, "invariant": case.invariant })
+    });
     json!({
         "report": "list",
         "version": VERSION,
@@ -117,18 +118,12 @@ fn search(outcome: &Outcome) -> Value {
     })
 }
 
-fn mutant_search(
-    Search {
-        name,
-        case,
-        outcome,
-    }: &Search,
-) -> Value {
+fn mutant_search(Search { case, outcome }: &Search) -> Value {
     let violation = outcome.discoveries.first();
     let fields = json!({
-        "name": name,
-        "configuration": case.configuration(),
-        "invariant": case.invariant(),
+        "name": case.name,
+        "configuration": case.configuration.to_string(),
+        "invariant": case.invariant,
         "caught": violation.is_some(),
         "steps": violation.map(|violation| violation.depth - 1),
         "states": violation.map_or(outcome.distinct, |violation| violation.states),

@@ -1,13 +1,12 @@
 //! `check list`: the models, invariants, scenarios, mutants and historical bugs.
 
+use crate::registry;
 use explore::display::style::wrapped;
+use explore::registry::AnyCase;
 use serde::{Deserialize, Serialize};
-use service_models::replica;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use zab_models::bounded::catalogue;
 use zab_models::bugs::{self, Bug};
-use zab_models::{mutants, unbounded};
 
 /// The text of `spec/invariants.toml`.
 pub const INVARIANTS: &str = include_str!("invariants.toml");
@@ -49,9 +48,9 @@ impl Filter {
     }
 
     /// Returns the cases of the selected mutants. The violated invariant also counts as a match.
-    pub fn mutants(&self) -> impl Iterator<Item = mutants::Named> {
-        let all = crate::select::all_mutants();
-        all.filter(|(name, case)| self.matches(&["mutants", name, case.invariant()]))
+    pub fn mutants(&self) -> impl Iterator<Item = AnyCase> {
+        let all = registry::all_mutants();
+        all.filter(|case| self.matches(&["mutants", case.name, case.invariant]))
     }
 
     /// Returns the selected bugs. The name of the system also counts as a match.
@@ -79,85 +78,24 @@ impl Filter {
     }
 }
 
-impl ModelEntry {
-    fn new(
-        name: &'static str,
-        about: &'static str,
-        bounds: &[impl ToString],
-        invariants: Vec<&'static str>,
-    ) -> Self {
-        Self {
-            name,
-            about,
-            bounds: bounds.iter().map(ToString::to_string).collect(),
-            invariants,
-            scenarios: Vec::new(),
-            claims: Vec::new(),
-        }
-    }
-}
-
 /// Returns every model.
-pub fn models() -> Vec<ModelEntry> {
-    let mut models = Vec::new();
-    for spec in catalogue::ALL {
-        let name = spec.setting.name;
-        let ids = spec.invariants();
-        models.push(ModelEntry::new(name, spec.about, spec.bounds, ids));
-    }
-    let ids = unbounded::invariants(unbounded::BOUNDS[0]);
-    let model = ModelEntry::new(unbounded::NAME, unbounded::ABOUT, unbounded::BOUNDS, ids);
-    models.push(model);
-    let ids = service_models::invariants::ALL
-        .iter()
-        .map(|i| i.id)
-        .collect();
-    models.push(ModelEntry {
-        scenarios: scenarios().collect(),
-        ..ModelEntry::new(
-            service_models::NAME,
-            service_models::ABOUT,
-            service_models::BOUNDS,
-            ids,
-        )
+fn models() -> Vec<ModelEntry> {
+    let models = registry::all().iter().map(|model| {
+        let description = &model.description;
+        let scenarios = description.scenarios.iter();
+        let claims = protocols::find(model.name()).map(|kind| kind.claims(None));
+        ModelEntry {
+            name: description.name,
+            about: description.about,
+            bounds: model.recorded.iter().map(|it| it.bounds()).collect(),
+            invariants: description.invariants.iter().map(|it| it.id).collect(),
+            scenarios: scenarios
+                .map(|&(name, about)| Entry { name, about })
+                .collect(),
+            claims: claims.iter().flatten().map(|it| it.property.id).collect(),
+        }
     });
-    let bounds = replica::catalogue::recorded();
-    let ids = replica::invariants::ids();
-    models.push(ModelEntry {
-        scenarios: cases().collect(),
-        ..ModelEntry::new(replica::NAME, replica::ABOUT, &bounds, ids)
-    });
-    let ids = disk::invariants::ALL.map(|ids| ids.id).to_vec();
-    models.push(ModelEntry::new(disk::NAME, disk::ABOUT, disk::BOUNDS, ids));
-    let ids = mixed::invariants::ALL.map(|ids| ids.id).to_vec();
-    models.push(ModelEntry::new(
-        mixed::NAME,
-        mixed::ABOUT,
-        mixed::BOUNDS,
-        ids,
-    ));
-    for kind in protocols::ALL.iter() {
-        let ids = kind.invariants.iter().map(|i| i.id).collect();
-        models.push(ModelEntry {
-            claims: kind.claims(None).iter().map(|c| c.property.id).collect(),
-            ..ModelEntry::new(kind.info.name, kind.info.about, kind.info.bounds, ids)
-        });
-    }
-    models
-}
-
-fn scenarios() -> impl Iterator<Item = Entry> {
-    service_models::script::ALL.iter().map(|scenario| Entry {
-        name: scenario.name,
-        about: scenario.about,
-    })
-}
-
-fn cases() -> impl Iterator<Item = Entry> {
-    replica::catalogue::ALL.iter().map(|scenario| Entry {
-        name: scenario.name,
-        about: scenario.about,
-    })
+    models.collect()
 }
 
 /// Returns every invariant with the first sentence of its description.
@@ -212,13 +150,15 @@ pub fn text(filter: &Filter) -> String {
     let lines = filter.invariants().into_iter().map(entry);
     section("Invariants", lines.collect());
 
-    let selected = scenarios().filter(|s| filter.matches(&["scenarios", s.name, s.about]));
-    let heading = "Scenarios (check run service --scenario NAME)";
-    section(heading, selected.map(entry).collect());
-
-    let selected = cases().filter(|s| filter.matches(&["replica cases", s.name, s.about]));
-    let heading = "Scenarios of whole replicas (check run replica --case NAME)";
-    section(heading, selected.map(entry).collect());
+    for model in registry::all() {
+        let option = model.description.scenario_option;
+        let title = format!("{} {option}s", model.name());
+        let scenarios = model.description.scenarios.iter();
+        let selected = scenarios.filter(|(name, about)| filter.matches(&[&title, name, about]));
+        let lines = selected.map(|(name, about)| line(name, about));
+        let heading = format!("Scenarios (check run {} --{option} NAME)", model.name());
+        section(&heading, lines.collect());
+    }
 
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claim| (claim.property.id, claim.property.prose));
@@ -226,9 +166,7 @@ pub fn text(filter: &Filter) -> String {
     let heading = "Known weaknesses of the other protocols (check run PROTOCOL --claim NAME)";
     section(heading, claims.map(|(id, prose)| line(id, prose)).collect());
 
-    let mutants = filter
-        .mutants()
-        .map(|(name, case)| (name, case.invariant()));
+    let mutants = filter.mutants().map(|case| (case.name, case.invariant));
     let mutants = BTreeSet::from_iter(mutants).into_iter();
     let lines = mutants.map(|(name, id)| line(name, &format!("violates {id}")));
     section("Mutants (check mutants NAME)", lines.collect());

@@ -13,34 +13,9 @@ Searching every reachable state of small ensembles. The Zab and service models r
 code as the server.
 ";
 
-/// The subject of each model that runs production code.
-const SUBJECTS: &[(&str, &str)] = &[
-    ("election", "leader election"),
-    ("zab", "discovery, synchronization and broadcast"),
-    ("reconfig", "growing, shrinking and replacing voters"),
-    ("ensemble", "all four phases together"),
-    ("replaced", "voters whose disks are replaced"),
-    ("joining", "new servers that become voters"),
-    ("bootstrap", "first starts and stale configurations"),
-    ("strict", "first starts that wait for every voter"),
-    ("alone", "a server that was run standalone"),
-    ("links", "partial network partitions"),
-    ("health", "hung disks and leadership transfer"),
-    ("progress", "stalled learners and gap repair"),
-    ("production", "elections, flow control and batches"),
-    ("fresh", "the same from empty disks"),
-    ("unbounded", "executions of any length (abstracted)"),
-    ("service", "sessions, znodes and watches"),
-    ("replica", "whole servers with clients and elections"),
-    ("disk", "power losses, corruption and recovery"),
-    ("mixed", "ensembles with ZooKeeper servers"),
-];
-
+/// Returns the subject of a model that runs production code.
 fn subject(model: &str) -> Option<&'static str> {
-    SUBJECTS
-        .iter()
-        .find(|(name, _)| *name == model)
-        .map(|(_, subject)| *subject)
+    crate::registry::find(model).ok()?.description.subject
 }
 
 /// Returns the layout of the table.
@@ -105,22 +80,4 @@ pub fn scope(runs: &[Run]) -> String {
         differences.unwrap_or_default(),
         wrapped("Assumptions: ", 2, &assumptions)
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_model_of_production_code_has_a_subject() {
-        for model in super::super::list::models() {
-            let is_teaching_model = protocols::find(model.name).is_some();
-            assert_eq!(
-                subject(model.name).is_none(),
-                is_teaching_model,
-                "{}",
-                model.name
-            );
-        }
-    }
 }

@@ -1,106 +1,8 @@
-//! Generates the book's evidence page from the lists of invariants and of recorded searches.
+//! Generates the book's evidence page from the registry, the specification and the recorded
+//! searches.
 
+use super::specification::{Invariant, SPEC, production_models, read, violators};
 use proof::{PROOF, SPECIFICATION, Spec};
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use support::root;
-use toml::Table;
-
-/// Each theorem, with the invariants that are its counterparts for the production code.
-const THEOREMS: &[(&str, &[&str])] = &[
-    ("epoch_begins_once", &["leadership1", "leadership2"]),
-    ("zxid_identifies_history", &["history_identified"]),
-    (
-        "leader_is_complete",
-        &["leader_completeness", "initial_history_integrity"],
-    ),
-    (
-        "follower_matches_leader",
-        &["initial_history", "epochs_ordered", "history_consistency"],
-    ),
-    (
-        "one_history",
-        &["prefix_consistency", "agreement", "total_order"],
-    ),
-    ("delivery_is_final", &["commit_never_decreases"]),
-    (
-        "primary_order",
-        &["integrity", "local_primary_order", "global_primary_order"],
-    ),
-    (
-        "commit_is_durable",
-        &["committed_survives", "reconfigured_by_both"],
-    ),
-    ("activation_follows_commit", &["activated_after_commit"]),
-    ("proposer_is_up_to_date", &["primary_integrity"]),
-    ("server_is_up_to_date", &["up_to_date"]),
-];
-
-/// The files that maintain each invariant whose mutants need no hook in the production code.
-const FILES: &[(&str, &[&str])] = &[
-    (
-        "reported_saves_survive",
-        &["storage/store", "storage/recovery"],
-    ),
-    ("restart_succeeds", &["storage/disk", "storage/recovery"]),
-    (
-        "reported_epochs_survive",
-        &["storage/high_water", "storage/recovery"],
-    ),
-    (
-        "empty_disk_does_not_vote",
-        &["storage/lineage", "storage/recovery"],
-    ),
-    ("recovery_is_idempotent", &["storage/recovery"]),
-    (
-        "snapshots_are_retained",
-        &["storage/snapshots", "storage/purge"],
-    ),
-    (
-        "corruption_is_detected",
-        &["storage/high_water", "storage/recovery"],
-    ),
-    (
-        "redundant_file_repaired",
-        &["storage/purge", "storage/recovery"],
-    ),
-    ("serves_only_synchronized", &["service/replica/lag"]),
-    ("serving_uninterrupted", &["service/replication"]),
-    ("connections_need_service", &["service/sessions/clients"]),
-    ("tree_matches_history", &["service/replication"]),
-    ("snapshots_on_schedule", &["service/replication"]),
-    ("writes_exactly_once", &["service/requests/forward"]),
-    ("responses_consistent", &["service/requests/commit"]),
-    (
-        "forwarding_exact",
-        &["service/requests/forward", "service/replica/resend"],
-    ),
-    ("session_gets_full_timeout", &["service/sessions/tracker"]),
-    ("reconfig_validated", &["service/leader/membership"]),
-    ("transfer_as_requested", &["service/leader/transfer"]),
-    (
-        "results_match_reference",
-        &["service/requests/prepare", "service/requests/keeper/writes"],
-    ),
-    (
-        "tree_matches_reference",
-        &["service/requests/prepare", "znode/apply"],
-    ),
-    (
-        "mixed_one_leader_per_epoch",
-        &["migration/election", "migration/handover"],
-    ),
-    (
-        "mixed_committed_survives",
-        &["migration/learner", "migration/handover"],
-    ),
-    ("mixed_durable_before_sent", &["migration/learner"]),
-    ("mixed_snapshot_is_exact", &["migration/learner"]),
-    ("mixed_learner_keeps_up", &["migration/learner"]),
-];
-
-/// The file for all other invariants of the replica model.
-const REPLICA: &str = "service/replica/mod";
 
 const INTRODUCTION: &str = "\
 # Evidence
@@ -123,8 +25,9 @@ This page lists the evidence for each guarantee. There are three levels.
   them, and they also run larger ensembles and longer histories.
 
 A *witness* is a reachable state in which the premise of a guarantee is true. A *mutant* is a
-deliberate bug that violates it. The last column names the functions that the mutants change. If a
-mutant changes only inputs or file operations, the column names the files that maintain the
+deliberate bug that violates it. `check mutants` and `check bugs` run the mutants, except for those
+with hyphens in their names, which are patches in the [bug
+corpus](../../../tests/regressions/faults.toml). The last column names the files that maintain the
 guarantee.
 ";
 
@@ -133,126 +36,39 @@ const HEADER: &str = "\
 | --- | --- | --- | --- | --- | --- |
 ";
 
-fn read(path: &str) -> String {
-    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
-}
-
-/// Returns the path and the text of each Rust file under `directory`.
-fn sources(directory: &str) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::new();
-    for entry in fs::read_dir(root().join(directory))
-        .unwrap()
-        .map(Result::unwrap)
-    {
-        let path = format!("{directory}/{}", entry.file_name().display());
-        if entry.path().is_dir() && !path.ends_with("/target") {
-            all.extend(sources(&path));
-        } else if path.ends_with(".rs") {
-            all.insert(path.clone(), read(&path));
+fn row(invariant: &Invariant) -> String {
+    let id = &invariant.id;
+    let mut models = Vec::new();
+    let mut witness = "";
+    for model in production_models().map(|model| &model.description) {
+        if let Some(ids) = model.invariants.iter().find(|ids| ids.id == id) {
+            models.push(format!("[{0}](#{0})", model.name));
+            witness = ids.witness_id;
         }
     }
-    all
-}
-
-fn is_boundary(letter: char) -> bool {
-    !letter.is_alphanumeric() && letter != '_'
-}
-
-/// Returns the name and the text of each function in `source`.
-fn functions(source: &str) -> impl Iterator<Item = (&str, &str)> {
-    let texts = source.split(" fn ").skip(1);
-    // The last function of a block must not include the items that follow that block.
-    let texts = texts.filter_map(|text| text.split("\n}\n").next());
-    texts.filter_map(|text| Some((text.split(is_boundary).next()?, text)))
-}
-
-/// Finds the functions of the server whose hooks a mutant changes.
-struct Hooks {
-    implementations: String,
-    bugs: String,
-    server: BTreeMap<String, String>,
-}
-
-impl Hooks {
-    fn callers(&self, mutant: &str) -> Vec<String> {
-        let of_bug = self.bugs.split_once(&format!("\"{mutant}\", Mutant::"));
-        let variant = of_bug.and_then(|(_, rest)| rest.split(is_boundary).next());
-        let variant = variant.map_or(mutant.replace('_', ""), str::to_lowercase);
-        let names_it = |text: &str| {
-            text.split(is_boundary)
-                .any(|it| it.eq_ignore_ascii_case(&variant))
-        };
-        let mut all = Vec::new();
-        for (hook, text) in functions(&self.implementations).filter(|(_, text)| names_it(text)) {
-            let text = text.to_lowercase();
-            // All conditions of the service share one hook, whose argument identifies the caller.
-            let arm = format!("::{variant}, condition::");
-            let arms = text.split(&arm).skip(1);
-            let arguments = match hook {
-                "condition" => arms.filter_map(|it| it.split(')').next()).collect(),
-                _ => vec![""],
-            };
-            let calls = |rest: &str| {
-                let call = rest.split(';').next().unwrap_or_default().to_lowercase();
-                arguments
-                    .iter()
-                    .any(|it| call.contains(&format!(" {hook}({it}")))
-            };
-            for (path, source) in &self.server {
-                let callers =
-                    functions(source).filter(|(_, text)| text.split("mutant!(").skip(1).any(calls));
-                all.extend(callers.map(|(name, _)| format!("[`{name}`](../../../{path})")));
-            }
-        }
-        all
-    }
-}
-
-fn row(invariant: &Table, theorem: Option<&str>, hooks: &Hooks) -> String {
-    let text = |key: &str| {
-        invariant[key]
-            .as_str()
-            .unwrap()
-            .replace('|', "\\|")
-            .replace('\n', " ")
-    };
-    let list = |key: &str| {
-        invariant[key]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|it| it.as_str().unwrap())
-    };
-    let models = Vec::from_iter(list("models").map(|model| format!("[{model}](#{model})")));
-    let mutants = Vec::from_iter(list("mutants").map(|mutant| format!("`{mutant}`")));
-    let mut code: BTreeSet<_> = list("mutants").flat_map(|it| hooks.callers(it)).collect();
-    let files = FILES.iter().find(|(id, _)| *id == text("id"));
-    let fallback = list("models").eq(["replica"]).then_some(&[REPLICA][..]);
-    for file in files.map(|it| it.1).or(fallback).unwrap_or_default() {
-        assert!(root().join(format!("src/{file}.rs")).exists(), "{file}");
-        code.insert(format!("[`{file}.rs`](../../../src/{file}.rs)"));
-    }
-    assert!(!code.is_empty(), "add {} to FILES", text("id"));
+    let prose = invariant.prose.replace('|', "\\|").replace('\n', " ");
+    let quoted = |name: &str| format!("`{name}`");
+    let link = |file: &String| format!("[`{}`](../../../{file})", file.trim_start_matches("src/"));
     let cells = [
-        format!("`{}`: {}", text("id"), text("prose")),
-        theorem.map_or("none".to_owned(), |name| format!("`{name}`")),
+        format!("`{id}`: {prose}"),
+        invariant.theorem.as_deref().map_or("none".into(), quoted),
         models.join(", "),
-        format!("`{}`", text("witness")),
-        mutants.join(", "),
-        Vec::from_iter(code).join(", "),
+        quoted(witness),
+        Vec::from_iter(violators(id).into_iter().map(quoted)).join(", "),
+        Vec::from_iter(invariant.code.iter().map(link)).join(", "),
     ];
     format!("| {} |\n", cells.join(" | "))
 }
 
-/// Returns one section with the recorded searches for each of `models`.
-fn recorded_bounds(models: &BTreeSet<&str>) -> String {
+/// Returns one section with the recorded searches for each model.
+fn recorded_bounds() -> String {
     let mut text =
         "\n## Recorded bounds\n\n`check --all` repeats these searches. `check run MODEL` \
          explains the bounds.\nMost replica scenarios also [limit the faults of the \
          network](../spec/verification/replica-model.md#the-network).\n"
             .to_owned();
     let checked = read("spec/checked.txt");
-    for model in models {
+    for model in production_models().map(|model| model.name()) {
         text += &format!("\n### {model}\n\n| Bounds | States | Depth |\n| --- | --- | --- |\n");
         let prefix = format!("{model} | ");
         let rows = checked
@@ -267,47 +83,16 @@ fn recorded_bounds(models: &BTreeSet<&str>) -> String {
 fn reference_page_lists_the_evidence() {
     let spec = Spec::default().with_specification(SPECIFICATION).unwrap();
     let spec = spec.with_proof(PROOF).unwrap();
-    let document: Table = read("spec/invariants.toml").parse().unwrap();
-    let invariants = document["invariant"].as_array().unwrap().iter();
-    let invariants: Vec<_> = invariants.map(|it| it.as_table().unwrap()).collect();
-    for (theorem, ids) in THEOREMS {
-        assert!(spec.theorems().any(|name| name == *theorem), "{theorem}");
-        let exists = |id: &&str| invariants.iter().any(|it| it["id"].as_str() == Some(id));
-        assert!(ids.iter().all(exists), "{ids:?}");
-    }
-    let implementations = sources("models")
-        .into_iter()
-        .filter(|(path, _)| path.contains("hooks"));
-    let mut server = sources("src");
-    server.retain(|_, text| text.contains("mutant!("));
-    let hooks = Hooks {
-        implementations: implementations.map(|(_, text)| text).collect(),
-        bugs: read("models/zab/bugs/cases.rs"),
-        server,
-    };
     let mut proved = format!("\n## Proved for all sizes, and checked for small sizes\n\n{HEADER}");
     let mut checked = format!("\n## Checked only for small sizes\n\n{HEADER}");
-    for invariant in &invariants {
-        let id = invariant["id"].as_str().unwrap();
-        match THEOREMS.iter().find(|(_, ids)| ids.contains(&id)) {
-            Some((theorem, _)) => proved += &row(invariant, Some(theorem), &hooks),
-            None => checked += &row(invariant, None, &hooks),
+    for invariant in &SPEC.invariant {
+        if let Some(theorem) = &invariant.theorem {
+            assert!(spec.theorems().any(|name| name == theorem), "{theorem}");
+            proved += &row(invariant);
+        } else {
+            checked += &row(invariant);
         }
     }
-    let models = invariants
-        .iter()
-        .flat_map(|it| it["models"].as_array().unwrap());
-    let mut models: BTreeSet<_> = models.map(|it| it.as_str().unwrap()).collect();
-    models.insert("unbounded");
-    let unbounded =
-        "\nThe model [unbounded](#unbounded) also checks the guarantees of `zab` and `election`.\n";
-    let page = [
-        INTRODUCTION,
-        &proved,
-        &checked,
-        unbounded,
-        &recorded_bounds(&models),
-    ]
-    .concat();
+    let page = [INTRODUCTION, &proved, &checked, &recorded_bounds()].concat();
     support::reference::assert_up_to_date("evidence.md", &page);
 }

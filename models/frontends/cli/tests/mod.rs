@@ -2,101 +2,50 @@
 //! errors.
 
 mod evidence;
+mod specification;
 mod traces;
 
 use super::*;
-use crate::bounds::Target;
-use crate::select::find_mutant;
-use explore::checked::Checked;
-use verification::prelude::*;
-use zab_models::bounded::catalogue;
-use zab_models::mutants::cases;
+use crate::registry::find_mutant;
+use explore::checked::ModelInfo;
 
 #[test]
 fn command_definition_is_consistent() {
     Cli::command().debug_assert();
 }
 
-/// Parses `check explore MODEL FLAGS` and returns the mutant and the bounds.
-fn opened(model: &str, flags: &str) -> (Option<String>, Target) {
-    let arguments = ["check", "explore", model].into_iter();
-    let cli = Cli::try_parse_from(arguments.chain(flags.split_whitespace()));
-    let cli = cli.unwrap_or_else(|error| panic!("{model} {flags}: {error}"));
-    match cli.command {
-        Some(Command::Explore { mutant, bounds, .. }) => {
-            (mutant, bounds.target(model).expect(flags))
-        }
-        _ => panic!("{model} {flags}: not the explorer"),
-    }
-}
-
 #[test]
-fn printed_command_opens_the_same_bounds_mutant_and_invariant() {
-    for case in cases::all() {
-        let name = case.name;
-        let flags = case.environment().info().flags;
-        let (mutant, Target::Zab(spec, bounds)) = opened(case.model, &flags) else {
-            panic!("{name}: not a Zab model");
+fn printed_command_opens_the_same_bounds_mutant_and_invariants() {
+    let mut command = Cli::command();
+    let mut assert_reopens = |info: ModelInfo| {
+        let line = format!("check explore {} {}", info.name, info.flags);
+        let matches = command.try_get_matches_from_mut(line.split_whitespace());
+        let cli = Cli::from_arg_matches(&matches.expect(&line)).expect(&line);
+        let Some(Command::Explore { mutant, bounds, .. }) = cli.command else {
+            panic!("{line}: not the explorer");
         };
-        let again = select::open_zab(spec, mutant.as_deref(), bounds).expect(name);
-        let mutant = again.zab.mutant();
-        assert_eq!((again.bounds, mutant), (case.bounds, case.mutant), "{name}");
-        let checks = |property: &stateright::Property<_>| property.name == case.invariant;
-        assert!(
-            again.properties.iter().any(checks),
-            "{name}: {}",
-            case.invariant
-        );
-    }
-    for spec in catalogue::ALL {
-        for bounds in spec.bounds {
-            let name = spec.setting.name;
-            let again = opened(name, &spec.unmodified(*bounds).info().flags);
-            let is_same = matches!(again, (None, Target::Zab(_, Some(again))) if again == *bounds);
-            assert!(is_same, "{name} {bounds}");
+        let again = select::open(info.name, mutant.as_deref(), &bounds.flags);
+        let again = again.expect(&line).model_info();
+        assert_eq!(again.heading(), info.heading());
+        assert_eq!(again.flags, info.flags);
+        let mut invariants = info.invariants.iter();
+        assert!(invariants.all(|it| again.invariants.contains(it)), "{line}");
+    };
+    for model in registry::all() {
+        for configuration in &model.recorded {
+            assert_reopens(configuration.unmodified().model_info());
+        }
+        for case in model.cases() {
+            assert_reopens(case.exploration().model_info());
         }
     }
-}
-
-#[test]
-fn printed_command_opens_the_same_model_of_the_service() {
-    for case in service_models::mutants::ALL {
-        let (name, Target::Service(bounds)) =
-            opened(service_models::NAME, &case.model().info().flags)
-        else {
-            panic!("{}: not the service", case.name);
-        };
-        let name = name.expect(case.name);
-        let again =
-            select::open_mutant(service_models::mutants::ALL, &name, bounds).expect(case.name);
-        let found = (again.bounds, again.mutant);
-        assert_eq!(found, (case.bounds, case.mutant), "{}", case.name);
-        let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
-        assert!(again.info().invariants.iter().any(checks), "{}", case.name);
-    }
-    for bounds in service_models::BOUNDS {
-        let (_, again) = opened(
-            service_models::NAME,
-            &service_models::unmodified(*bounds).info().flags,
-        );
-        let is_same = matches!(again, Target::Service(Some(again)) if again == *bounds);
-        assert!(is_same, "{bounds}");
-    }
-}
-
-#[test]
-fn printed_command_opens_the_same_protocol_bounds_and_claim() {
     for kind in protocols::ALL.iter() {
-        let info = &kind.info;
-        let mut all: Vec<_> = info.bounds.to_vec();
-        all.extend([
-            info.bounds[0].timeouts(0),
-            info.bounds[0].partitions(2).timely(),
-        ]);
-        for bounds in all {
-            let (_, again) = opened(info.name, &bounds.flags());
-            let is_same = matches!(again, Target::Protocol(_, Some(again)) if again == bounds);
-            assert!(is_same, "{} {bounds}", info.name);
+        let first = kind.info.bounds[0];
+        for bounds in [first.timeouts(0), first.partitions(2).timely()] {
+            assert_reopens(kind.within(bounds).unmodified().model_info());
+        }
+        for claimed in kind.claims(None) {
+            assert_reopens(claimed.case.exploration().model_info());
         }
     }
 }
@@ -140,7 +89,7 @@ fn assert_valid(example: &str) {
             mutant,
             bounds,
             ..
-        }) => select::open(&model, mutant.as_deref(), &bounds).map(|_| ()),
+        }) => select::open(&model, mutant.as_deref(), &bounds.flags).map(|_| ()),
         _ => Ok(()),
     };
     is_known.unwrap_or_else(|error| panic!("{example}: {error}"));
@@ -166,12 +115,12 @@ fn invalid_commands_are_rejected_with_a_hint() {
             "check run nothing",
             "expected one of: election, zab, reconfig, ensemble, replaced, joining, bootstrap",
         ),
-        ("check run zab --acceptors 3", "only to the other protocols"),
-        ("check run paxos --servers 5", "--proposers and --acceptors"),
+        ("check run zab --acceptors 3", "--acceptors does not apply"),
+        ("check run paxos --servers 5", "--proposers, --acceptors"),
         ("check run paxos --acceptors 0", "1..=5"),
         (
             "check run paxos --wipes 1 --observers 1",
-            "--proposers and --acceptors",
+            "--proposers, --acceptors",
         ),
         ("check run scheme_one --acceptors 3", "one acceptor"),
         (
@@ -195,7 +144,14 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check live zab --por", "from every state"),
         ("check run ensemble --por", "for the models zab"),
         ("check run zab --por --link-failures 1", "--por goes with"),
-        ("check live zab --scenario locks", "the service model"),
+        (
+            "check live zab --scenario locks",
+            "--scenario does not apply",
+        ),
+        (
+            "check run zab --invariant agrement",
+            "did you mean agreement?",
+        ),
         ("check run ensembel", "did you mean ensemble?"),
         ("check mutants no_trunk", "did you mean no_trunc?"),
         ("check mutants zk962", "check bugs zk962"),
@@ -208,15 +164,18 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check run --writes 1", "bounds need a model"),
         ("check run zab --wipes 1", "--observers"),
         ("check run zab --disk-errors 1", "--pending-saves"),
-        ("check run zab --epochs 2", "only to the unbounded model"),
-        ("check run unbounded --crashes 1", "has no budgets"),
+        ("check run zab --epochs 2", "--epochs does not apply"),
+        (
+            "check run unbounded --crashes 1",
+            "--crashes does not apply",
+        ),
         ("check run unbounded --snapshots 2", "has no budgets"),
         ("check run unbounded --observers 1", "add --epochs 2"),
         (
             "check run unbounded --election --max-in-flight 1",
             "nothing else",
         ),
-        ("check live unbounded --crashes 1", "only --pending-saves"),
+        ("check live unbounded --servers 5", "only --pending-saves"),
         ("check live zab --mutant no_trunc", "the model unbounded"),
         ("check live alone", "no default bounds"),
         (
@@ -225,10 +184,13 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ),
         ("check live --epochs 0", "1..=40"),
         ("check run ensemble --malformed-votes 2", "at most 1"),
-        ("check run zab --scenario locks", "the service model"),
+        (
+            "check run zab --scenario locks",
+            "--scenario does not apply",
+        ),
         (
             "check run service --timeouts 2",
-            "--servers, --crashes, --snapshots and --unreduced",
+            "--servers, --crashes, --snapshots, --unreduced",
         ),
         (
             "check run service --scenario nothing",

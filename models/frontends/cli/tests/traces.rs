@@ -1,19 +1,19 @@
 //! Tests that the counterexample of every mutant and bug is explained, readable, and can be saved
 //! and replayed.
 
-use crate::bounds::AllBounds;
 use crate::controls::Controls;
 use crate::files;
+use crate::registry::{self, all_mutants, find_mutant};
 use crate::report::bugs::BugResult;
 use crate::report::cases::Search;
 use crate::report::list::Filter;
 use crate::report::{self, cases, json, list};
-use crate::select::find_mutant;
-use crate::select::{Plan, all_mutants};
+use crate::{Cli, Command};
+use clap::Parser as _;
 use explore::checked::Checked;
 use explore::display::style::{Palette, columns};
-use explore::erased::AnyModel;
 use explore::exploration::Exploration;
+use explore::registry::{AnyCase, Entry};
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
 use explore::trace::{Trace, TraceReport};
@@ -27,28 +27,34 @@ use std::sync::OnceLock;
 use zab_models::bounded::bounds::Bounds;
 use zab_models::bounded::catalogue;
 use zab_models::bugs;
-use zab_models::mutants::{self, Named};
 
 const LIMITS: Limits = Limits::none(2);
 
-fn of_zab() -> impl Iterator<Item = Named> {
-    mutants::cases::all().map(|case| case.named())
+fn of_zab() -> impl Iterator<Item = AnyCase> {
+    let models = registry::all().iter().filter(|it| is_bounded_zab(it));
+    models.flat_map(Entry::cases).cloned()
 }
 
-fn of_others() -> impl Iterator<Item = Named> {
+fn of_others() -> impl Iterator<Item = AnyCase> {
+    let models = registry::all().iter().filter(|it| !is_bounded_zab(it));
+    let mutants = models.flat_map(|model| &model.mutants).cloned();
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
-    let claims = claims.map(|claimed| (claimed.property.id, claimed.case));
-    crate::select::other_mutants().chain(claims)
+    mutants.chain(claims.map(|claimed| claimed.case))
+}
+
+fn is_bounded_zab(model: &Entry) -> bool {
+    catalogue::find(model.name()).is_some()
 }
 
 type Counterexamples = Vec<(&'static str, TraceReport)>;
 
 /// Returns the counterexample of each case. Panics if a case violates no invariant.
-fn counterexamples(cases: impl Iterator<Item = Named>) -> Counterexamples {
-    let counterexamples = |(name, case): Named| {
+fn counterexamples(cases: impl Iterator<Item = AnyCase>) -> Counterexamples {
+    let counterexamples = |case: AnyCase| {
+        let name = case.name;
         let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
         let counterexample =
-            counterexample.unwrap_or_else(|| panic!("{name} survives {}", case.invariant()));
+            counterexample.unwrap_or_else(|| panic!("{name} survives {}", case.invariant));
         (name, counterexample)
     };
     cases.map(counterexamples).collect()
@@ -66,10 +72,7 @@ fn all_counterexamples() -> impl Iterator<Item = &'static (&'static str, TraceRe
 }
 
 fn trace_of(name: &str) -> Trace {
-    let mut all = of_zab();
-    let (_, case) = all
-        .find(|(known, _)| *known == name)
-        .expect("the name is known");
+    let case = find_mutant(name).expect("the name is known");
     let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
     counterexample.expect("the case has a counterexample").trace
 }
@@ -78,26 +81,13 @@ fn trace_of(name: &str) -> Trace {
 /// changed. Explain it in the commit message. A length counts states, including the initial one.
 #[test]
 fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
-    let recorded = include_str!("lengths.txt").lines();
-    let recorded: BTreeSet<String> = recorded.map(str::to_owned).collect();
-    let found = zab_counterexamples().iter().map(|(name, counterexample)| {
-        let invariant = counterexample
-            .trace
-            .invariant
-            .as_deref()
-            .unwrap_or_default();
-        format!(
-            "{name} {invariant} {}",
-            counterexample.trace.steps.len() + 1
-        )
+    let lines = zab_counterexamples().iter().map(|(name, counterexample)| {
+        let trace = &counterexample.trace;
+        let invariant = trace.invariant.as_deref().unwrap_or_default();
+        format!("{name} {invariant} {}\n", trace.steps.len() + 1)
     });
-    let found: BTreeSet<String> = found.collect();
-    let new: Vec<_> = found.difference(&recorded).collect();
-    let gone: Vec<_> = recorded.difference(&found).collect();
-    assert!(
-        new.is_empty() && gone.is_empty(),
-        "models/frontends/cli/tests/lengths.txt lacks {new:#?} and has {gone:#?}"
-    );
+    let text = String::from_iter(BTreeSet::from_iter(lines));
+    support::reference::assert_generated("models/frontends/cli/tests/lengths.txt", &text);
 }
 
 #[test]
@@ -138,7 +128,8 @@ fn saved_counterexamples_replay_identically() {
 
 #[test]
 fn replay_in_the_unbounded_model_prints_the_same_explorer_command() {
-    let case = mutants::unbounded::all().filter(|(name, _)| *name == "current_without_accepted");
+    let cases = registry::find("unbounded").expect("a model").cases();
+    let case = cases.filter(|case| case.name == "half_is_quorum").cloned();
     let (name, counterexample) = &counterexamples(case)[0];
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join(name);
@@ -337,15 +328,12 @@ fn short() -> Limits {
 
 #[test]
 fn no_line_of_a_report_is_wider_than_a_terminal() {
-    let of_protocol = catalogue::ALL.iter().flat_map(|spec| {
-        let run = |bounds: &_| spec.unmodified(*bounds).run(short());
-        spec.bounds.iter().map(run)
-    });
-    let of_service = service_models::BOUNDS.iter();
-    let of_service = of_service.map(|bounds| service_models::unmodified(*bounds).run(short()));
-    let others = protocols::ALL.iter().flat_map(|kind| kind.runs(None));
-    let others = others.map(|run| run.run(short()));
-    let runs: Vec<Run> = of_protocol.chain(of_service).chain(others).collect();
+    let models = registry::all().iter();
+    // These models are omitted to keep the test short.
+    let models =
+        models.filter(|it| !["unbounded", "replica", "disk", "mixed"].contains(&it.name()));
+    let recorded = models.flat_map(|model| &model.recorded);
+    let runs: Vec<Run> = recorded.map(|it| it.unmodified().run(short())).collect();
     let table = summary::runs();
     assert_narrow(summary::BOUNDS_LEGEND);
     assert_narrow(&table.header());
@@ -374,7 +362,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     assert_narrow(&table.header());
     let search = |bug: &'static bugs::Bug| {
         let case = bug.mutant().and_then(find_mutant);
-        let search = case.map(|case| Search::run((&bug.name, case), short(), false).0.into());
+        let search = case.map(|case| Search::run(case, short(), false).0.into());
         BugResult { bug, search }
     };
     let results: Vec<_> = all.into_iter().map(search).collect();
@@ -388,7 +376,8 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
 #[test]
 fn vacuous_invariants_fail_only_with_default_bounds() {
     let spec = catalogue::find("zab").expect("the name is known");
-    let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
+    let model: Box<dyn Exploration> = spec.unmodified(Bounds::new(3, 1, 0, 0)).into();
+    let runs = vec![model.run(LIMITS)];
     let vacuous = summary::invariant_results(&runs)
         .into_iter()
         .filter(|result| {
@@ -400,25 +389,20 @@ fn vacuous_invariants_fail_only_with_default_bounds() {
     let conclusion_text = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
     assert!(conclusion_text(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
     assert!(conclusion_text(Witnesses::Required).starts_with("FAILED: vacuous"));
-    let asked = |bounds| {
-        let all = AllBounds {
-            shared: bounds,
-            ..AllBounds::default()
-        };
-        Plan::new(Some("zab"), &all).ok().map(|plan| plan.witnesses)
+    let asked = |line: &str| match Cli::parse_from(line.split(' ')).command {
+        Some(Command::Run { scope, .. }) => scope.plan().expect(line).witnesses,
+        _ => unreachable!(),
     };
-    assert_eq!(
-        asked(Some(Bounds::new(3, 1, 0, 0))),
-        Some(Witnesses::Optional)
-    );
-    assert_eq!(asked(None), Some(Witnesses::Required));
+    assert_eq!(asked("check run zab --writes 1"), Witnesses::Optional);
+    assert_eq!(asked("check run zab"), Witnesses::Required);
 }
 
 #[test]
 fn the_json_of_a_run_has_everything_that_the_tables_have() {
     let spec = catalogue::find("election").expect("the name is known");
     let bounds = Bounds::new(3, 0, 0, 0);
-    let runs = vec![spec.unmodified(bounds).run(LIMITS)];
+    let model: Box<dyn Exploration> = spec.unmodified(bounds).into();
+    let runs = vec![model.run(LIMITS)];
     let report = parsed(&json::runs(
         &runs,
         1,
@@ -444,9 +428,10 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
 
 #[test]
 fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
-    let (search, counterexample) = Search::run(mutants::ALL[0].named(), LIMITS, true);
-    let name = search.name;
-    let invariant = search.case.invariant();
+    let case = find_mutant("commit_without_quorum").expect("the name is known");
+    let (search, counterexample) = Search::run(case, LIMITS, true);
+    let name = search.case.name;
+    let invariant = search.case.invariant;
     let steps = search.outcome.depth - 1;
     let counterexamples: Vec<_> = counterexample.into_iter().collect();
     let report = parsed(&json::mutants(&[&search], &counterexamples));
@@ -518,7 +503,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
     assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());
     assert_eq!(
         names("mutants"),
-        all_mutants().map(|(name, _)| name).collect::<Vec<_>>()
+        all_mutants().map(|case| case.name).collect::<Vec<_>>()
     );
     assert_eq!(
         names("bugs"),
@@ -551,8 +536,9 @@ fn idle_step<M: Checked>(model: &M) -> (M::State, usize) {
     panic!("every step changes something");
 }
 
-fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
-    let model = AnyModel::of(model);
+fn assert_shows_idle_steps(name: &str) {
+    let model = registry::find(name).expect("the name is known");
+    let model = model.recorded[0].unmodified().erased();
     let (state, index) = idle_step(&model);
     let model = model.keep_idle_steps();
     let action = || {
@@ -570,15 +556,14 @@ fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
 
 #[test]
 fn the_explorer_shows_the_state_after_a_step_that_changes_nothing() {
-    let zab = catalogue::find("zab").expect("the name is known");
-    assert_shows_idle_steps(zab.unmodified(zab.bounds[0]));
-    assert_shows_idle_steps(service_models::unmodified(service_models::BOUNDS[0]));
+    assert_shows_idle_steps("zab");
+    assert_shows_idle_steps("service");
 }
 
 #[test]
 fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
-    let zab = catalogue::find("zab").expect("the name is known");
-    let model = AnyModel::of(zab.unmodified(zab.bounds[0]));
+    let zab = registry::find("zab").expect("the name is known");
+    let model = zab.recorded[0].unmodified().erased();
     let start = model.init_states().remove(0);
     let mut actions = Vec::new();
     model.actions(&start, &mut actions);
