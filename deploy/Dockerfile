@@ -1,7 +1,7 @@
 # An image that contains only the static keepright binary, which runs as an unprivileged user.
 #   docker build -f deploy/Dockerfile -t keepright:0.1.0 .
 #   docker run --rm -p 2181:2181 keepright:0.1.0
-# deploy/release.sh replaces the stage `build` with a directory that has the binary.
+# cargo xtask release replaces the stage `build` with a directory that has the binary.
 # Rust on Alpine builds for musl.
 FROM rust:1-alpine AS build
 RUN apk add --no-cache build-base

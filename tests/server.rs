@@ -1,6 +1,6 @@
 //! End-to-end tests that run real server processes and connect to them as clients.
 //!
-//! This file has the harness and the tests of a single server. `tests/kazoo/` has the tests that
+//! This file has the harness and the tests of a single server. `tests/system/` has the tests that
 //! need an existing client library.
 
 #![allow(clippy::disallowed_macros)] // The test harness captures printed output.

@@ -11,7 +11,6 @@ import contextlib
 import hashlib
 import itertools
 import json
-import os
 import random
 import shutil
 import signal
@@ -22,9 +21,10 @@ from collections import Counter, namedtuple
 from pathlib import Path
 
 import report
-from ensemble import PRODUCTION_SETTINGS
-from kazoo.client import KazooClient
-from program import LIMIT, Program, Servers, eventually
+from harness import packages
+from harness.clients import connected
+from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, ZooKeeper
+from harness.process import LIMIT, Program, eventually, locate
 
 HERE = Path(__file__).resolve().parent
 FAULTS = ["kill", "hang", "term", "move"]
@@ -43,14 +43,6 @@ SETTINGS = [
 # The result of one client in one round. It made the writes 0 to `writes` - 1. `failed` has the
 # number of a write once for each attempt that ended with ConnectionLoss.
 Result = namedtuple("Result", "writes longest_ms suspended failed")
-
-
-class ZooKeeper(Servers):
-    """An ensemble of Apache ZooKeeper servers."""
-
-    def command(self, config):
-        main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-        return ["java", "-Xmx1g", "-cp", os.environ["ZOOKEEPER_CLASSPATH"], main, config]
 
 
 class Client:
@@ -92,17 +84,6 @@ class Client:
     def result(self):
         writes, longest_us, suspended, *failed = map(int, self.ask(f"result {self.name}"))
         return Result(writes, longest_us / 1000, suspended, failed)
-
-
-@contextlib.contextmanager
-def connected(host):
-    session = KazooClient(host, timeout=30)
-    session.start(LIMIT)
-    try:
-        yield session
-    finally:
-        session.stop()
-        session.close()
 
 
 def check_history(names, result, where):
@@ -168,7 +149,7 @@ def run_round(servers, clients, fault, before_s=MARGIN_S):
     seconds = time.monotonic() - began
     if fault != "none":
         others = [sid for sid in servers.ids if sid != leader]
-        eventually(lambda: "leader" in map(servers.mode, others), "another server leads")
+        eventually(lambda: "leader" in map(servers.mode, others), "a new leader", LIMIT, 0.2)
     if fault == "hang":
         # A client that reconnects to the stopped server would otherwise wait for another timeout.
         # That would double ZooKeeper's latency, although its ensemble has recovered.
@@ -208,14 +189,14 @@ def schedule(system, options):
 
 def measure(system, options):
     """Run all rounds against one ensemble, and return their records."""
-    kind = ZooKeeper if system == "zookeeper" else Servers
-    servers = kind(options.binary, 3, lambda sid: SETTINGS)
+    kind = ZooKeeper if system == "zookeeper" else Ensemble
+    servers = kind(locate("keepright", options.programs), 3, SETTINGS)
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(lambda: servers.kill(*servers.processes))
         servers.start_all()
         # A young generation of this size makes garbage collections rare and short.
         java = ["java", "-XX:+UseSerialGC", "-Xmn256m", "-XX:TieredStopAtLevel=1"]
-        java += ["-cp", os.environ["ZOOKEEPER_CLASSPATH"], HERE / "Writers.java"]
+        java += ["-cp", packages.zookeeper("3.9"), HERE / "Writers.java"]
         jvm = Program([*java, str(options.pause_ms)])
         cleanup.callback(jvm.end)
         python = Program([sys.executable, HERE / "writers.py", str(options.pause_ms)])
@@ -235,9 +216,9 @@ def measure(system, options):
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog="benches/failover/run.sh", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask bench failover", description=__doc__)
     add = parser.add_argument
-    add("binary", help="the keepright program (default: the release build)")
+    add("--programs", metavar="DIR", help="the directory of keepright (default: build it)")
     add("--failures", type=int, default=50, help="the leader failures per system (default: 50)")
     add("--faults", nargs="+", choices=FAULTS, default=FAULTS, help="the faults, used in turn")
     add("--only", choices=report.SYSTEMS, help="measure one system instead of both")

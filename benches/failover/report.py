@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the tables of the failover benchmark from results that `run.sh --save FILE` has saved.
+"""Prints the tables of the failover benchmark from results that `--save FILE` has saved.
 
     benches/failover/report.py FILE...
 

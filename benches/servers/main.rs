@@ -14,7 +14,7 @@
 //!
 //! The benchmarks need Linux, because they read CPU time and memory use from `/proc`, and free
 //! ports below 32,000. `--zookeeper` installs Java and ZooKeeper 3.9.5 if they are missing
-//! (`tests/zookeeper/classpath.sh`). Only acknowledged requests are counted.
+//! (`tests/system/harness/packages.py`). Only acknowledged requests are counted.
 
 #![allow(clippy::disallowed_macros)] // A panic on a closed pipe is acceptable in a benchmark.
 

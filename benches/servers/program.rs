@@ -67,8 +67,12 @@ impl Program {
 
     /// Returns Apache ZooKeeper 3.8 or 3.9, and installs it if it is missing.
     pub fn zookeeper(version: &str) -> Result<Self, Box<dyn Error>> {
-        let script = support::root().join("tests/zookeeper/classpath.sh");
-        let class_path = first_line(Command::new(script).arg(version))?;
+        let script = support::root().join("tests/system/harness/packages.py");
+        let class_path = first_line(
+            Command::new("python3")
+                .arg(script)
+                .args(["zookeeper", version]),
+        )?;
         let main = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
         let arguments = ["-Xmx1g", "-cp", &class_path, main];
         Ok(Self::new(

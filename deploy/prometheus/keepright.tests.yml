@@ -1,5 +1,5 @@
-# Unit tests of the alerts: promtool test rules keepright.tests.yml. tests/deploy/prometheus.sh also
-# tests them with a real ensemble.
+# Unit tests of the alerts: promtool test rules keepright.tests.yml.
+# tests/system/deploy/test_monitoring.py also tests them with a real ensemble.
 rule_files: [keepright.rules.yml]
 evaluation_interval: 15s
 tests:

@@ -1,6 +1,6 @@
 //! Tests of logins, of the mapping of names, and of the file formats.
 //!
-//! `tests/kerberos/session.sh` repeats the logins with a real KDC and real clients.
+//! `tests/system/security/test_kerberos.py` repeats the logins with a real KDC and real clients.
 
 use super::*;
 use crate::replay::ReplayCache;

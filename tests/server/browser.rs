@@ -1,4 +1,4 @@
-//! Tests the data of the znode browser. `tests/explorer/status.py` tests its page.
+//! Tests the data of the znode browser. `tests/system/browser/test_status.py` tests its page.
 
 use super::http::ask_with;
 use super::operators::run;

@@ -1,4 +1,5 @@
-//! Tests of `zookeeperPeers` that need no ZooKeeper server. `tests/migration` has the others.
+//! Tests of `zookeeperPeers` that need no ZooKeeper server. `tests/system/migration` has the
+//! others.
 
 use super::PROGRAM;
 use super::ensemble::Ensemble;

@@ -201,7 +201,7 @@ fn a_quorum_that_needs_a_large_tree_to_arrive_waits_for_it() {
 /// From one second after a fault of one server, the latency on the other servers is at most twice
 /// the old latency plus one fsync.
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn one_fault_costs_the_others_no_more_than_a_second() {
     let cases = SINGLE_FAULTS
         .into_iter()
@@ -213,7 +213,7 @@ fn one_fault_costs_the_others_no_more_than_a_second() {
 }
 
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn the_limits_hold_on_a_tree_of_large_znodes() {
     if let Err(failure) = on_large_tree(1, 10, |_| ()) {
         panic!("{}\n{}", failure.what, failure.log.join("\n"));

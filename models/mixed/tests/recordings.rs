@@ -1,7 +1,8 @@
 //! Compares the ZooKeeper actor with recordings of real servers.
 //!
-//! `tests/migration/record.py` runs a script on three real servers, and records the packets on each
-//! connection after each command. The actor must send the same packets for the same script.
+//! `tests/system/migration/test_recordings.py` runs a script on three real servers, and records the
+//! packets on each connection after each command. The actor must send the same packets for the same
+//! script.
 
 use crate::explain::describe_packet;
 use crate::model::SERVERS;

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "slow; tests/all.sh runs it"]
+    #[ignore = "slow; cargo xtask overnight runs it"]
     fn scoped_evaluation_equals_whole_evaluation() {
         for spec in catalogue::ALL {
             compare(&spec.unmodified(Bounds::new(3, 2, 1, 1)));

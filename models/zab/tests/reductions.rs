@@ -411,7 +411,7 @@ fn por_hides_no_mutant_or_bug() {
 }
 
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn reductions_preserve_counterexample_lengths() {
     let cases: Vec<_> = cases::all().collect();
     let mut compared = 0;

@@ -131,7 +131,7 @@ fn catches_elections_that_never_end() {
 
 /// Without renaming, the graph is larger and the verdicts are the same.
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn renaming_servers_changes_no_verdict() {
     for (mutant, holds) in [
         (Mutant::Unmodified, true),

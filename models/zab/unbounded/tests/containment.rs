@@ -114,7 +114,7 @@ fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
 }
 
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn sorted_runs_reach_all_outcomes_of_overlapping_epochs() {
     assert_contained(budgets::Bounds::new(3, 2, 2, 0).with_por(), 3);
     assert_contained(budgets::Bounds::new(3, 1, 1, 1), 3);
@@ -150,7 +150,7 @@ fn contains_outcomes_with_snapshots() {
 }
 
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn contains_outcomes_with_observers_and_reconfiguration() {
     let observed = budgets::Bounds {
         observers: 1,

@@ -79,7 +79,7 @@ fn three_servers_have_a_leader_in_every_directed_link_graph_that_allows_one() {
 
 /// Tries a sample of the 1,024 graphs. A test of the actors alone tries all of them.
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
     let pairs: Vec<(u8, u8)> = (1..=5)
         .flat_map(|one| (one + 1..=5).map(move |other| (one, other)))
@@ -92,7 +92,7 @@ fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
 
 /// The failed links change randomly every 100 ms to 5 s, for ten minutes per ensemble size.
 #[test]
-#[ignore = "slow; tests/all.sh runs it"]
+#[ignore = "slow; cargo xtask overnight runs it"]
 fn leader_is_established_soon_after_every_link_change() {
     // Five voters may split between two leaders that have no link, which costs a second election.
     for (size, seed, limit_ms) in [(3, 1, 1000), (5, 2, 1500)] {

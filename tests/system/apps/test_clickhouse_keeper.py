@@ -1,0 +1,121 @@
+"""Runs ClickHouse with keepright configured as its ClickHouse Keeper, and inserts rows while the
+leader is killed. A proxy counts the operations that ZooKeeper does not have.
+
+A ReplicatedMergeTree is only created and dropped, because this build of ClickHouse has no
+interserver port, which it needs to insert into such a table."""
+
+import collections
+import os
+import re
+import socket
+import threading
+
+import pytest
+
+from harness import packages
+
+OPERATIONS = {
+    500: "FilteredList",
+    501: "CheckNotExists",
+    502: "CreateIfNotExists",
+    503: "RemoveRecursive",
+    504: "CheckStat",
+    505: "TryRemove",
+    506: "FilteredListWithStatsAndData",
+    507: "ListRecursive",
+}
+# The header of an operation in a multi: its opcode, a false end marker and no error.
+PART = re.compile(rb"\x00\x00\x01([\xf4-\xfb])\x00\xff\xff\xff\xff")
+ROWS = 60
+
+CONFIG = """<clickhouse>
+  <logger><level>information</level><log>{home}/log</log></logger>
+  <zookeeper>{nodes}<session_timeout_ms>10000</session_timeout_ms></zookeeper>
+  <keeper_map_path_prefix>/maps</keeper_map_path_prefix>
+</clickhouse>"""
+
+
+class Proxy:
+    """A proxy for one keepright server that counts requests by opcode."""
+
+    counts = collections.Counter()
+
+    def __init__(self, port):
+        self.server = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            client, _ = self.listener.accept()
+            try:
+                server = socket.create_connection(("127.0.0.1", self.server), 5)
+            except OSError:
+                client.close()
+                continue
+            server.settimeout(None)
+            for pair in [(client, server, self.count), (server, client, lambda message: None)]:
+                threading.Thread(target=self.copy, args=pair, daemon=True).start()
+
+    def copy(self, source, target, look):
+        try:
+            stream = source.makefile("rb")
+            while length := stream.read(4):
+                message = stream.read(int.from_bytes(length, "big"))
+                look(message)
+                target.sendall(length + message)
+        except OSError:
+            pass
+        for end in (source, target):
+            try:
+                end.shutdown(socket.SHUT_RDWR)
+            except OSError:
+                pass
+
+    def count(self, message):
+        opcodes = [int.from_bytes(message[4:8], "big")]
+        opcodes += [256 + part[0] for part in PART.findall(message)]
+        self.counts.update(OPERATIONS[opcode] for opcode in opcodes if opcode in OPERATIONS)
+
+
+@pytest.mark.settings("keeper.operations=true")
+def test_tables(servers):
+    chdb = packages.load("clickhouse", "chdb.session")
+    home = os.path.join(servers.dir, "clickhouse")
+    os.makedirs(home)
+    proxies = [Proxy(port) for port in servers.client_ports.values()]
+    nodes = "".join(
+        f"<node><host>127.0.0.1</host><port>{proxy.port}</port></node>" for proxy in proxies
+    )
+    config = os.path.join(home, "config.xml")
+    with open(config, "w") as file:
+        file.write(CONFIG.format(home=home, nodes=nodes))
+    with chdb.Session(f"{home}/data?config-file={config}") as session:
+
+        def ask(query):
+            return str(session.query(query, "CSV")).strip()
+
+        ask(
+            "CREATE TABLE map (key UInt32, value String) ENGINE = KeeperMap('/map') PRIMARY KEY key"
+        )
+        for row in range(ROWS):
+            if row == ROWS // 3:
+                servers.kill_leader()
+            ask(f"INSERT INTO map VALUES ({row}, 'row {row}')")
+        ask("ALTER TABLE map UPDATE value = 'changed' WHERE key < 10")
+        ask("DELETE FROM map WHERE key >= 50")
+        found = ask("SELECT count(), sum(key), countIf(value = 'changed') FROM map")
+        assert found == "50,1225,10", found
+        assert ask("SELECT value FROM map WHERE key = 20") == '"row 20"'
+        ask(
+            "CREATE TABLE parts (key UInt32) ENGINE = ReplicatedMergeTree('/parts', 'one') ORDER BY key"
+        )
+        for table in ("map", "parts"):
+            ask(f"DROP TABLE {table} SYNC")
+    print(
+        "  ClickHouse has asked for",
+        ", ".join(f"{name} ({count})" for name, count in sorted(Proxy.counts.items())),
+    )
+    missing = {"CreateIfNotExists", "RemoveRecursive"} - set(Proxy.counts)
+    assert not missing, f"never asked for: {missing}"

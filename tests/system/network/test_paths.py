@@ -1,0 +1,70 @@
+"""Tests real sockets on difficult paths: a small MTU, and translated addresses."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from harness.network import IDS, MovableEnsemble, Server, Writer, whole
+from harness.process import eventually, run
+
+pytestmark = [pytest.mark.ci, pytest.mark.namespaces]
+
+
+class Ensemble(MovableEnsemble):
+    """Three servers. With nftables, they know each other only by translated addresses."""
+
+    def __init__(self, binary, folder):
+        super().__init__(binary, folder)
+        self.translates = shutil.which("nft") is not None
+
+    def start(self, sid, host):
+        def name(peer):
+            if not self.translates:
+                return self.network.address(peer)
+            return "0.0.0.0" if peer == sid else f"10.96.0.{peer}"
+
+        if self.translates:
+            # The newest rule applies to new flows. The kernel keeps translating the existing ones.
+            chain = "add chain ip nat services { type nat hook prerouting priority dstnat; }"
+            rule = f"insert rule ip nat services ip daddr 10.96.0.{sid} dnat to {self.network.address(host)}"
+            run("nft", "-f", "-", input=f"add table ip nat\n{chain}\n{rule}\n")
+        self.servers[sid] = Server(sid, self.binary, self.network, self.folder, host, name)
+
+    def fragments(self, host):
+        """Return the number of IP fragments that a host has sent."""
+        table = subprocess.check_output(
+            [*self.network.inside(host), "cat", "/proc/net/snmp"], text=True
+        )
+        names, values = (line.split() for line in table.splitlines()[:2])
+        return int(values[names.index("FragCreates")])
+
+
+def large_writes_pass_a_small_mtu_without_fragments(ensemble):
+    for sid in IDS:
+        run(*ensemble.network.inside(sid), "ip", "link", "set", "eth0", "mtu", "1280")
+        ensemble.start(sid, sid)
+    whole(ensemble.servers.values())
+    writer = Writer(ensemble.servers[1], size=5000)
+    writer.start()
+    eventually(lambda: len(writer.acknowledged) >= 10, "large writes are acknowledged")
+    assert [ensemble.fragments(sid) for sid in IDS] == [0, 0, 0]
+    link = ensemble.servers[1].field("quor", "Link to server 2")
+    assert 1200 <= int(link.split("MTU ")[1]) <= 1252, link
+
+
+def a_server_is_reached_after_its_translation_changes(ensemble):
+    if not ensemble.translates:
+        return print("skipped address translation: needs nftables")
+    ensemble.stop(3)
+    run(*ensemble.network.inside(3), "ip", "link", "set", "eth0", "down")
+    # The moved server cannot connect to the others, so they must find it.
+    run("nft", f"insert rule ip nat services ip saddr {ensemble.network.address(4)} drop")
+    ensemble.start(3, 4)
+    whole(ensemble.servers.values())
+
+
+def test_small_mtu_and_address_translation(keepright, tmp_path):
+    ensemble = Ensemble(keepright, tmp_path)
+    large_writes_pass_a_small_mtu_without_fragments(ensemble)
+    a_server_is_reached_after_its_translation_changes(ensemble)

@@ -1,0 +1,117 @@
+//! The project's task runner. Run `cargo xtask --help` in the root of the repository.
+
+mod bench;
+mod ci;
+mod overnight;
+mod release;
+mod steps;
+mod tidy;
+mod tools;
+
+use anyhow::Result;
+use clap::{Args, Parser};
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use xshell::Shell;
+
+/// Runs keepright's checks and benchmarks, and builds its book and packages.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Task {
+    /// Run everything that must pass before a change is merged.
+    Ci(steps::Options),
+    /// Check the formatting, the structure and the dependencies, without building the workspace.
+    Tidy(steps::Options),
+    /// Run the tests with real clients, applications and networks. Arguments go to pytest.
+    System(Forwarded),
+    /// Check that the bugs of the corpus are still detected.
+    Corpus(Forwarded),
+    /// Find the branches of the protocol that no model reaches.
+    Coverage(Forwarded),
+    /// Run mutation tests.
+    Mutate(Forwarded),
+    /// Run the slow tests, larger searches, fuzzing and mutation. A failure does not stop the run.
+    Overnight(steps::Options),
+    /// Run a benchmark.
+    #[command(subcommand)]
+    Bench(bench::Benchmark),
+    /// Build the book in target/book, and check its links.
+    Book,
+    /// Build all packages for this machine's architecture. Nothing is published.
+    Release {
+        /// An empty or new directory for the packages.
+        #[arg(default_value = "target/artifacts")]
+        directory: PathBuf,
+        /// Package this static binary instead of building one.
+        #[arg(long)]
+        binary: Option<PathBuf>,
+    },
+    /// Build only the Python wheel.
+    Wheel {
+        /// The directory for the wheel.
+        #[arg(default_value = "target/wheels")]
+        directory: PathBuf,
+        /// Package this program instead of building one.
+        #[arg(long)]
+        binary: Option<PathBuf>,
+        /// Options for maturin, such as --target TRIPLE for a program of another platform.
+        #[arg(last = true)]
+        options: Vec<String>,
+    },
+}
+
+// The arguments of a task that starts another program, which also handles `--help`.
+#[derive(Args)]
+#[command(disable_help_flag = true)]
+struct Forwarded {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
+impl Forwarded {
+    fn words(&self) -> Vec<&str> {
+        self.arguments.iter().map(String::as_str).collect()
+    }
+}
+
+fn main() -> ExitCode {
+    // `cargo run` describes this package in variables that some build scripts watch. If builds
+    // inherited them, they could not share their results with builds from the user's shell.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            // SAFETY: No other thread exists.
+            unsafe { env::remove_var(&name) };
+        }
+    }
+    match run(Task::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(task: Task) -> Result<()> {
+    env::set_current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?;
+    let sh = &Shell::new()?;
+    match task {
+        Task::Ci(options) => ci::run(sh, &options),
+        Task::Tidy(options) => steps::run(sh, "tidy", tidy::STEPS, &options),
+        Task::System(rest) => tools::pytest(sh, &rest.words()),
+        Task::Corpus(rest) => tools::corpus(sh, &rest.words()),
+        Task::Coverage(rest) => tools::coverage(sh, &rest.words()),
+        Task::Mutate(rest) => tools::mutate(sh, &rest.words()),
+        Task::Overnight(options) => overnight::run(sh, options),
+        Task::Bench(benchmark) => bench::run(sh, benchmark),
+        Task::Book => tools::book(sh),
+        Task::Release { directory, binary } => release::all(sh, &directory, binary.as_deref()),
+        Task::Wheel {
+            directory,
+            binary,
+            options,
+        } => release::wheel(sh, &directory, binary.as_deref(), &options),
+    }
+}

@@ -1,0 +1,94 @@
+//! The checks of the protocol and the server at full size, which take a night on two cores.
+//!
+//! They need Python 3.11 with venv, a C++ compiler and 12 GB of memory. Each step writes its output
+//! to `target/overnight/STEP.log`.
+
+use crate::steps::{self, Options, Step};
+use crate::tools;
+use anyhow::{Result, ensure};
+use xshell::{Cmd, Shell, cmd};
+
+/// The fastest steps come first.
+const STEPS: &[Step] = &[
+    Step::new("tests", |sh, _| Ok(cmd!(sh, "cargo test --locked").run()?)),
+    Step::new("quick", quick),
+    Step::new("models", |sh, options| check(sh, options, "--all")),
+    Step::new("slow-tests", |sh, _| {
+        Ok(cmd!(sh, "cargo test --locked -- --ignored --skip playground").run()?)
+    }),
+    Step::new("coverage", |sh, _| tools::coverage(sh, &[])),
+    Step::new("bugs", |sh, options| check(sh, options, "bugs")),
+    Step::new("mutants", |sh, options| check(sh, options, "mutants")),
+    Step::new("liveness", |sh, options| check(sh, options, "live")),
+    Step::new("walks", |sh, options| check(sh, options, "simulate")),
+    Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
+    Step::new("single-faults", |sh, _| {
+        simulate(sh, "--seed 1 --single-faults")?;
+        simulate(sh, "--seed 1 --single-faults --tree 1000")
+    }),
+    Step::new("corpus", |sh, _| tools::corpus(sh, &[])),
+    Step::new("seeds", |sh, _| simulate(sh, "--runs 10000")),
+    Step::new("kills", |sh, options| {
+        pytest(sh, options, "soak/test_kills.py --rounds=200")
+    }),
+    Step::new("migration", |sh, options| pytest(sh, options, "migration")),
+    Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
+    Step::new("mutation-zab", |sh, _| tools::mutate(sh, &["--unlisted"])),
+    Step::new("mutation-verification", |sh, _| mutate(sh, "verification")),
+    Step::new("mutation-service", |sh, _| mutate(sh, "service")),
+    Step::new("mutation-storage", |sh, _| mutate(sh, "storage")),
+    Step::new("mutation-transport", |sh, _| mutate(sh, "transport")),
+    Step::new("mutation-port", |sh, _| mutate(sh, "port")),
+];
+
+pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
+    options.keep_going = true;
+    let logged: Vec<_> = STEPS.iter().map(|step| step.logged()).collect();
+    steps::run(sh, "overnight", &logged, &options)
+}
+
+/// Checks that the report of the README's first command fits on one screen.
+fn quick(sh: &Shell, options: &Options) -> Result<()> {
+    let output = checker(sh, options).ignore_status().output()?;
+    let report = String::from_utf8_lossy(&output.stdout);
+    println!("{}{report}", String::from_utf8_lossy(&output.stderr));
+    ensure!(output.status.success(), "check failed");
+    ensure!(
+        report.lines().count() <= 60,
+        "the report has more than 60 lines"
+    );
+    Ok(())
+}
+
+fn checker<'a>(sh: &'a Shell, options: &Options) -> Cmd<'a> {
+    match &options.programs {
+        Some(programs) => cmd!(sh, "{programs}/check"),
+        None => cmd!(sh, "cargo run --quiet --locked --release --bin check --"),
+    }
+}
+
+fn check(sh: &Shell, options: &Options, argument: &str) -> Result<()> {
+    Ok(checker(sh, options).arg(argument).run()?)
+}
+
+fn simulate(sh: &Shell, arguments: &str) -> Result<()> {
+    let simulator = cmd!(
+        sh,
+        "cargo run --quiet --locked --release -p keepright-simulation --"
+    );
+    Ok(simulator.args(arguments.split(' ')).run()?)
+}
+
+fn pytest(sh: &Shell, options: &Options, arguments: &str) -> Result<()> {
+    let programs = options
+        .programs
+        .as_ref()
+        .map(|path| format!("--programs={}", path.display()));
+    let mut words = vec!["--capture=no"];
+    words.extend(arguments.split(' ').chain(programs.as_deref()));
+    tools::pytest(sh, &words)
+}
+
+fn mutate(sh: &Shell, name: &str) -> Result<()> {
+    tools::mutate(sh, &["--unlisted", "--crate", name])
+}

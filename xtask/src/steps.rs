@@ -1,0 +1,197 @@
+//! Selects and runs the named steps of `ci`, `tidy` and `overnight`.
+
+use crate::tools;
+use anyhow::{Result, ensure};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Instant;
+use xshell::Shell;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run only these steps.
+    #[arg(long, value_name = "STEP,...", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Omit these steps.
+    #[arg(long, value_name = "STEP,...", value_delimiter = ',')]
+    skip: Vec<String>,
+    /// Continue after a step has failed.
+    #[arg(long)]
+    pub keep_going: bool,
+    /// Print the names of the steps instead of running them.
+    #[arg(long)]
+    list: bool,
+    /// Take `check` and `keepright` from this directory.
+    #[arg(long, value_name = "DIR")]
+    pub programs: Option<PathBuf>,
+    /// Run this step directly. The runner starts itself in this way to capture a step's output.
+    #[arg(long, hide = true)]
+    child: Option<String>,
+}
+
+impl Options {
+    /// Returns whether this process runs the step `name`.
+    pub fn runs(&self, name: &str) -> bool {
+        !self.list && self.child.is_none() && self.selects(name)
+    }
+
+    fn selects(&self, name: &str) -> bool {
+        let is_in = |names: &[String]| names.iter().any(|other| other == name);
+        (self.only.is_empty() || is_in(&self.only)) && !is_in(&self.skip)
+    }
+}
+
+type Action = fn(&Shell, &Options) -> Result<()>;
+
+#[derive(Clone, Copy)]
+pub struct Step {
+    name: &'static str,
+    action: Action,
+    mode: Mode,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    Direct,
+    Logged,
+    StartsWith(&'static str),
+}
+
+impl Step {
+    pub const fn new(name: &'static str, action: Action) -> Self {
+        Self {
+            name,
+            action,
+            mode: Mode::Direct,
+        }
+    }
+
+    /// Writes the step's output only to a file.
+    pub const fn logged(mut self) -> Self {
+        self.mode = Mode::Logged;
+        self
+    }
+
+    /// Starts the step in the background when the runner reaches the step `earlier`. At the step's
+    /// own position, the runner waits for it and prints its output.
+    pub const fn starts_with(mut self, earlier: &'static str) -> Self {
+        self.mode = Mode::StartsWith(earlier);
+        self
+    }
+}
+
+/// Runs the selected steps of the subcommand `task` in order.
+pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<()> {
+    let names: Vec<_> = steps.iter().map(|step| step.name).collect();
+    for name in options.only.iter().chain(&options.skip) {
+        ensure!(
+            names.contains(&name.as_str()),
+            "there is no step {name}; the steps are {}",
+            names.join(", ")
+        );
+    }
+    if let Some(step) = steps
+        .iter()
+        .find(|step| options.child.as_deref() == Some(step.name))
+    {
+        return (step.action)(sh, options);
+    }
+    let selected = || steps.iter().filter(|step| options.selects(step.name));
+    if options.list {
+        selected().for_each(|step| println!("{}", step.name));
+        return Ok(());
+    }
+
+    let start = Instant::now();
+    let mut background = Vec::new();
+    let mut failed = Vec::new();
+    for step in steps {
+        for later in selected().filter(|later| later.mode == Mode::StartsWith(step.name)) {
+            background.push(Job::start(sh, task, later.name, options)?);
+        }
+        if !options.selects(step.name) {
+            continue;
+        }
+        println!("\n=== {} (after {})", step.name, elapsed(start));
+        let result = if let Some(job) = background.iter_mut().find(|job| job.name == step.name) {
+            let result = job.wait();
+            print!("{}", String::from_utf8_lossy(&fs::read(&job.log)?));
+            result
+        } else if step.mode == Mode::Logged {
+            Job::start(sh, task, step.name, options)?.wait()
+        } else {
+            (step.action)(sh, options)
+        };
+        if let Err(error) = result {
+            println!("FAILED: {}: {error:#}", step.name);
+            failed.push(step.name);
+            if !options.keep_going {
+                break;
+            }
+        }
+    }
+    ensure!(
+        failed.is_empty(),
+        "some steps failed; to repeat them, run `cargo xtask {task} --only {}`",
+        failed.join(",")
+    );
+    println!("\n=== passed in {}", elapsed(start));
+    Ok(())
+}
+
+/// Returns the path of a step's log, and creates its directory.
+pub fn log_path(sh: &Shell, task: &str, step: &str) -> Result<PathBuf> {
+    let directory = sh.create_dir(tools::target(sh).join(task))?;
+    Ok(directory.join(Path::new(step).with_extension("log")))
+}
+
+fn elapsed(start: Instant) -> String {
+    let seconds = start.elapsed().as_secs();
+    format!("{} min {:02} s", seconds / 60, seconds % 60)
+}
+
+/// A step that runs in another process, with its output in a file.
+struct Job {
+    name: &'static str,
+    process: Child,
+    log: PathBuf,
+}
+
+impl Job {
+    fn start(sh: &Shell, task: &str, name: &'static str, options: &Options) -> Result<Self> {
+        let log = log_path(sh, task, name)?;
+        let file = File::create(&log)?;
+        let mut command = Command::new(tools::this_program()?);
+        command.args([task, "--child", name]);
+        if let Some(programs) = &options.programs {
+            command.arg("--programs").arg(programs);
+        }
+        command
+            .stdin(Stdio::null())
+            .stdout(file.try_clone()?)
+            .stderr(file);
+        Ok(Self {
+            name,
+            process: command.spawn()?,
+            log,
+        })
+    }
+
+    fn wait(&mut self) -> Result<()> {
+        ensure!(self.process.wait()?.success(), "see {}", self.log.display());
+        Ok(())
+    }
+}
+
+impl Drop for Job {
+    /// Stops an unfinished step and its current command.
+    fn drop(&mut self) {
+        if let Ok(None) = self.process.try_wait() {
+            let parent = self.process.id().to_string();
+            let _ = Command::new("pkill").args(["-P", &parent]).status();
+            let _ = self.process.kill();
+            let _ = self.process.wait();
+        }
+    }
+}

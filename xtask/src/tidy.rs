@@ -1,0 +1,98 @@
+//! The checks that need no build of the workspace.
+
+use crate::steps::{Options, Step};
+use crate::tools;
+use anyhow::{Result, bail};
+use xshell::{Shell, cmd};
+
+pub const STEPS: &[Step] = &[
+    Step::new("format", format),
+    Step::new("python", python),
+    Step::new("structure", |sh, _| {
+        Ok(cmd!(sh, "python3 tests/structure.py").run()?)
+    }),
+    Step::new("patches", |sh, _| tools::corpus(sh, &["--check"])),
+    Step::new("features", features),
+    Step::new("dependencies", dependencies),
+];
+
+fn format(sh: &Shell, _: &Options) -> Result<()> {
+    cmd!(sh, "cargo fmt --check").run()?;
+    Ok(cmd!(sh, "cargo fmt --check --manifest-path xtask/Cargo.toml").run()?)
+}
+
+/// Lints the system tests, most of which CI does not run, and checks that their fixtures exist.
+fn python(sh: &Shell, _: &Options) -> Result<()> {
+    let bin = tools::install(sh, "python", "system")?;
+    cmd!(sh, "{bin}/ruff check --no-cache tests/system").run()?;
+    cmd!(sh, "{bin}/ruff format --no-cache --check tests/system").run()?;
+    let plan = cmd!(sh, "{bin}/pytest --setup-plan --quiet tests/system");
+    if plan.output().is_err() {
+        plan.run()?;
+    }
+    Ok(())
+}
+
+/// Checks that the two programs contain neither test code nor libraries that they do not need.
+fn features(sh: &Shell, _: &Options) -> Result<()> {
+    let forbid = |problem: &str, selection: &[&str], is_forbidden: fn(&str) -> bool| {
+        let format = "--format={p} [{f}]";
+        let tree = cmd!(
+            sh,
+            "cargo tree --locked --edges features,no-dev --prefix none {format} -p {selection...}"
+        )
+        .read()?;
+        if let Some(line) = tree.lines().find(|line| is_forbidden(line)) {
+            bail!("{problem}: {line}");
+        }
+        Ok(())
+    };
+    forbid(
+        "the server contains test code",
+        &["keepright", "--all-features"],
+        has_test_code,
+    )?;
+    forbid(
+        "the server always contains an optional library",
+        &["keepright"],
+        is_optional,
+    )?;
+    forbid(
+        "the checker contains an optional library of the server",
+        &["keepright-check"],
+        is_optional,
+    )
+}
+
+fn has_test_code(line: &str) -> bool {
+    let (package, features) = line.split_once('[').unwrap_or_default();
+    package.starts_with("keepright")
+        && (features.contains("mutants") || features.contains("simulation"))
+}
+
+fn is_optional(line: &str) -> bool {
+    line.starts_with("kerbcore ") || line.starts_with("opentelemetry ")
+}
+
+/// Checks the rules in `deny.toml`.
+fn dependencies(sh: &Shell, _: &Options) -> Result<()> {
+    let deny = if tools::exists("cargo-deny") {
+        "cargo-deny".into()
+    } else if tools::exists("micromamba") {
+        tools::install(sh, "conda", "cargo-deny")?.join("cargo-deny")
+    } else {
+        println!("skipped deny.toml: needs cargo-deny or micromamba");
+        return Ok(());
+    };
+    cmd!(sh, "{deny} --locked check bans licenses sources").run()?;
+    if cmd!(sh, "timeout 60 {deny} fetch db")
+        .ignore_stderr()
+        .run()
+        .is_ok()
+    {
+        cmd!(sh, "{deny} --locked check advisories").run()?;
+    } else {
+        println!("skipped the advisories: their database is not reachable");
+    }
+    Ok(())
+}

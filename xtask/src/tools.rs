@@ -1,0 +1,115 @@
+//! Installs and starts the programs that several tasks use.
+
+use anyhow::{Context, Result, ensure};
+use std::env;
+use std::io::{self, BufRead, BufReader};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use xshell::{Cmd, Shell, cmd};
+
+/// Returns the absolute path of Cargo's build directory.
+pub fn target(sh: &Shell) -> PathBuf {
+    sh.current_dir()
+        .join(sh.var_os("CARGO_TARGET_DIR").unwrap_or("target".into()))
+}
+
+/// Returns the path of this program. Unlike `current_exe`, it remains valid after a rebuild.
+pub fn this_program() -> Result<PathBuf> {
+    Ok(env::current_exe()?.with_file_name("xtask"))
+}
+
+/// Returns whether a program is on the `PATH`.
+pub fn exists(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|directory| directory.join(program).is_file())
+}
+
+/// Installs a set of packages that `packages.py` names, and returns the directory of its programs.
+pub fn install(sh: &Shell, kind: &str, name: &str) -> Result<PathBuf> {
+    Ok(
+        cmd!(sh, "python3 tests/system/harness/packages.py {kind} {name}")
+            .read()?
+            .into(),
+    )
+}
+
+/// Runs a command, prints its output as it arrives, and also appends it to `output`.
+pub fn tee(command: Cmd, output: &mut String) -> Result<()> {
+    let line = command.to_string();
+    eprintln!("$ {line}");
+    let (reader, writer) = io::pipe()?;
+    let mut process = Command::from(command)
+        .stdin(Stdio::null())
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
+        .spawn()
+        .with_context(|| format!("cannot start `{line}`"))?;
+    for bytes in BufReader::new(reader).split(b'\n') {
+        let text = String::from_utf8_lossy(&bytes?).into_owned() + "\n";
+        print!("{text}");
+        output.push_str(&text);
+    }
+    ensure!(process.wait()?.success(), "`{line}` failed");
+    Ok(())
+}
+
+pub fn pytest(sh: &Shell, arguments: &[&str]) -> Result<()> {
+    let bin = install(sh, "python", "system")?;
+    let _directory = sh.push_dir("tests/system");
+    let _unbuffered = sh.push_env("PYTHONUNBUFFERED", "1");
+    // Unlike `Cmd::run`, this passes on the standard input, which `--pdb` needs.
+    let status =
+        Command::from(cmd!(sh, "{bin}/pytest -c pyproject.toml {arguments...}")).status()?;
+    ensure!(status.success(), "pytest failed ({status})");
+    Ok(())
+}
+
+pub fn corpus(sh: &Shell, arguments: &[&str]) -> Result<()> {
+    Ok(cmd!(sh, "python3 tests/regressions/run.py {arguments...}").run()?)
+}
+
+pub fn coverage(sh: &Shell, arguments: &[&str]) -> Result<()> {
+    Ok(cmd!(
+        sh,
+        "cargo run --locked --manifest-path tests/coverage/Cargo.toml -- {arguments...}"
+    )
+    .run()?)
+}
+
+/// Runs the mutation tool. Installs cargo-mutants in the build directory if it is missing.
+pub fn mutate(sh: &Shell, arguments: &[&str]) -> Result<()> {
+    let root = target(sh).join("tools");
+    let _path = sh.push_env(
+        "PATH",
+        format!("{}:{}/bin", sh.var("PATH")?, root.display()),
+    );
+    let is_missing = cmd!(sh, "cargo mutants --version")
+        .ignore_stderr()
+        .read()
+        .is_err();
+    if is_missing && !arguments.contains(&"--help") {
+        cmd!(sh, "cargo install --locked --root {root} cargo-mutants").run()?;
+    }
+    Ok(cmd!(
+        sh,
+        "cargo run --locked --manifest-path tests/mutation/Cargo.toml -- {arguments...}"
+    )
+    .run()?)
+}
+
+/// Builds the book. Fails on a warning or a broken link.
+pub fn book(sh: &Shell) -> Result<()> {
+    let mdbook = if exists("mdbook") {
+        "mdbook".into()
+    } else {
+        install(sh, "python", "mdbook")?.join("mdbook")
+    };
+    let _directory = sh.push_dir("docs");
+    let mut log = String::new();
+    tee(cmd!(sh, "{mdbook} build"), &mut log)?;
+    ensure!(
+        !log.contains("WARN") && !log.contains("ERROR"),
+        "mdBook has reported a problem"
+    );
+    Ok(cmd!(sh, "python3 check-links.py ../target/book").run()?)
+}
