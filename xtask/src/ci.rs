@@ -18,11 +18,11 @@ const STEPS: &[Step] = &[
     Step::new("instructions", |sh, _| bench::instructions(sh, false)),
     Step::new("proof", proof),
     Step::new("system", |sh, options| {
-        pytest(sh, options, "ci and not network", "--numprocesses=3")
+        pytest(sh, options, "ci and not timing", "--numprocesses=3")
     }),
     // These tests measure pauses, so no other test runs beside them.
-    Step::new("network", |sh, options| {
-        pytest(sh, options, "ci and network", "--longest-pause=4")
+    Step::new("timing", |sh, options| {
+        pytest(sh, options, "ci and timing", "--longest-pause=4")
     }),
     Step::new("tests", tests),
     Step::new("proof-tests", proof_tests),

@@ -1,5 +1,5 @@
-"""Runs Zuul's ZooKeeper tests against the TLS port of a follower, and kills the leader between their
-two modules. Neither Zuul nor kazoo is modified."""
+"""Runs Zuul's ZooKeeper tests against the TLS port of a follower, and kills the leader between
+their two modules. Neither Zuul nor kazoo is modified."""
 
 import re
 

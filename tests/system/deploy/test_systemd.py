@@ -1,4 +1,4 @@
-"""Runs the unit under a real systemd, in a container with a private view of this machine's files."""
+"""Runs the unit under a real systemd, in a container with a private view of the host's files."""
 
 import shutil
 from pathlib import Path

@@ -201,7 +201,7 @@ def source(name, requirement, depth=1, patterns=()):
 
 
 def cached(name, contents, install):
-    """Return a directory that `install` has filled. It runs again if the text `contents` changes."""
+    """Return a directory that `install` has filled. It runs again if `contents` changes."""
     directory = CACHE / f"{name}-{hashlib.sha256(contents.encode()).hexdigest()[:8]}"
     with locked(directory.name):
         if not (directory / ".complete").exists():

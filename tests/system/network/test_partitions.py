@@ -34,6 +34,7 @@ def longest_gap(writers, since, window):
     return max(after - before for before, after in itertools.pairwise(times))
 
 
+@pytest.mark.timing
 @pytest.mark.namespaces
 @pytest.mark.parametrize(
     "graphs", [pytest.param(TYPICAL, marks=pytest.mark.ci), range(64)], ids=["typical", "all"]

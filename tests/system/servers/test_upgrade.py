@@ -11,6 +11,7 @@ import pytest
 from kazoo.exceptions import KazooException
 
 from harness.clients import close, connect
+from harness.process import eventually
 
 
 class Writer(threading.Thread):
@@ -34,7 +35,7 @@ class Writer(threading.Thread):
                 pass
 
 
-def replace(ensemble, binary):
+def replace(ensemble, binary, writer):
     """Replace each server, the leader last, so that there is only one election."""
     ensemble.binary = os.path.abspath(binary)
     leader = ensemble.wait_serving()
@@ -43,7 +44,9 @@ def replace(ensemble, binary):
         ensemble.start(sid)
         ensemble.wait_serving()
         # Let the clients reconnect and write.
+        aim = len(writer.made) + 20
         time.sleep(2)
+        eventually(lambda: len(writer.made) >= aim, "the writes resume")
 
 
 def watch(ensemble, binary, other):
@@ -66,7 +69,7 @@ def watch(ensemble, binary, other):
     load = subprocess.Popen(load, stdout=subprocess.PIPE)
     try:
         for successor in (other, binary):
-            replace(ensemble, successor)
+            replace(ensemble, successor, writer)
             print(f"all servers run {successor}")
     finally:
         writer.ends.set()
@@ -77,6 +80,7 @@ def watch(ensemble, binary, other):
 
 
 @pytest.mark.ci
+@pytest.mark.timing
 def test_upgrade_and_rollback_under_load(servers, keepright, options):
     metrics, writer = watch(servers, keepright, options.other or keepright)
     missing = set(writer.made) - set(writer.client.get_children("/made"))
