@@ -27,7 +27,7 @@ fn zxid_counter_restarts_in_each_epoch() {
     for epoch in 1..=4 {
         let leader = sim.leader().expect("all servers serve");
         assert_eq!(sim.cluster.state(leader).next_zxid(), Some(z(epoch, 1)));
-        assert!(sim.write(epoch) && sim.write(epoch));
+        assert!(sim.write(epoch as u8) && sim.write(epoch as u8));
         sim.until("all servers have delivered everything", Sim::converged);
         assert_eq!(sim.cluster.state(leader).committed(), z(epoch, 2));
         sim.crash(leader, 0);
@@ -274,7 +274,7 @@ fn proposal_after_a_gap_is_ignored_until_the_gap_is_filled() {
 }
 
 /// Returns a leader's messages to one follower for the transactions 1 to 5, in batches of two.
-fn five_writes_in_batches() -> (Cluster, Vec<crate::cluster::Envelope>) {
+fn five_writes_in_batches() -> (Cluster, Vec<verification::Envelope>) {
     let mut sim = Sim::established(
         Config {
             max_batch_bytes: 2,

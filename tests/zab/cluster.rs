@@ -1,62 +1,20 @@
 //! A set of servers and their disks that a test drives one step at a time.
 //!
-//! The cluster has no network and no clock. It returns all effects of a step to the caller, and
-//! checks the invariants after every step. Both the timed simulation and the random walk use it.
+//! The servers run on the same runtime as in the models. The cluster has no network and no clock.
+//! It returns all effects of a step to the caller, and checks the invariants after every step. Both
+//! the timed simulation and the random walk use it.
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use verification::invariants::{self, Ensemble, Invariant, Record};
-use zab::{
-    Change, Config, DurableMark, Entry, Message, Msg, Out, Payload, Snapshot, State, StepOutcome,
-    Storage, Timer, Zab,
-};
-
-/// The payload of the tests, whose transactions are numbers.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Numbers;
-
-impl Payload for Numbers {
-    type Txn = u32;
-    type Snapshot = Vector<Entry<u32>>;
-
-    fn describe(txn: &u32) -> String {
-        match Self::change(txn) {
-            None => txn.to_string(),
-            Some(Change::Activate) => "activate".to_owned(),
-            Some(Change::Propose(membership)) => {
-                let ids = membership.voters.iter().map(|id| id.to_string());
-                format!("voters({})", ids.collect::<Vec<_>>().join(","))
-            }
-        }
-    }
-
-    fn change(txn: &u32) -> Option<Change> {
-        let voters = (1..31).filter(|id| txn >> id & 1 == 1).map(ServerId);
-        (txn & ACTIVATE != 0).then(|| match *txn {
-            ACTIVATE => Change::Activate,
-            _ => Change::Propose(Membership::majority(voters.collect())),
-        })
-    }
-
-    fn activation() -> Option<u32> {
-        Some(ACTIVATE)
-    }
-
-    fn membership(snapshot: &Self::Snapshot) -> Option<Membership> {
-        let proposed = |entry: &Entry<u32>| match Self::change(&entry.txn)? {
-            Change::Propose(membership) => Some(membership),
-            Change::Activate => None,
-        };
-        snapshot.iter().rev().find_map(proposed)
-    }
-}
+use verification::runtime::{Input, Runtime, Step};
+use verification::{Envelope, Process, Writes, transaction};
+use zab::{Config, DurableMark, Msg, Out, Snapshot, State, StepOutcome, Storage, Timer, Zab};
 
 /// The witnesses that require a reconfiguration. Only `reconfiguration.rs` and the walks reach
 /// them.
@@ -66,31 +24,10 @@ pub const STANDALONE_WITNESS: &str = "peer_rejected";
 /// The witness that only the model `joining` records.
 pub const JOINING_WITNESS: &str = "leader_dispensable";
 
-/// The transaction that activates the proposed membership.
-pub const ACTIVATE: u32 = 1 << 31;
-
-/// Returns the transaction that proposes these servers as the voters.
-pub fn voters(ids: &[u64]) -> u32 {
-    ids.iter().fold(ACTIVATE, |all, id| all | 1 << id)
-}
-
-/// A message with its sender and recipient.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Envelope {
-    pub src: ServerId,
-    pub dst: ServerId,
-    pub message: Message<Numbers>,
-}
-
-/// One server and its disk.
-#[derive(Clone, Debug)]
-pub struct Node {
-    /// The durable storage.
-    pub disk: Storage<Numbers>,
-    /// The saves that are not durable yet, oldest first.
-    pub unsaved: VecDeque<Storage<Numbers>>,
-    /// `None` while the server is down.
-    pub state: Option<State<Numbers>>,
+/// Returns the transaction that proposes these servers as the voters. The ids must be 1 to 6.
+pub fn voters(ids: &[u64]) -> u8 {
+    assert!(ids.iter().all(|id| (1..=6).contains(id)), "{ids:?}");
+    transaction::proposing(ids.iter().copied().map(ServerId).collect())
 }
 
 /// The effects of one step.
@@ -102,18 +39,18 @@ pub struct Effects {
     /// The timers that were set, each with its duration, or cancelled (`None`).
     pub timers: Vec<(Timer, Option<Duration>)>,
     /// The saves that the server requested.
-    pub saved: Vec<Storage<Numbers>>,
+    pub saved: Vec<Storage<Writes>>,
 }
 
 /// The servers of an ensemble.
 pub struct Cluster {
-    pub zab: Zab<Numbers>,
-    pub nodes: BTreeMap<ServerId, Node>,
-    pub record: Record<u32>,
+    pub zab: Zab<Writes>,
+    pub nodes: BTreeMap<ServerId, Process>,
+    pub record: Record<u8>,
     /// If this is `Some`, it collects the violated invariants. Otherwise a violation fails the
     /// test.
     pub violated: Option<BTreeSet<&'static str>>,
-    invariants: Vec<Invariant<Numbers>>,
+    invariants: Vec<Invariant<Writes>>,
 }
 
 /// Returns the server id with this number.
@@ -140,6 +77,10 @@ pub fn config(voters: u64, observers: u64) -> Config {
     }
 }
 
+fn empty_server() -> Process {
+    Process::down(Storage::default())
+}
+
 impl Cluster {
     /// Creates a cluster in which every server is down and has an empty disk.
     pub fn new(config: Config) -> Self {
@@ -147,16 +88,11 @@ impl Cluster {
     }
 
     /// Creates such a cluster from an actor, which may be a mutant.
-    pub fn of(zab: Zab<Numbers>) -> Self {
+    pub fn of(zab: Zab<Writes>) -> Self {
         let config = &zab.config;
-        let down = || Node {
-            disk: Storage::default(),
-            unsaved: VecDeque::new(),
-            state: None,
-        };
         let all: ServerSet = config.membership.voters.union(&config.membership.observers);
         Self {
-            nodes: all.iter().map(|id| (id, down())).collect(),
+            nodes: all.iter().map(|id| (id, empty_server())).collect(),
             zab,
             record: Record::default(),
             violated: None,
@@ -166,12 +102,7 @@ impl Cluster {
 
     /// Adds servers that are not in the configured membership.
     pub fn with_non_members(mut self, ids: &[u64]) -> Self {
-        let empty = Node {
-            disk: Storage::default(),
-            unsaved: VecDeque::new(),
-            state: None,
-        };
-        let more = ids.iter().map(|id| (ServerId(*id), empty.clone()));
+        let more = ids.iter().map(|id| (ServerId(*id), empty_server()));
         self.nodes.extend(more);
         self
     }
@@ -185,17 +116,15 @@ impl Cluster {
     }
 
     /// Returns the state of a running server.
-    pub fn state(&self, id: ServerId) -> &State<Numbers> {
+    pub fn state(&self, id: ServerId) -> &State<Writes> {
         self.nodes[&id].state.as_ref().expect("the server is up")
     }
 
     /// Starts a server from its disk.
     pub fn start(&mut self, id: ServerId) -> Effects {
         assert!(!self.up(id), "{id:?} is up");
-        let mut out = Out::new();
-        let storage = Some(self.nodes[&id].disk.clone());
-        let state = self.zab.on_start(id.into(), &storage, &mut out);
-        self.conclude(id, None, state, true, out)
+        let step = self.runtime(id).start(&self.nodes[&id].disk);
+        self.conclude(id, None, step.expect("the disk is complete"), 0, true)
     }
 
     /// Crashes a server. The oldest `kept` of its pending saves survive.
@@ -211,31 +140,36 @@ impl Cluster {
 
     /// Delivers a message to a running server.
     pub fn deliver(&mut self, envelope: &Envelope) -> Effects {
-        let Envelope { src, dst, message } = envelope.clone();
-        self.step(dst, |zab, id, state, out| {
-            zab.handle(id, state, src.into(), Msg::Peer(message), out)
-        })
+        self.handle(envelope.dst, &Input::Deliver(envelope))
+    }
+
+    /// Delivers a message to a copy of its recipient, and returns that copy and its commands.
+    /// Returns `None` if the recipient is down.
+    pub fn deliver_to_copy(
+        &self,
+        envelope: &Envelope,
+    ) -> Option<(Cow<'_, State<Writes>>, Out<Writes>)> {
+        let mut state = Cow::Borrowed(self.nodes[&envelope.dst].state.as_ref()?);
+        let mut out = Out::new();
+        let _ = Input::Deliver(envelope).run(&self.zab, envelope.dst, &mut state, &mut out);
+        Some((state, out))
     }
 
     /// Passes an input from the runtime to a running server.
-    pub fn input(&mut self, id: ServerId, msg: Msg<Numbers>) -> Effects {
-        self.step(id, |zab, id, state, out| {
-            zab.handle(id, state, id, msg, out)
-        })
+    pub fn input(&mut self, id: ServerId, msg: Msg<Writes>) -> Effects {
+        self.handle(id, &Input::Local(msg))
     }
 
     /// Sets whether the service of a server forbids it to lead.
     pub fn decline_leadership(&mut self, id: ServerId, declines: bool) -> Effects {
-        self.step(id, |zab, _, state, out| {
+        self.step(id, |zab, state, out| {
             zab.decline_leadership(id, state, declines, out)
         })
     }
 
     /// Fires a timer of a running server.
     pub fn fire(&mut self, id: ServerId, timer: Timer) -> Effects {
-        self.step(id, |zab, id, state, out| {
-            zab.handle_timeout(id, state, &timer, out)
-        })
+        self.handle(id, &Input::Timeout(timer))
     }
 
     /// Makes the oldest `count` pending saves of a server durable.
@@ -260,7 +194,7 @@ impl Cluster {
     }
 
     /// Returns the transactions that a server has delivered, in order.
-    pub fn delivered(&self, id: ServerId) -> Vec<u32> {
+    pub fn delivered(&self, id: ServerId) -> Vec<u8> {
         let delivered = invariants::delivered(self.state(id));
         delivered.iter().map(|entry| entry.txn).collect()
     }
@@ -270,76 +204,60 @@ impl Cluster {
         DurableMark::from(&self.nodes[&id].disk)
     }
 
+    fn runtime(&self, id: ServerId) -> Runtime<'_> {
+        Runtime {
+            zab: &self.zab,
+            id,
+            pending_saves: true,
+            separates_notices: false,
+            checks_refinement: false,
+            on_handled: &|_, _, _| {},
+        }
+    }
+
+    fn handle(&mut self, id: ServerId, input: &Input<'_>) -> Effects {
+        self.step(id, |zab, state, out| input.run(zab, id, state, out))
+    }
+
     fn step(
         &mut self,
         id: ServerId,
-        handler: impl FnOnce(
-            &Zab<Numbers>,
-            Id,
-            &mut Cow<'_, State<Numbers>>,
-            &mut Out<Numbers>,
-        ) -> StepOutcome,
+        handler: impl FnOnce(&Zab<Writes>, &mut Cow<'_, State<Writes>>, &mut Out<Writes>) -> StepOutcome,
     ) -> Effects {
-        let before = self
-            .nodes
-            .get_mut(&id)
-            .and_then(|node| node.state.take())
-            .expect("the server is up");
+        let mut process = self.nodes.remove(&id).expect("the server exists");
+        let before = process.state.take().expect("the server is up");
+        let pending = process.unsaved.len();
         let mut state = Cow::Borrowed(&before);
         let mut out = Out::new();
-        let outcome = handler(&self.zab, id.into(), &mut state, &mut out);
+        let outcome = handler(&self.zab, &mut state, &mut out);
         let changed = matches!(state, Cow::Owned(_));
-        let after = state.into_owned();
-        let effects = self.conclude(id, Some(before), after, changed, out);
+        let step = self.runtime(id).execute(Step::of(process), state, out);
+        let effects = self.conclude(id, Some(&before), step, pending, changed);
         Effects { outcome, ..effects }
     }
 
+    /// Records and checks the step of a server that had `pending` saves before it.
     fn conclude(
         &mut self,
         id: ServerId,
-        before: Option<State<Numbers>>,
-        after: State<Numbers>,
+        before: Option<&State<Writes>>,
+        step: Step,
+        pending: usize,
         changed: bool,
-        out: Out<Numbers>,
     ) -> Effects {
-        if self.zab.hooks.is_none() {
-            after.assert_valid();
-        }
-        let mut effects = Effects {
+        let effects = Effects {
             changed,
+            sent: step.sent.into_vec(),
+            timers: step.timers.into_vec(),
+            saved: step.process.unsaved[pending..].to_vec(),
             ..Effects::default()
         };
-        let node = self.nodes.get_mut(&id).expect("the server exists");
-        for command in out {
-            match command {
-                Command::Send(dst, Msg::Peer(message)) => {
-                    self.record.sent_before_durable |=
-                        !invariants::is_durable(&node.disk, &message);
-                    let dst = ServerId::from_actor(dst).expect("a server's id");
-                    effects.sent.push(Envelope {
-                        src: id,
-                        dst,
-                        message,
-                    });
-                }
-                Command::Send(..) => panic!("an input of the runtime was sent to a peer"),
-                Command::Save(storage) => {
-                    node.unsaved.push_back(storage.clone());
-                    effects.saved.push(storage);
-                }
-                Command::SetTimer(timer, range) => effects.timers.push((timer, Some(range.start))),
-                Command::CancelTimer(timer) => effects.timers.push((timer, None)),
-                Command::ChooseRandom(..) => panic!("Zab uses no randomness"),
-            }
-        }
-        node.state = Some(after);
-        let after = self.nodes[&id]
-            .state
-            .as_ref()
-            .expect("the state was just stored");
+        self.record.sent_before_durable |= step.sent_before_durable;
+        self.nodes.insert(id, step.process);
+        let after = self.nodes[&id].state.as_ref().expect("the server is up");
         let others = |id| self.nodes[&id].state.as_ref();
         if changed {
-            self.record.observe(id, before.as_ref(), after, others);
+            self.record.observe(id, before, after, others);
         }
         if changed || !effects.sent.is_empty() {
             self.check();
@@ -363,7 +281,7 @@ impl Cluster {
         })
     }
 
-    fn observe<R>(&self, look: impl FnOnce(&Ensemble<'_, Numbers>) -> R) -> R {
+    fn observe<R>(&self, look: impl FnOnce(&Ensemble<'_, Writes>) -> R) -> R {
         let servers: Vec<_> = self
             .nodes
             .iter()
@@ -394,7 +312,7 @@ impl Cluster {
 
     /// Describes each server on one line.
     pub fn describe(&self) -> String {
-        let line = |(id, node): (&ServerId, &Node)| {
+        let line = |(id, node): (&ServerId, &Process)| {
             format!(
                 "{id:?} disk {:?} unsaved {} {}\n",
                 DurableMark::from(&node.disk),

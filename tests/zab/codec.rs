@@ -3,13 +3,14 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::Numbers;
 use crate::sim::{Random, with_seeds};
 use crate::walk::Walk;
 use proptest::prelude::*;
-use stateright::actor::{Actor, Command};
+use stateright::actor::Command;
 use std::borrow::Cow;
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
+use verification::runtime::Input;
+use verification::{Envelope, Writes};
 use zab::lineage::Reason;
 use zab::{
     Difference, Elections, Entry, Message, Msg, Notification, Out, PeerState, Snapshot, State,
@@ -55,14 +56,14 @@ impl Forger<'_> {
         }
     }
 
-    fn entry(&mut self) -> Entry<u32> {
+    fn entry(&mut self) -> Entry<u8> {
         Entry {
             zxid: self.zxid(),
-            txn: self.random.next() as u32,
+            txn: self.random.next() as u8,
         }
     }
 
-    fn entries(&mut self) -> Vec<Entry<u32>> {
+    fn entries(&mut self) -> Vec<Entry<u8>> {
         let mut entries: Vec<_> = (0..self.random.below(4)).map(|_| self.entry()).collect();
         if self.random.chance(70) {
             entries.sort_by_key(|entry| entry.zxid);
@@ -71,7 +72,7 @@ impl Forger<'_> {
         entries
     }
 
-    fn difference(&mut self) -> Difference<Numbers> {
+    fn difference(&mut self) -> Difference<Writes> {
         match self.random.below(3) {
             0 => Difference::Diff {
                 after: self.zxid(),
@@ -157,7 +158,7 @@ impl Forger<'_> {
         }
     }
 
-    fn message(&mut self) -> Message<Numbers> {
+    fn message(&mut self) -> Message<Writes> {
         match self.random.below(11) {
             0 => Message::Notification(self.notification()),
             1 => Message::FollowerInfo(zab::FollowerInfo::new(self.epoch())),
@@ -224,7 +225,7 @@ impl Forger<'_> {
 }
 
 /// Returns the zxids that occur in a server's state.
-fn zxids(state: &State<Numbers>) -> Vec<Zxid> {
+fn zxids(state: &State<Writes>) -> Vec<Zxid> {
     let storage = state.storage();
     let history = &storage.history;
     let mut zxids = vec![
@@ -248,81 +249,49 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
     };
     let mut state = walk.cluster.state(me).clone();
     for _ in 0..steps {
-        let mut out: Out<Numbers> = Out::new();
-        let peer = random.pick(&ids).expect("the server exists");
-        let mut cow = Cow::Borrowed(&state);
-        let mut input = None;
-        match random.below(20) {
-            0 | 1 => zab.on_msg(
-                me.into(),
-                &mut cow,
-                me.into(),
-                Msg::Saved(state.pending_saves()),
-                &mut out,
-            ),
-            2 => zab.on_msg(
-                me.into(),
-                &mut cow,
-                me.into(),
-                Msg::Propose(vec![1]),
-                &mut out,
-            ),
-            3 => {
-                let snapshot = Snapshot {
-                    zxid: state.committed(),
-                    state: types::persistent::Vector::new(),
-                };
-                zab.on_msg(
-                    me.into(),
-                    &mut cow,
-                    me.into(),
-                    Msg::Snapshot(snapshot),
-                    &mut out,
-                );
-            }
-            4 => {
-                let leader = random.pick(&ids).expect("the server exists");
-                zab.on_msg(
-                    me.into(),
-                    &mut cow,
-                    me.into(),
-                    Msg::Elected(leader),
-                    &mut out,
-                );
-            }
+        let src = random.pick(&ids).expect("the server exists");
+        let mut forged = None;
+        let input = match random.below(20) {
+            0 | 1 => Input::Local(Msg::Saved(state.pending_saves())),
+            2 => Input::Local(Msg::Propose(vec![1])),
+            3 => Input::Local(Msg::Snapshot(Snapshot {
+                zxid: state.committed(),
+                state: types::persistent::Vector::new(),
+            })),
+            4 => Input::Local(Msg::Elected(random.pick(&ids).expect("the server exists"))),
             5 => {
-                let timer = [
+                let timers = [
                     Timer::Heartbeat,
                     Timer::Finalize,
                     Timer::Establish,
-                    Timer::Peer(peer),
-                ][random.below(4)];
-                zab.on_timeout(me.into(), &mut cow, &timer, &mut out);
+                    Timer::Peer(src),
+                ];
+                Input::Timeout(timers[random.below(4)])
             }
             _ => {
                 let zxids = zxids(&state);
                 let now = state.epoch();
                 let message = Forger { random, zxids, now }.message();
-                input = Some(message.clone());
-                zab.on_msg(
-                    me.into(),
-                    &mut cow,
-                    peer.into(),
-                    Msg::Peer(message),
-                    &mut out,
-                );
+                Input::Deliver(forged.insert(Envelope {
+                    src,
+                    dst: me,
+                    message,
+                }))
             }
-        }
+        };
+        let mut cow = Cow::Borrowed(&state);
+        let mut out = Out::new();
+        let _ = input.run(zab, me, &mut cow, &mut out);
         let after = cow.into_owned();
         let old = state.committed();
         let new = after.committed();
         assert!(
             new >= old,
-            "{input:?} lowered the commit point of {state:?}"
+            "{forged:?} lowered the commit point of {state:?}"
         );
         assert!(
             new <= after.storage().history.last_zxid(),
-            "{input:?} moved the commit point beyond the history of {state:?}"
+            "{forged:?} moved the commit point beyond the history of {state:?}"
         );
         for command in out {
             if let Command::Save(storage) = command {
@@ -376,7 +345,7 @@ fn truncated_message_is_an_error() {
         let message = Forger { random, zxids, now }.message();
         let bytes = postcard::to_stdvec(&message).expect("encoding succeeds");
         for end in 0..bytes.len() {
-            assert!(postcard::from_bytes::<Message<Numbers>>(&bytes[..end]).is_err());
+            assert!(postcard::from_bytes::<Message<Writes>>(&bytes[..end]).is_err());
         }
     });
 }
@@ -386,9 +355,9 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_are_a_message_or_an_error(mut bytes in prop::collection::vec(any::<u8>(), 0..80), kind in 0..10u8) {
-        let _ = postcard::from_bytes::<Message<Numbers>>(&bytes);
+        let _ = postcard::from_bytes::<Message<Writes>>(&bytes);
         // Most random first bytes are not a valid message tag.
         bytes.insert(0, kind);
-        let _ = postcard::from_bytes::<Message<Numbers>>(&bytes);
+        let _ = postcard::from_bytes::<Message<Writes>>(&bytes);
     }
 }

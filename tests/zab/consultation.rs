@@ -15,7 +15,7 @@ fn serving(count: u64) -> Sim {
     sim
 }
 
-fn commit(sim: &mut Sim, txn: u32) {
+fn commit(sim: &mut Sim, txn: u8) {
     sim.until("all running servers serve", Sim::all_serve);
     assert!(sim.write(txn));
     sim.until("the write is committed", Sim::converged);

@@ -2,13 +2,14 @@
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
-use crate::cluster::{Numbers, config, s};
+use crate::cluster::{config, s};
 use crate::sim::{Faults, Sim, with_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use types::ServerId;
+use verification::Writes;
 use zab::{DiskState, Storage};
 
-fn empty_disk() -> Storage<Numbers> {
+fn empty_disk() -> Storage<Writes> {
     Storage {
         disk_state: DiskState::New,
         ..Storage::default()
@@ -28,14 +29,14 @@ fn ensemble(voters: u64, seed: u64) -> Sim {
     sim
 }
 
-fn start_with(sim: &mut Sim, id: ServerId, disk: Storage<Numbers>) {
+fn start_with(sim: &mut Sim, id: ServerId, disk: Storage<Writes>) {
     let node = sim.cluster.nodes.get_mut(&id).expect("the server exists");
     node.disk = disk.for_process(sim.random.next());
     sim.start(id);
 }
 
 /// Stops a server, waits until its messages have arrived, and returns its disk.
-fn remove(sim: &mut Sim, id: ServerId) -> Storage<Numbers> {
+fn remove(sim: &mut Sim, id: ServerId) -> Storage<Writes> {
     if sim.cluster.up(id) {
         sim.crash(id, 0);
     }
@@ -46,7 +47,7 @@ fn remove(sim: &mut Sim, id: ServerId) -> Storage<Numbers> {
 }
 
 /// Replaces the disk of a server, waits until the server counts again, and returns the old disk.
-fn swap(sim: &mut Sim, id: ServerId, disk: Storage<Numbers>) -> Storage<Numbers> {
+fn swap(sim: &mut Sim, id: ServerId, disk: Storage<Writes>) -> Storage<Writes> {
     let old = remove(sim, id);
     start_with(sim, id, disk);
     settle(sim);
@@ -82,13 +83,13 @@ fn settle(sim: &mut Sim) {
     });
 }
 
-fn commit(sim: &mut Sim, number: u32) {
+fn commit(sim: &mut Sim, number: u8) {
     settle(sim);
     assert!(sim.write(number));
     settle(sim);
 }
 
-fn all_have(sim: &Sim, number: u32) -> bool {
+fn all_have(sim: &Sim, number: u8) -> bool {
     sim.cluster
         .ids()
         .iter()
@@ -96,7 +97,7 @@ fn all_have(sim: &Sim, number: u32) -> bool {
 }
 
 /// Commits the write 2 without `lagging`. Then only `lagging` and the disk `old` of `replaced` run.
-fn return_beside(sim: &mut Sim, lagging: ServerId, replaced: ServerId, old: Storage<Numbers>) {
+fn return_beside(sim: &mut Sim, lagging: ServerId, replaced: ServerId, old: Storage<Writes>) {
     remove(sim, lagging);
     commit(sim, 2);
     for id in sim.cluster.ids() {

@@ -1,10 +1,11 @@
 //! Tests of the election. Spec: `spec/protocol/election.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
+use crate::cluster::{Cluster, Effects, config, s, z};
 use crate::sim::Sim;
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use types::{Epoch, Round, ServerId, Zxid};
+use verification::{Envelope, Writes};
 use zab::{
     Config, Elections, Entry, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome,
     Timer, Vote, Zab,
@@ -22,7 +23,7 @@ fn write_disk(cluster: &mut Cluster, id: u64, current_epoch: u32, zxids: &[Zxid]
     for zxid in zxids {
         let entry = Entry {
             zxid: *zxid,
-            txn: zxid.counter(),
+            txn: zxid.counter() as u8,
         };
         disk.history.append(entry.zxid, entry.txn);
         let proposed = &mut cluster.record.proposed;
@@ -246,7 +247,7 @@ fn vote_for_a_non_member_without_a_newer_history_only_advances_the_round() {
 #[test]
 fn messages_from_an_invalid_server_id_are_ignored() {
     let sim = Sim::established(config(3, 0), 1);
-    let zab: &Zab<Numbers> = &sim.cluster.zab;
+    let zab: &Zab<Writes> = &sim.cluster.zab;
     for (_, envelope) in &sim.sent {
         for outsider in [1 << 63, (1 << 63) + 3] {
             let mut state = Cow::Borrowed(sim.cluster.state(envelope.dst));

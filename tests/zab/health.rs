@@ -1,16 +1,17 @@
 //! Tests of disk health, notices, leadership transfer and long state transfers.
 //! Spec: `spec/protocol/election.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s};
+use crate::cluster::{Cluster, Effects, config, s};
 use crate::sim::Sim;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, Zxid};
+use verification::{Envelope, Writes};
 use zab::{
     DiskHealth, ElectionReason, Ignored, Message, Msg, Notice, Notification, PeerState, Role,
     StepOutcome, Timer, Vote,
 };
 
-const STALLED: Msg<Numbers> = Msg::Disk(DiskHealth::Stalled);
+const STALLED: Msg<Writes> = Msg::Disk(DiskHealth::Stalled);
 
 fn set(ids: &[u64]) -> ServerSet {
     ids.iter().copied().map(s).collect()
@@ -39,13 +40,13 @@ fn hold_election(cluster: &mut Cluster) {
     }
 }
 
-fn send(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Effects {
+fn send(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) -> Effects {
     let src = s(from);
     let dst = s(to);
     cluster.deliver(&Envelope { src, dst, message })
 }
 
-fn asking(round: Round) -> Message<Numbers> {
+fn asking(round: Round) -> Message<Writes> {
     let peer_state = PeerState::Asking;
     Message::Notification(Notification { round, peer_state })
 }
@@ -252,7 +253,7 @@ fn vote_of(cluster: &Cluster, id: u64) -> Vote {
     election.vote
 }
 
-fn in_first_round(peer_state: PeerState) -> Message<Numbers> {
+fn in_first_round(peer_state: PeerState) -> Message<Writes> {
     let round = Round::first(Epoch(0));
     Message::Notification(Notification { round, peer_state })
 }

@@ -1,20 +1,22 @@
 //! Tests of `History`, mostly against a naive model. Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{ACTIVATE, Numbers, voters, z};
+use crate::cluster::{voters, z};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, EpochId, ServerId, Zxid};
+use verification::Writes;
 use verification::prelude::*;
+use verification::transaction::ACTIVATE;
 use zab::{Change, Difference, Entry, EpochRecord, History, Lineage, Payload, Snapshot, Storage};
 
 #[test]
 fn lookup_finds_only_existing_counters() {
-    let mut history = History::<Numbers>::default();
+    let mut history = History::<Writes>::default();
     for counter in [1, 4, 5] {
-        history.append(z(1, counter), counter);
+        history.append(z(1, counter), counter as u8);
     }
     let known: Vec<u32> = (0..8).filter(|at| history.contains(z(1, *at))).collect();
     assert_eq!(known, [1, 4, 5]);
@@ -26,7 +28,7 @@ fn lookup_finds_only_existing_counters() {
 #[test]
 fn different_transactions_change_the_hash_and_the_debug_output() {
     let [one, other] = [7, 8].map(|txn| {
-        let mut history = History::<Numbers>::default();
+        let mut history = History::<Writes>::default();
         history.append(z(1, 1), txn);
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&history);
         (hash, format!("{history:?}"))
@@ -36,8 +38,8 @@ fn different_transactions_change_the_hash_and_the_debug_output() {
 
 #[test]
 fn step_that_omits_a_committed_transaction_does_not_apply() {
-    let mut history = History::<Numbers>::default();
-    (1..=3).for_each(|counter| history.append(z(1, counter), counter));
+    let mut history = History::<Writes>::default();
+    (1..=3).for_each(|counter| history.append(z(1, counter), counter as u8));
     let ahead_of_the_second = |snapshot| {
         let snapshot = Snapshot {
             zxid: snapshot,
@@ -62,12 +64,12 @@ fn step_that_omits_a_committed_transaction_does_not_apply() {
 
 #[test]
 fn misaligned_or_unordered_step_does_not_apply() {
-    let mut history = History::<Numbers>::default();
-    (1..=3).for_each(|counter| history.append(z(1, counter), counter));
+    let mut history = History::<Writes>::default();
+    (1..=3).for_each(|counter| history.append(z(1, counter), counter as u8));
     let add = |after, next: &[u32]| {
         let entries = next.iter().map(|counter| Entry {
             zxid: z(1, *counter),
-            txn: *counter,
+            txn: *counter as u8,
         });
         let entries = entries.collect();
         Difference::Diff { after, entries }
@@ -117,7 +119,7 @@ fn retained_transactions_are_limited_to_32_mib() {
 /// A naive model of a history: all transactions, and the positions of the snapshot and the log.
 #[derive(Clone, Debug, Default)]
 struct Naive {
-    all: Vec<Entry<u32>>,
+    all: Vec<Entry<u8>>,
     /// The number of transactions that the snapshot covers.
     snapshot: usize,
     /// The number of transactions that are no longer kept as entries.
@@ -141,7 +143,7 @@ impl Naive {
         let mut now = configured();
         let mut next = None;
         for entry in &self.all[..count] {
-            match Numbers::change(&entry.txn) {
+            match Writes::change(&entry.txn) {
                 Some(Change::Propose(membership)) => {
                     next = Some((entry.zxid, membership));
                 }
@@ -152,7 +154,7 @@ impl Naive {
         (now, next)
     }
 
-    fn snapshot_at(&self, count: usize) -> Snapshot<Vector<Entry<u32>>> {
+    fn snapshot_at(&self, count: usize) -> Snapshot<Vector<Entry<u8>>> {
         Snapshot {
             zxid: self.zxid(count),
             state: self.all[..count].iter().cloned().collect(),
@@ -188,7 +190,7 @@ fn change() -> impl Strategy<Value = Edit> {
 }
 
 /// Applies the same change to the model and to the history.
-fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
+fn apply(naive: &mut Naive, history: &mut History<Writes>, change: &Edit) {
     match *change {
         Edit::Append { epoch_up } => {
             let last = naive.last();
@@ -199,9 +201,9 @@ fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
             };
             // The content is derived from the zxid, so equal zxids have equal transactions.
             let txn = match zxid.0 % 5 {
-                2 => voters(&[1 + zxid.0 % 29]),
+                2 => voters(&[1 + zxid.0 % 6]),
                 4 => ACTIVATE,
-                _ => (zxid.0 % 1009) as u32,
+                _ => (zxid.0 % 127) as u8,
             };
             history.append(zxid, txn);
             naive.all.push(Entry { zxid, txn });
@@ -227,7 +229,7 @@ fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
     }
 }
 
-fn build(changes: &[Edit]) -> (Naive, History<Numbers>) {
+fn build(changes: &[Edit]) -> (Naive, History<Writes>) {
     let (mut naive, mut history) = Default::default();
     for change in changes {
         apply(&mut naive, &mut history, change);
@@ -236,7 +238,7 @@ fn build(changes: &[Edit]) -> (Naive, History<Numbers>) {
 }
 
 /// Returns all transactions of a history, including those in its snapshot.
-fn whole(history: &History<Numbers>) -> Vec<Entry<u32>> {
+fn whole(history: &History<Writes>) -> Vec<Entry<u8>> {
     let snapshot = history.snapshot();
     let new = history.after(snapshot.zxid);
     snapshot.state.iter().chain(new).cloned().collect()
@@ -286,7 +288,7 @@ proptest! {
             prop_assert_eq!((voter_config.now.clone(), next), naive.voter_config(count));
         }
         let later = naive.all[naive.snapshot..].iter();
-        let later = later.filter_map(|entry| Some((entry.zxid, Numbers::change(&entry.txn)?)));
+        let later = later.filter_map(|entry| Some((entry.zxid, Writes::change(&entry.txn)?)));
         prop_assert_eq!(history.changes(), later.collect::<Vec<_>>());
     }
 
@@ -299,10 +301,10 @@ proptest! {
         prop_assert_eq!(rebuilt, Some(history.clone()));
         if entries.len() >= 2 {
             let reversed: Vector<_> = entries.iter().rev().cloned().collect();
-            prop_assert_eq!(History::<Numbers>::from_parts(start, reversed, history.snapshot().clone()), None);
+            prop_assert_eq!(History::<Writes>::from_parts(start, reversed, history.snapshot().clone()), None);
         }
         let elsewhere = Snapshot { zxid: Zxid(history.last_zxid().0 + 1), ..history.snapshot().clone() };
-        prop_assert_eq!(History::<Numbers>::from_parts(start, entries, elsewhere), None);
+        prop_assert_eq!(History::<Writes>::from_parts(start, entries, elsewhere), None);
     }
 
     #[test]
@@ -395,8 +397,8 @@ fn duplicate_zxid_is_rejected() {
         zxid: z(1, counter),
         txn,
     };
-    let parts = |entries: [Entry<u32>; 2]| {
-        History::<Numbers>::from_parts(Zxid::ZERO, entries.into(), Snapshot::default())
+    let parts = |entries: [Entry<u8>; 2]| {
+        History::<Writes>::from_parts(Zxid::ZERO, entries.into(), Snapshot::default())
     };
     assert!(parts([entry(1, 7), entry(2, 8)]).is_some());
     assert!(parts([entry(1, 7), entry(1, 8)]).is_none());
@@ -411,13 +413,13 @@ fn appending_out_of_order_panics() {
 
 /// Returns a storage with `counters` transactions of epoch 1. Its current epoch is 2, whose initial
 /// history ends at 1.2.
-fn in_epoch_2(counters: u32, name: EpochId) -> Storage<Numbers> {
+fn in_epoch_2(counters: u32, name: EpochId) -> Storage<Writes> {
     let mut storage = Storage {
         current_epoch: Epoch(2),
         ..Storage::default()
     };
     for counter in 1..=counters {
-        storage.history.append(z(1, counter), counter);
+        storage.history.append(z(1, counter), counter as u8);
     }
     let epoch_record = |epoch, after| EpochRecord {
         epoch: Epoch(epoch),
@@ -460,9 +462,9 @@ fn history_shorter_than_the_initial_history_is_incomplete() {
 /// The journal replay uses this to evaluate the invariants on real servers.
 #[test]
 fn replacing_the_history_keeps_the_epochs() {
-    let mut history = History::<Numbers>::default();
+    let mut history = History::<Writes>::default();
     history.append(z(1, 1), 7);
-    let storage = Storage::<Numbers> {
+    let storage = Storage::<Writes> {
         accepted_epoch: Epoch(3),
         current_epoch: Epoch(2),
         ..Storage::default()

@@ -3,20 +3,21 @@
 //! `check mutants` shows that each invariant can fail. These tests cover conditions that a mutant
 //! violates only together with other conditions.
 
-use crate::cluster::{Numbers, config, z};
+use crate::cluster::{config, z};
 use crate::sim::Sim;
 use types::{Epoch, ServerId};
+use verification::Writes;
 use verification::invariants::{self, Ensemble, Record};
 use zab::{History, Storage, Zab};
 
 /// Evaluates the invariant with this id.
-fn holds(id: &str, ensemble: &Ensemble<'_, Numbers>) -> bool {
+fn holds(id: &str, ensemble: &Ensemble<'_, Writes>) -> bool {
     let invariant = invariants::all().into_iter().find(|known| known.id == id);
     invariant.expect("the id is known").holds(ensemble)
 }
 
 /// Evaluates an invariant for stopped servers with these disks.
-fn holds_for_disks(id: &str, disks: &[Storage<Numbers>]) -> bool {
+fn holds_for_disks(id: &str, disks: &[Storage<Writes>]) -> bool {
     let zab = Zab::new(config(3, 0));
     let servers = (1..).map(ServerId).zip(disks);
     let servers: Vec<_> = servers
@@ -38,8 +39,8 @@ fn holds_for_disks(id: &str, disks: &[Storage<Numbers>]) -> bool {
 
 /// Returns the disk of a server that has adopted `epoch`. Each transaction is given as epoch,
 /// counter and content.
-fn adopted(epoch: u32, transactions: &[(u32, u32, u32)]) -> Storage<Numbers> {
-    let mut disk = Storage::<Numbers> {
+fn adopted(epoch: u32, transactions: &[(u32, u32, u8)]) -> Storage<Writes> {
+    let mut disk = Storage::<Writes> {
         accepted_epoch: Epoch(epoch),
         current_epoch: Epoch(epoch),
         ..Storage::default()
@@ -57,7 +58,7 @@ fn acknowledged_transaction_must_be_on_disk_until_a_later_promise() {
     sim.until("all servers have delivered everything", Sim::converged);
     sim.run_ms(500);
     let leader = sim.leader().expect("there is a leader");
-    let held = |change: fn(&mut Storage<Numbers>)| {
+    let held = |change: fn(&mut Storage<Writes>)| {
         let nodes = &sim.cluster.nodes;
         let disks = nodes.iter().map(|(id, node)| {
             let mut disk = node.disk.clone();

@@ -2,17 +2,18 @@
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, voters, z};
+use crate::cluster::{Cluster, Effects, config, s, voters, z};
 use crate::sim::Sim;
 use std::collections::BTreeSet;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
+use verification::{Envelope, Writes};
 use zab::{
     Config, Difference, DiskState, Elections, Entry, EpochRecord, Lineage, Message, Msg, Storage,
 };
 
 /// Returns the storage with which server `id` starts for the first time.
-fn new_disk(id: u64) -> Storage<Numbers> {
+fn new_disk(id: u64) -> Storage<Writes> {
     Storage {
         disk_state: DiskState::New,
         incarnation: id << 8,
@@ -36,7 +37,7 @@ fn set(ids: &[u64]) -> ServerSet {
 }
 
 /// Appends an epoch of `leader`, with `numbers` as its transactions, to the disk of server `id`.
-fn begin(sim: &mut Sim, id: u64, epoch: u32, leader: u64, voters: &[u64], numbers: &[u32]) {
+fn begin(sim: &mut Sim, id: u64, epoch: u32, leader: u64, voters: &[u64], numbers: &[u8]) {
     let disk = &mut sim
         .cluster
         .nodes
@@ -67,7 +68,7 @@ fn start(sim: &mut Sim, ids: &[u64]) {
     }
 }
 
-fn has(sim: &Sim, id: u64) -> Vec<u32> {
+fn has(sim: &Sim, id: u64) -> Vec<u8> {
     let storage = sim.cluster.state(s(id)).storage();
     storage
         .history
@@ -271,7 +272,7 @@ fn promoted_observer_keeps_its_earlier_promise() {
 }
 
 /// Returns a cluster in which server `id` is elected and has received FollowerInfo from `of`.
-fn leader(id: u64, voters: u64, disk: Storage<Numbers>, of: &[(u64, Epoch)]) -> Cluster {
+fn leader(id: u64, voters: u64, disk: Storage<Writes>, of: &[(u64, Epoch)]) -> Cluster {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(voters, 0)
@@ -296,7 +297,7 @@ fn leader(id: u64, voters: u64, disk: Storage<Numbers>, of: &[(u64, Epoch)]) -> 
     cluster
 }
 
-fn deliver_from(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Effects {
+fn deliver_from(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) -> Effects {
     let src = s(from);
     let dst = s(to);
     cluster.deliver(&Envelope { src, dst, message })
@@ -304,7 +305,7 @@ fn deliver_from(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numb
 
 /// Returns a promise of epoch 2 from a server that has the transaction `number` in epoch 1. The
 /// server `begun_by` started epoch 1 with these voters.
-fn promise(begun_by: u64, voters: &[u64], number: u32) -> Message<Numbers> {
+fn promise(begun_by: u64, voters: &[u64], number: u8) -> Message<Writes> {
     let epoch_record = EpochRecord {
         epoch: Epoch(1),
         id: EpochId {
@@ -335,7 +336,7 @@ fn promise(begun_by: u64, voters: &[u64], number: u32) -> Message<Numbers> {
 }
 
 /// Returns a promise from a server with an empty history.
-fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Numbers> {
+fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Writes> {
     Message::AckEpoch(zab::AckEpoch {
         epoch,
         current_epoch: Epoch(0),

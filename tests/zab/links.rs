@@ -1,8 +1,9 @@
 //! Tests of link awareness. Spec: `spec/protocol/election.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, config, s};
+use crate::cluster::{Cluster, Effects, config, s};
 use crate::sim::Sim;
 use types::{Epoch, Round, ServerId};
+use verification::Envelope;
 use zab::{
     ElectionReason, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome, Timer, Vote,
 };

@@ -4,22 +4,22 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{Cluster, Envelope, Numbers, config, z};
+use crate::cluster::{Cluster, config, z};
 use crate::sim::{Sim, one_seed, with_seeds};
 use crate::walk::Walk;
-use stateright::actor::{Actor, Command};
-use std::borrow::Cow;
+use stateright::actor::Command;
 use std::collections::HashSet;
 use types::{Epoch, Round, ServerId};
 use verification::Mutant;
 use verification::obsolete::{FaultModel, Peer, Sender};
 use verification::prelude::*;
+use verification::{Envelope, Writes};
 use zab::{
-    Config, DurableMark, Elections, Leader, Message, Msg, Notification, Out, PeerState, Role,
-    State, Storage,
+    Config, DurableMark, Elections, Leader, Message, Msg, Notification, PeerState, Role, State,
+    Storage,
 };
 
-fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Numbers> {
+fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Writes> {
     Peer {
         id,
         durable: walk.cluster.mark(id),
@@ -47,7 +47,7 @@ fn is_obsolete(walk: &Walk, envelope: &Envelope) -> bool {
 
 /// Returns whether two states differ at most in the leader's set of active learners. That set
 /// decides when the leader steps down and how much of its log it keeps, and does not affect safety.
-fn alike(a: &State<Numbers>, b: &State<Numbers>) -> bool {
+fn alike(a: &State<Writes>, b: &State<Writes>) -> bool {
     let roles = match (a.role(), b.role()) {
         (Role::Leading(a), Role::Leading(b)) => {
             *a == Leader {
@@ -67,14 +67,8 @@ fn alike(a: &State<Numbers>, b: &State<Numbers>) -> bool {
 /// Delivers a message to a copy of its recipient. Describes the effect if the state changes or a
 /// new, non-obsolete message is sent.
 fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
-    let Envelope { src, dst, message } = envelope;
-    let before = walk.cluster.nodes[dst].state.as_ref()?;
-    let mut state = Cow::Borrowed(before);
-    let mut out: Out<Numbers> = Out::new();
-    let msg = Msg::Peer(message.clone());
-    walk.cluster
-        .zab
-        .on_msg((*dst).into(), &mut state, (*src).into(), msg, &mut out);
+    let (state, out) = walk.cluster.deliver_to_copy(envelope)?;
+    let before = walk.cluster.state(envelope.dst);
     if !alike(&state, before) {
         return Some(format!("{before:?}\nbecomes\n{:?}", *state));
     }
@@ -82,7 +76,7 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
         match command {
             Command::Send(to, Msg::Peer(message)) => {
                 let response = Envelope {
-                    src: *dst,
+                    src: envelope.dst,
                     dst: ServerId::from_actor(to).expect("the server exists"),
                     message,
                 };
@@ -102,14 +96,7 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
 /// Returns whether `envelope` has no effect on its recipient, or the same effect as `other`.
 fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
     let outcome = |envelope: &Envelope| {
-        let before = walk.cluster.nodes[&envelope.dst].state.as_ref()?;
-        let mut state = Cow::Borrowed(before);
-        let mut out = Out::new();
-        let to = envelope.dst.into();
-        let from = envelope.src.into();
-        let msg = Msg::Peer(envelope.message.clone());
-        let zab = &walk.cluster.zab;
-        zab.on_msg(to, &mut state, from, msg, &mut out);
+        let (state, out) = walk.cluster.deliver_to_copy(envelope)?;
         // Timers do not affect safety.
         let is_effect = |command: &_| !matches!(command, Command::SetTimer(..));
         let effects: Vec<_> = out.into_iter().filter(is_effect).collect();
@@ -300,16 +287,16 @@ fn later_leading_notification_supersedes_one_with_the_same_result() {
         ..first
     };
     let notification_of = |round, has_quorum| {
-        Message::<Numbers>::Notification(Notification {
+        Message::<Writes>::Notification(Notification {
             round,
             peer_state: PeerState::Leading { has_quorum },
         })
     };
     let superseded = |mutant: Mutant, message, other| {
-        let zab = mutant.actor::<Numbers>(config(3, 0));
+        let zab = mutant.actor::<Writes>(config(3, 0));
         let down = Peer {
             id: ServerId(1),
-            durable: DurableMark::from(&Storage::<Numbers>::default()),
+            durable: DurableMark::from(&Storage::<Writes>::default()),
             state: None,
         };
         zab.is_superseded(&down, &message, &other, FaultModel::default())

@@ -5,13 +5,12 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{Envelope, Numbers};
 use crate::sim::with_seeds;
 use crate::walk::Walk;
-use stateright::actor::{Actor, Command};
-use std::borrow::Cow;
+use stateright::actor::Command;
 use types::ServerId;
-use zab::{Elections, Message, Msg, Out, Role, Timer};
+use verification::{Envelope, Writes};
+use zab::{Elections, Message, Role, Timer};
 
 /// The effect of a message on a copy of its recipient.
 struct Outcome {
@@ -24,12 +23,7 @@ struct Outcome {
 
 fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
     let before = walk.cluster.nodes[&envelope.dst].state.as_ref()?;
-    let mut state = Cow::Borrowed(before);
-    let mut out = Out::<Numbers>::new();
-    let to = envelope.dst.into();
-    let from = envelope.src.into();
-    let msg = Msg::Peer(envelope.message.clone());
-    walk.cluster.zab.on_msg(to, &mut state, from, msg, &mut out);
+    let (state, out) = walk.cluster.deliver_to_copy(envelope)?;
     let restarted_timers = out.iter().filter_map(|command| match command {
         Command::SetTimer(Timer::Peer(peer), _) => Some(*peer),
         _ => None,
@@ -44,7 +38,7 @@ fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
     })
 }
 
-fn is_from_leaders(message: &Message<Numbers>) -> bool {
+fn is_from_leaders(message: &Message<Writes>) -> bool {
     matches!(
         message,
         Message::NewEpoch(_)

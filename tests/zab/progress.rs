@@ -2,11 +2,12 @@
 //!
 //! In these tests each transaction has a size of one byte. Spec: `spec/protocol/broadcast.md`.
 
-use crate::cluster::{Effects, Envelope, Numbers, config, s, z};
+use crate::cluster::{Effects, config, s, z};
 use crate::sim::Sim;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
 use verification::refinement;
+use verification::{Envelope, Writes};
 use zab::{Config, Fetch, FlowControl, Ignored, Message, Msg, Role, State, StepOutcome, Timer};
 
 const LEADER: ServerId = ServerId(3);
@@ -30,7 +31,7 @@ fn ensemble() -> Sim {
     Sim::established(config, 1)
 }
 
-fn write(sim: &mut Sim, count: u32) {
+fn write(sim: &mut Sim, count: u8) {
     for number in 1..=count {
         assert!(sim.write(number));
         sim.run_ms(6);
@@ -38,22 +39,22 @@ fn write(sim: &mut Sim, count: u32) {
 }
 
 /// Writes while a learner receives nothing.
-fn write_without(sim: &mut Sim, learner: u64, count: u32) {
+fn write_without(sim: &mut Sim, learner: u64, count: u8) {
     sim.cut_one_way(LEADER, s(learner));
     write(sim, count);
     sim.heal();
 }
 
-fn leader(sim: &Sim) -> &State<Numbers> {
+fn leader(sim: &Sim) -> &State<Writes> {
     sim.cluster.state(LEADER)
 }
 
-fn count(sim: &Sim, from: ServerId, to: ServerId, kind: fn(&Message<Numbers>) -> bool) -> usize {
+fn count(sim: &Sim, from: ServerId, to: ServerId, kind: fn(&Message<Writes>) -> bool) -> usize {
     let sent = sim.sent_between(from, to);
     sent.into_iter().filter(|message| kind(message)).count()
 }
 
-fn is_data(message: &Message<Numbers>) -> bool {
+fn is_data(message: &Message<Writes>) -> bool {
     matches!(
         message,
         Message::Propose(_) | Message::Inform(_) | Message::Sync(_)
@@ -95,9 +96,9 @@ fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
 
 /// Returns a message from the leader with the transactions after `after` and up to `last`. It is a
 /// Propose for a follower, and an Inform for the observer.
-fn batch(dst: ServerId, after: u32, last: u32) -> Envelope {
+fn batch(dst: ServerId, after: u8, last: u8) -> Envelope {
     let entries = (after + 1..=last).map(|txn| zab::Entry {
-        zxid: z(1, txn),
+        zxid: z(1, txn.into()),
         txn,
     });
     let kind = if dst == s(4) {
@@ -107,7 +108,7 @@ fn batch(dst: ServerId, after: u32, last: u32) -> Envelope {
     };
     let message = kind(zab::Proposal {
         epoch: Epoch(1),
-        after: z(1, after),
+        after: z(1, after.into()),
         batch: zab::Batch::new(entries.collect()).expect("the zxids ascend"),
         disks: None,
     });

@@ -3,11 +3,12 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{JOINING_WITNESS, Numbers, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
+use crate::cluster::{JOINING_WITNESS, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
 use crate::sim::{Faults, Random, Sim, one_seed, with_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use types::ServerId;
+use verification::Writes;
 use verification::invariants;
 use zab::{Config, Msg};
 
@@ -59,7 +60,7 @@ fn random_faults(random: &mut Random) -> Faults {
 /// One run, with statistics that show whether it exercised the protocol.
 struct Run {
     sim: Sim,
-    written: u32,
+    written: u8,
     paused: BTreeSet<ServerId>,
     /// The number of events of each kind.
     seen: BTreeMap<&'static str, u64>,
@@ -224,7 +225,7 @@ fn random_schedules_are_safe_and_every_run_recovers() {
         *seen.entry("epochs").or_default() += run.sim.cluster.record.leaders.len() as u64;
         *seen.entry("rounds of recovery").or_default() += 1;
     });
-    let all = invariants::general::<Numbers>();
+    let all = invariants::general::<Writes>();
     let mut others = all.iter().filter(|i| {
         !RECONFIG_WITNESSES.contains(&i.witness_id)
             && ![STANDALONE_WITNESS, JOINING_WITNESS].contains(&i.witness_id)

@@ -11,19 +11,20 @@ mod leader;
 mod learner;
 mod looking;
 
-use crate::cluster::{Cluster, Envelope, Numbers, s, z};
+use crate::cluster::{Cluster, s, z};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
+use verification::{Envelope, Writes};
 use zab::{
     Entry, EpochRecord, Lineage, Message, Notification, PeerState, Role, Stage, State, Timer,
     display,
 };
 
 /// A sender, a message, and a remark on any detail that the message's text form omits.
-type Row = (u64, Message<Numbers>, &'static str);
+type Row = (u64, Message<Writes>, &'static str);
 
 /// The state of a server, and the messages that are delivered to it in that state.
 struct Situation {
@@ -63,7 +64,7 @@ fn check_all(file: &str, situations: &[Situation]) {
 
 /// Describes the effects of a message. The first line has the outcome, the timers, the changes and
 /// the saves. Each further line has a message that was sent.
-fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>) -> Vec<String> {
+fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) -> Vec<String> {
     let src = s(from);
     let dst = s(to);
     let before = facts(cluster.state(dst));
@@ -95,7 +96,7 @@ fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Numbers>)
 }
 
 /// Returns the details that a message's text form omits: its lineage, or the round of `Asking`.
-fn more(message: &Message<Numbers>) -> String {
+fn more(message: &Message<Writes>) -> String {
     match message {
         Message::NewEpoch(zab::NewEpoch {
             lineage, id: name, ..
@@ -124,7 +125,7 @@ fn more(message: &Message<Numbers>) -> String {
 }
 
 /// Describes the state of a server as a list of facts.
-fn facts(state: &State<Numbers>) -> Vec<String> {
+fn facts(state: &State<Writes>) -> Vec<String> {
     let storage = state.storage();
     let diverged = state.diverged().iter();
     let diverged = diverged.map(|(sid, it)| {
@@ -161,7 +162,7 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
         format!("accepts {}", storage.accepted_epoch),
         format!(
             "has {}",
-            display::entries::<Numbers>(storage.history.entries())
+            display::entries::<Writes>(storage.history.entries())
         ),
         format!("snapshot {}", storage.history.snapshot().zxid),
         format!("commits {}", state.committed()),
@@ -211,10 +212,10 @@ fn foreign() -> Lineage {
     Lineage::of(vec![epoch_record(1, 8, Zxid::ZERO)])
 }
 
-fn entry(epoch: u32, counter: u32) -> Entry<u32> {
+fn entry(epoch: u32, counter: u32) -> Entry<u8> {
     Entry {
         zxid: z(epoch, counter),
-        txn: 10 * epoch + counter,
+        txn: (10 * epoch + counter) as u8,
     }
 }
 

@@ -3,12 +3,14 @@
 //!
 //! Spec: `spec/extensions/reconfiguration.md`.
 
-use crate::cluster::{ACTIVATE, Cluster, Envelope, Numbers, config, s, voters, z};
+use crate::cluster::{Cluster, config, s, voters, z};
 use crate::sim::{Faults, Random, Sim, with_seeds};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use verification::invariants;
+use verification::transaction::ACTIVATE;
+use verification::{Envelope, Writes};
 use zab::PeerState;
 use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer};
 
@@ -142,7 +144,7 @@ fn reconfiguration_needs_a_quorum_of_both_memberships() {
     let leader = sim.leader().expect("there is still a leader");
     assert_eq!(
         sim.cluster.delivered(leader),
-        Vec::<u32>::new(),
+        Vec::<u8>::new(),
         "one of three is not a quorum"
     );
     sim.start(s(5));
@@ -357,7 +359,7 @@ impl Script {
         self.input(id, Msg::Elected(s(leader)));
     }
 
-    fn input(&mut self, id: u64, input: Msg<Numbers>) {
+    fn input(&mut self, id: u64, input: Msg<Writes>) {
         self.in_flight.extend(self.cluster.input(s(id), input).sent);
     }
 
@@ -367,7 +369,7 @@ impl Script {
 
     /// Completes the saves of the servers `ids`, and delivers the messages among them that
     /// `is_delivered` selects, until none is left. Returns the other messages.
-    fn run(&mut self, ids: &[u64], is_delivered: fn(&Message<Numbers>) -> bool) -> Vec<Envelope> {
+    fn run(&mut self, ids: &[u64], is_delivered: fn(&Message<Writes>) -> bool) -> Vec<Envelope> {
         let mut delayed = Vec::new();
         loop {
             for id in ids.iter().copied().map(s) {
@@ -399,7 +401,7 @@ fn pending_removal_does_not_release_a_voter_from_its_promise() {
     let cluster = Cluster::new(config).with_non_members(&[5]);
     let in_flight = Vec::new();
     let mut script = Script { cluster, in_flight };
-    let any = |_: &Message<Numbers>| true;
+    let any = |_: &Message<Writes>| true;
 
     // Server 5 becomes a voter in epoch 1 without learning of it. Only servers 1 and 4 log write 7.
     for id in 1..=5 {

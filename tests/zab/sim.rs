@@ -5,10 +5,11 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers};
+use crate::cluster::{Cluster, Effects};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use types::ServerId;
+use verification::{Envelope, Writes};
 use zab::{Config, Message, Msg, Timer};
 
 /// A small random number generator (SplitMix64).
@@ -272,7 +273,7 @@ impl Sim {
     }
 
     /// Passes an input from the runtime to a server.
-    pub fn input(&mut self, id: ServerId, msg: Msg<Numbers>) {
+    pub fn input(&mut self, id: ServerId, msg: Msg<Writes>) {
         let effects = self.cluster.input(id, msg);
         self.apply_effects(id, effects);
     }
@@ -449,7 +450,7 @@ impl Sim {
     }
 
     /// Submits a transaction to the leader. Returns false if no leader can propose it.
-    pub fn write(&mut self, number: u32) -> bool {
+    pub fn write(&mut self, number: u8) -> bool {
         let Some(leader) = self.leader() else {
             return false;
         };
@@ -461,7 +462,7 @@ impl Sim {
     }
 
     /// Returns all messages that `from` has sent to `to`.
-    pub fn sent_between(&self, from: ServerId, to: ServerId) -> Vec<&Message<Numbers>> {
+    pub fn sent_between(&self, from: ServerId, to: ServerId) -> Vec<&Message<Writes>> {
         self.sent
             .iter()
             .filter(|(_, envelope)| (envelope.src, envelope.dst) == (from, to))

@@ -5,7 +5,6 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{Envelope, Numbers};
 use crate::sim::{Random, with_seeds};
 use crate::walk::{Step, Walk};
 use stateright::actor::{Actor, Command};
@@ -13,6 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::ServerId;
 use verification::prelude::*;
+use verification::{Envelope, Writes};
 use zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
 
 /// Returns a random permutation of the voters.
@@ -27,7 +27,7 @@ fn names(walk: &Walk, random: &mut Random) -> BTreeMap<ServerId, ServerId> {
 
 /// Returns the renamed effects of a step as text, sorted so that their order does not depend on
 /// ids.
-fn effects(out: Out<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Vec<String> {
+fn effects(out: Out<Writes>, names: &impl Fn(ServerId) -> ServerId) -> Vec<String> {
     let mut effects: Vec<_> = out
         .into_iter()
         .map(|command| match command {
@@ -61,7 +61,7 @@ fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
     }
 }
 
-fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Msg<Numbers> {
+fn rename_input(msg: &Msg<Writes>, names: &impl Fn(ServerId) -> ServerId) -> Msg<Writes> {
     match msg {
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
@@ -78,12 +78,12 @@ fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Ms
 
 /// Renames a server with `first`, applies `step`, and renames the result with `then`.
 fn outcome(
-    zab: &Zab<Numbers>,
-    (before, disk): (&State<Numbers>, &Storage<Numbers>),
+    zab: &Zab<Writes>,
+    (before, disk): (&State<Writes>, &Storage<Writes>),
     step: &Step,
     first: &impl Fn(ServerId) -> ServerId,
     then: &impl Fn(ServerId) -> ServerId,
-) -> Option<(State<Numbers>, Vec<String>)> {
+) -> Option<(State<Writes>, Vec<String>)> {
     let renamed = before.renamed(first);
     let mut state = Cow::Borrowed(&renamed);
     let mut out = Out::new();
@@ -144,7 +144,7 @@ fn renaming_there_and_back_changes_nothing() {
 fn server_ids_inside_a_message_are_renamed() {
     use types::{Epoch, Round};
     use zab::{Notification, PeerState, Vote};
-    let notification = |peer_state| -> Message<Numbers> {
+    let notification = |peer_state| -> Message<Writes> {
         Message::Notification(Notification {
             round: Round::first(Epoch(0)),
             peer_state,

@@ -1,17 +1,18 @@
 //! Tests of discovery and synchronization. Spec: `spec/protocol/discovery.md`,
 //! `spec/protocol/synchronization.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
+use crate::cluster::{Cluster, Effects, config, s, z};
 use crate::sim::{Faults, Sim};
 use std::collections::BTreeSet;
 use types::persistent::Vector;
 use types::{Epoch, EpochId, Zxid};
+use verification::{Envelope, Writes};
 use zab::{Config, Difference, Elections, Entry, Message, Msg, Snapshot, Storage, Timer};
 use zab::{DiskState, Lineage};
 
 /// Returns an ensemble with server 3 as its leader, in which all servers have delivered `count`
 /// transactions.
-fn with_writes(config: Config, count: u32) -> Sim {
+fn with_writes(config: Config, count: u8) -> Sim {
     let mut sim = Sim::established(config, 1);
     for number in 1..=count {
         assert!(sim.write(number));
@@ -21,12 +22,12 @@ fn with_writes(config: Config, count: u32) -> Sim {
     sim
 }
 
-fn numbers(range: std::ops::RangeInclusive<u32>) -> Vec<u32> {
+fn numbers(range: std::ops::RangeInclusive<u8>) -> Vec<u8> {
     range.collect()
 }
 
 /// Returns the synchronization steps that were sent to server `to` since `sim.sent` was cleared.
-fn steps(sim: &Sim, to: u64) -> Vec<Difference<Numbers>> {
+fn steps(sim: &Sim, to: u64) -> Vec<Difference<Writes>> {
     let steps = sim
         .sent
         .iter()
@@ -54,7 +55,7 @@ fn diff_for_a_learner_that_is_slightly_behind() {
     sim.until("all servers have delivered everything", Sim::converged);
     let entries = [3, 4].map(|n| Entry {
         zxid: z(1, n),
-        txn: n,
+        txn: n as u8,
     });
     let diff = Difference::Diff {
         after: z(1, 2),
@@ -224,7 +225,7 @@ fn follower() -> Cluster {
     cluster
 }
 
-fn from_leader(cluster: &mut Cluster, message: Message<Numbers>) -> Effects {
+fn from_leader(cluster: &mut Cluster, message: Message<Writes>) -> Effects {
     cluster.deliver(&Envelope {
         src: s(2),
         dst: s(1),
@@ -232,7 +233,7 @@ fn from_leader(cluster: &mut Cluster, message: Message<Numbers>) -> Effects {
     })
 }
 
-fn new_epoch() -> Message<Numbers> {
+fn new_epoch() -> Message<Writes> {
     Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(2),
         id: EpochId::NONE,
@@ -242,7 +243,7 @@ fn new_epoch() -> Message<Numbers> {
     })
 }
 
-fn sync() -> Message<Numbers> {
+fn sync() -> Message<Writes> {
     Message::Sync(zab::SyncStep {
         epoch: Epoch(2),
         lineage: Lineage::default(),
@@ -256,7 +257,7 @@ fn sync() -> Message<Numbers> {
     })
 }
 
-fn new_leader() -> Message<Numbers> {
+fn new_leader() -> Message<Writes> {
     Message::NewLeader(zab::NewLeader {
         epoch: Epoch(2),
         lineage: Lineage::default(),
@@ -486,7 +487,7 @@ fn proposing(last: u64) -> Cluster {
 }
 
 /// Delivers a message to server 5.
-fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Numbers>) -> Effects {
+fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Writes>) -> Effects {
     cluster.deliver(&Envelope {
         src: s(from),
         dst: s(5),
@@ -494,7 +495,7 @@ fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Numbers>) -> 
     })
 }
 
-fn ack_epoch(epoch: u32, promise: bool) -> Message<Numbers> {
+fn ack_epoch(epoch: u32, promise: bool) -> Message<Writes> {
     Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(epoch),
         lineage: Lineage::default(),

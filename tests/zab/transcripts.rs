@@ -2,12 +2,13 @@
 //!
 //! `tests/transcripts/README.md` describes the commands and how to regenerate the files.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, voters};
+use crate::cluster::{Cluster, Effects, config, s, voters};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use types::{ServerId, Zxid};
 use verification::invariants;
+use verification::{Envelope, Writes};
 use zab::{Config, Msg, State, StepOutcome, Timer, display};
 
 /// An ensemble whose messages wait in a queue until a command delivers them.
@@ -74,7 +75,7 @@ impl Stage {
             let state = self.cluster.state(id);
             let delivered = invariants::delivered(state);
             let new = delivered.iter().filter(|entry| entry.zxid > committed);
-            let new = display::entries::<Numbers>(new.copied());
+            let new = display::entries::<Writes>(new.copied());
             if new != "-" {
                 self.lines.push(format!("{id} delivers {new}"));
             }
@@ -159,7 +160,7 @@ impl Stage {
         }
     }
 
-    fn states(&self) -> Vec<Option<State<Numbers>>> {
+    fn states(&self) -> Vec<Option<State<Writes>>> {
         let nodes = self.cluster.nodes.values();
         nodes.map(|node| node.state.clone()).collect()
     }
@@ -195,7 +196,7 @@ impl Stage {
             if snapshot > Zxid::ZERO {
                 let _ = write!(line, "snapshot {snapshot}, ");
             }
-            line.push_str(&display::entries::<Numbers>(entries));
+            line.push_str(&display::entries::<Writes>(entries));
             self.lines.push(line);
         }
     }

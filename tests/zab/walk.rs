@@ -6,9 +6,7 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{
-    Cluster, Effects, Envelope, JOINING_WITNESS, Numbers, STANDALONE_WITNESS, config, voters,
-};
+use crate::cluster::{Cluster, Effects, JOINING_WITNESS, STANDALONE_WITNESS, config, voters};
 use crate::sim::{Random, one_seed, with_seeds};
 use std::collections::BTreeSet;
 use std::collections::HashSet;
@@ -16,6 +14,7 @@ use types::ServerId;
 use verification::Mutant;
 use verification::obsolete::FaultModel;
 use verification::refinement;
+use verification::{Envelope, Writes};
 use zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, State, Timer};
 
 /// An ensemble and all messages that were ever sent in it.
@@ -25,7 +24,7 @@ pub struct Walk {
     /// The distinct messages that were ever sent, oldest first.
     pub sent: Vec<Envelope>,
     pub ever_sent: HashSet<Envelope>,
-    written: u32,
+    written: u8,
     /// Whether saves become durable immediately.
     instant_saves: bool,
     /// Whether the walk includes reconfigurations.
@@ -38,7 +37,7 @@ pub struct Walk {
 #[derive(Clone, Debug)]
 pub enum Step {
     Deliver(Envelope),
-    Input(ServerId, Msg<Numbers>),
+    Input(ServerId, Msg<Writes>),
     Snapshot(ServerId),
     Fire(ServerId, Timer),
     Flush(ServerId),
@@ -112,7 +111,8 @@ impl Walk {
                 ..FlowControl::default()
             });
         }
-        let joining: &[u64] = if reconfigures { &[9] } else { &[] };
+        // Server 6 starts as a non-member, unless the ensemble already has six servers.
+        let joining: &[u64] = if reconfigures { &[6] } else { &[] };
         let mut walk = Self {
             cluster: Cluster::of(mutant.actor(config)).with_non_members(joining),
             sent: Vec::new(),
@@ -221,14 +221,14 @@ impl Walk {
     }
 
     /// Returns a transaction that proposes a random subset of the servers as the voters.
-    fn some_voters(&mut self) -> u32 {
+    fn some_voters(&mut self) -> u8 {
         let mut ids: Vec<u64> = self.cluster.ids().iter().map(|id| id.0).collect();
         let one = self.random.pick(&ids).expect("the server exists");
         ids.retain(|id| *id == one || self.random.chance(75));
         voters(&ids)
     }
 
-    fn election(&mut self, id: ServerId, state: &State<Numbers>) -> Option<Step> {
+    fn election(&mut self, id: ServerId, state: &State<Writes>) -> Option<Step> {
         if !matches!(state.role(), Role::Looking(_)) {
             return None;
         }
@@ -254,7 +254,7 @@ impl Walk {
         }
     }
 
-    fn timeout(&mut self, id: ServerId, state: &State<Numbers>) -> Option<Step> {
+    fn timeout(&mut self, id: ServerId, state: &State<Writes>) -> Option<Step> {
         let timers: Vec<_> = match state.role() {
             Role::Looking(_) => vec![],
             Role::Following(follower) => vec![Timer::Peer(follower.leader), Timer::Establish],
@@ -275,7 +275,7 @@ impl Walk {
         self.random.pick(&to_it)
     }
 
-    fn assert_refinement(&self, step: &Step, before: Option<&State<Numbers>>, effects: &Effects) {
+    fn assert_refinement(&self, step: &Step, before: Option<&State<Writes>>, effects: &Effects) {
         let id = step.server();
         let node = &self.cluster.nodes[&id];
         let Some(after) = &node.state else { return };
@@ -348,7 +348,7 @@ fn walks_reach_every_witness_and_violate_no_invariant() {
             }
         });
     }
-    let all: BTreeSet<_> = verification::invariants::general::<Numbers>()
+    let all: BTreeSet<_> = verification::invariants::general::<Writes>()
         .iter()
         .map(|invariant| invariant.witness_id)
         .filter(|witness| ![STANDALONE_WITNESS, JOINING_WITNESS].contains(witness))

@@ -258,13 +258,14 @@ impl<P: Payload> Mutated for Zab<P> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Numbers, set};
+    use crate::Writes;
+    use crate::testing::set;
     use types::quorum::Membership;
 
     #[test]
     fn actor_runs_the_requested_mutant() {
         for &mutant in Mutant::ALL {
-            let zab = mutant.actor::<Numbers>(Config::new(Membership::majority(set(&[1]))));
+            let zab = mutant.actor::<Writes>(Config::new(Membership::majority(set(&[1]))));
             assert_eq!(zab.mutant(), mutant);
             // Safety assertions are disabled only for mutants, which the invariants must catch.
             let disables_assertions = zab.hooks.is_some_and(|hooks| hooks.assertion(false));

@@ -1,6 +1,6 @@
 //! The runtime of a simulated server: it runs the production handlers and executes their commands.
 //!
-//! The models of Zab and the liveness checks all take their steps here.
+//! The models of Zab, the liveness checks and the tests of the protocol all take their steps here.
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
@@ -45,7 +45,7 @@ impl Input<'_> {
 pub struct Step {
     /// The server after the step.
     pub process: Process,
-    /// The messages that the server sent, except for notices.
+    /// The messages that the server sent, except for those in [`Self::notices`].
     pub sent: SmallVec<[Envelope; 2]>,
     /// The notices that the server sent. A notice only starts a timer, so the search ignores it.
     /// The fair scheduler delivers it.
@@ -106,6 +106,8 @@ pub struct Runtime<'a> {
     pub id: ServerId,
     /// Whether a save becomes durable in a later step, and not in the step that requests it.
     pub pending_saves: bool,
+    /// Whether notices go to [`Step::notices`]. Otherwise they keep their position in [`Step::sent`].
+    pub separates_notices: bool,
     /// Whether to set [`Step::unrefined`].
     pub checks_refinement: bool,
     /// A callback for each input. It receives the input, the state before its handler ran, and
@@ -185,7 +187,7 @@ impl Runtime<'_> {
 
     /// Executes the commands of an actor that is now in `state`, on the disk of `step`. Sends
     /// and saves take effect, and timer commands are recorded.
-    fn execute(
+    pub fn execute(
         &self,
         mut step: Step,
         mut state: Cow<'_, State<Writes>>,
@@ -206,7 +208,7 @@ impl Runtime<'_> {
                             !invariants::is_durable(&step.process.disk, &message);
                         step.broke_promise |=
                             invariants::breaks_promise(self.zab, src, &step.process.disk, &message);
-                        if matches!(message, Message::Notice(_)) {
+                        if self.separates_notices && matches!(message, Message::Notice(_)) {
                             step.notices.push(Envelope { src, dst, message });
                         } else {
                             step.sent.push(Envelope { src, dst, message });

@@ -90,18 +90,19 @@ fn remove_last<P: Payload>(history: &mut History<P>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Numbers, at, history, record};
+    use crate::Writes;
+    use crate::testing::{at, history, record};
     use types::Epoch;
     use zab::{Lineage, Snapshot};
 
-    fn storage(numbers: &[u8]) -> Storage<Numbers> {
+    fn storage(numbers: &[u8]) -> Storage<Writes> {
         Storage {
             history: history(numbers),
             ..Storage::default()
         }
     }
 
-    fn found(before: &Storage<Numbers>, after: &Storage<Numbers>) -> Vec<Storage<Numbers>> {
+    fn found(before: &Storage<Writes>, after: &Storage<Writes>) -> Vec<Storage<Writes>> {
         between(Mutant::Unmodified, before, after)
     }
 
@@ -155,7 +156,7 @@ mod tests {
         };
         let snapshot = Snapshot {
             zxid: Zxid::new(Epoch(2), 5),
-            state: 5,
+            state: history(&[5]).entries().clone(),
         };
         let after = Storage {
             history: History::from_snapshot(snapshot),

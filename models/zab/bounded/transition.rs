@@ -69,6 +69,7 @@ impl Environment {
             zab: self.actor(id),
             id,
             pending_saves: self.bounds.pending_saves,
+            separates_notices: true,
             checks_refinement: self.checks_refinement,
             on_handled: &|input, before, has_effect| {
                 coverage::Input::of(input).count(&self.coverage, Some(before), has_effect);

@@ -626,6 +626,7 @@ impl<'a> RoundRunner<'a> {
             zab: &model.zab,
             id,
             pending_saves: true,
+            separates_notices: true,
             checks_refinement: false,
             on_handled: &|_, _, _| {},
         };

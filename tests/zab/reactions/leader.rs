@@ -1,9 +1,10 @@
 //! The reactions of a leader to the messages of learners.
 
 use super::{Situation, check_all, entry, epoch_record, foreign, ours, write_disk};
-use crate::cluster::{Cluster, Envelope, Numbers, config, s, voters, z};
+use crate::cluster::{Cluster, config, s, voters, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
+use verification::{Envelope, Writes};
 use zab::{
     Config, Difference, DiskState, Divergence, EpochRecord, Lineage, Message, Msg, Notification,
     PeerState, Timer, lineage,
@@ -69,18 +70,18 @@ fn established() -> Cluster {
     cluster
 }
 
-fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Numbers>) {
+fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Writes>) {
     let src = s(from);
     let dst = s(LEADER);
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);
 }
 
-fn follower_info(accepted: u32) -> Message<Numbers> {
+fn follower_info(accepted: u32) -> Message<Writes> {
     Message::FollowerInfo(zab::FollowerInfo::new(Epoch(accepted)))
 }
 
-fn ack(epoch: u32, zxid: Zxid) -> Message<Numbers> {
+fn ack(epoch: u32, zxid: Zxid) -> Message<Writes> {
     Message::Ack(zab::Ack {
         epoch: Epoch(epoch),
         zxid,
@@ -94,8 +95,8 @@ fn ack_epoch(
     promise: bool,
     last: Zxid,
     lineage: Lineage,
-    newer: Option<Difference<Numbers>>,
-) -> Message<Numbers> {
+    newer: Option<Difference<Writes>>,
+) -> Message<Writes> {
     Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),
@@ -110,12 +111,12 @@ fn ack_epoch(
 }
 
 /// Returns the report of a learner with the same history as the leader.
-fn promise(epoch: u32, promise: bool) -> Message<Numbers> {
+fn promise(epoch: u32, promise: bool) -> Message<Writes> {
     ack_epoch(epoch, promise, z(1, 2), ours(), None)
 }
 
 /// Returns the report of a learner that has one more transaction than the leader.
-fn longer_report(promise: bool) -> Message<Numbers> {
+fn longer_report(promise: bool) -> Message<Writes> {
     let newer = Difference::Diff {
         after: z(1, 2),
         entries: vec![entry(1, 3)],
@@ -124,12 +125,12 @@ fn longer_report(promise: bool) -> Message<Numbers> {
 }
 
 /// Returns the report of a learner whose history has diverged.
-fn diverged_message() -> Message<Numbers> {
+fn diverged_message() -> Message<Writes> {
     ack_epoch(5, true, z(1, 1), foreign(), None)
 }
 
 /// Returns the report of a learner with a wiped disk.
-fn wiped_report(incarnation: u64) -> Message<Numbers> {
+fn wiped_report(incarnation: u64) -> Message<Writes> {
     Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(5),
         current_epoch: Epoch(0),
@@ -145,7 +146,7 @@ fn wiped_report(incarnation: u64) -> Message<Numbers> {
 
 /// Returns the report of a learner that has the first transaction, followed by `next`, which the
 /// leader lacks.
-fn extended_report(next: &[(u32, u32)], later: EpochRecord) -> Message<Numbers> {
+fn extended_report(next: &[(u32, u32)], later: EpochRecord) -> Message<Writes> {
     let entries: Vec<_> = next
         .iter()
         .map(|(epoch, counter)| entry(*epoch, *counter))
@@ -157,7 +158,7 @@ fn extended_report(next: &[(u32, u32)], later: EpochRecord) -> Message<Numbers> 
     ack_epoch(5, true, last, lineage, Some(newer))
 }
 
-fn rejection(epoch: u32) -> Message<Numbers> {
+fn rejection(epoch: u32) -> Message<Writes> {
     Message::Reject(zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),

@@ -1,9 +1,10 @@
 //! The reactions of a learner to the messages of a leader.
 
 use super::{Situation, check_all, entry, epoch_record, foreign, name, ours, write_disk};
-use crate::cluster::{Cluster, Envelope, Numbers, config, s, z};
+use crate::cluster::{Cluster, config, s, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
+use verification::{Envelope, Writes};
 use zab::{
     Difference, Divergence, EpochRecord, Lineage, Message, Notification, PeerState, Snapshot,
     lineage,
@@ -54,14 +55,14 @@ fn follow(cluster: &mut Cluster, learner: u64) {
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
 }
 
-fn deliver_from(cluster: &mut Cluster, message: Message<Numbers>) {
+fn deliver_from(cluster: &mut Cluster, message: Message<Writes>) {
     let src = s(3);
     let dst = s(OBSERVER);
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);
 }
 
-fn new_epoch(epoch: u32) -> Message<Numbers> {
+fn new_epoch(epoch: u32) -> Message<Writes> {
     Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(epoch),
         id: name(9),
@@ -79,7 +80,7 @@ fn begun() -> Lineage {
     ])
 }
 
-fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Numbers> {
+fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Writes> {
     let entries = next.iter().map(|(epoch, counter)| entry(*epoch, *counter));
     Message::Sync(zab::SyncStep {
         epoch: Epoch(epoch),
@@ -91,7 +92,7 @@ fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Numbers> {
     })
 }
 
-fn snap(epoch: u32, zxid: Zxid) -> Message<Numbers> {
+fn snap(epoch: u32, zxid: Zxid) -> Message<Writes> {
     let state = Default::default();
     Message::Sync(zab::SyncStep {
         epoch: Epoch(epoch),
@@ -103,7 +104,7 @@ fn snap(epoch: u32, zxid: Zxid) -> Message<Numbers> {
     })
 }
 
-fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Numbers> {
+fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Writes> {
     Message::NewLeader(zab::NewLeader {
         epoch: Epoch(epoch),
         last_zxid,
@@ -112,7 +113,7 @@ fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Numbers> {
     })
 }
 
-fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
+fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Writes> {
     Message::Inform(zab::Proposal {
         epoch: Epoch(epoch),
         after,
@@ -121,7 +122,7 @@ fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
     })
 }
 
-fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
+fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Writes> {
     Message::Propose(zab::Proposal {
         epoch: Epoch(epoch),
         after,
@@ -130,7 +131,7 @@ fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
     })
 }
 
-fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Numbers> {
+fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Writes> {
     Message::Commit(zab::Commit {
         epoch: Epoch(epoch),
         zxid,
@@ -138,7 +139,7 @@ fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Numbers> {
     })
 }
 
-fn rejection(epoch: u32) -> Message<Numbers> {
+fn rejection(epoch: u32) -> Message<Writes> {
     Message::Reject(zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(2),
@@ -178,7 +179,7 @@ fn standalone_writer() -> Cluster {
 
 /// Returns the proposal of a leader whose history continues the first transaction with three
 /// voters.
-fn ensemble_new_epoch() -> Message<Numbers> {
+fn ensemble_new_epoch() -> Message<Writes> {
     Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(5),
         id: name(9),
@@ -189,7 +190,7 @@ fn ensemble_new_epoch() -> Message<Numbers> {
 }
 
 /// Returns a TRUNC from that leader, which would remove a standalone write of server 1.
-fn ensemble_trunc() -> Message<Numbers> {
+fn ensemble_trunc() -> Message<Writes> {
     Message::Sync(zab::SyncStep {
         epoch: Epoch(5),
         step: Difference::Trunc {
@@ -200,7 +201,7 @@ fn ensemble_trunc() -> Message<Numbers> {
     })
 }
 
-fn ensemble_new_leader() -> Message<Numbers> {
+fn ensemble_new_leader() -> Message<Writes> {
     Message::NewLeader(zab::NewLeader {
         epoch: Epoch(5),
         last_zxid: z(1, 2),
@@ -210,7 +211,7 @@ fn ensemble_new_leader() -> Message<Numbers> {
 }
 
 /// Returns the same message with the lineage of a diverged history.
-fn diverged_message(message: Message<Numbers>) -> Message<Numbers> {
+fn diverged_message(message: Message<Writes>) -> Message<Writes> {
     match message {
         Message::Sync(zab::SyncStep { epoch, step, .. }) => Message::Sync(zab::SyncStep {
             epoch,

@@ -1,9 +1,10 @@
 //! The reactions of a server to notifications.
 
 use super::{Situation, check_all, write_disk};
-use crate::cluster::{Cluster, Envelope, Numbers, config, s, z};
+use crate::cluster::{Cluster, config, s, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
+use verification::{Envelope, Writes};
 use zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
 
 /// Returns server 1 of five, which votes for server 3 in round 2.5. Server 6 is an observer.
@@ -19,7 +20,7 @@ fn voting() -> Cluster {
     cluster
 }
 
-fn notification_of(count: u32, peer_state: PeerState) -> Message<Numbers> {
+fn notification_of(count: u32, peer_state: PeerState) -> Message<Writes> {
     let round = Round {
         epoch: Epoch(2),
         count,
@@ -28,7 +29,7 @@ fn notification_of(count: u32, peer_state: PeerState) -> Message<Numbers> {
 }
 
 /// Returns a rejection from a server whose history has diverged.
-fn rejection() -> Message<Numbers> {
+fn rejection() -> Message<Writes> {
     Message::Reject(zab::Rejection {
         epoch: Epoch(3),
         current_epoch: Epoch(1),
@@ -43,7 +44,7 @@ fn rejection() -> Message<Numbers> {
 }
 
 /// Returns a vote for a server whose history is from epoch 1 and ends at `last_zxid`.
-fn vote(count: u32, leader: u64, last_zxid: Zxid) -> Message<Numbers> {
+fn vote(count: u32, leader: u64, last_zxid: Zxid) -> Message<Writes> {
     let vote = Vote {
         leader: s(leader),
         current_epoch: Epoch(1),
@@ -56,7 +57,7 @@ fn vote(count: u32, leader: u64, last_zxid: Zxid) -> Message<Numbers> {
 }
 
 /// Returns a vote for a server with an empty history.
-fn vote_for_nothing(count: u32, leader: u64) -> Message<Numbers> {
+fn vote_for_nothing(count: u32, leader: u64) -> Message<Writes> {
     notification_of(count, PeerState::Looking(nothing(leader)))
 }
 
@@ -72,7 +73,7 @@ fn nothing(leader: u64) -> Vote {
 }
 
 /// Returns a vote for a server whose history is the most recent and contains a membership.
-fn vote_by_members(count: u32, leader: u64) -> Message<Numbers> {
+fn vote_by_members(count: u32, leader: u64) -> Message<Writes> {
     let vote = Vote {
         current_epoch: Epoch(1),
         last_zxid: z(1, 9),

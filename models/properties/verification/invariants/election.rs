@@ -80,7 +80,8 @@ fn share_membership(one: VoterConfig<'_>, other: VoterConfig<'_>) -> bool {
 mod tests {
     use super::*;
     use crate::invariants::record::is_excluded;
-    use crate::testing::{ACTIVATE, PROPOSE_9, history, set};
+    use crate::testing::{history, set};
+    use crate::transaction::{ACTIVATE, proposing};
     use types::Zxid;
     use types::quorum::Membership;
 
@@ -101,11 +102,9 @@ mod tests {
     #[test]
     fn only_an_active_membership_excludes_a_server() {
         let excludes = |txns: &[u8], id| is_excluded(&history(txns), ServerId(id));
+        let proposal = proposing(set(&[6]));
         assert!(!excludes(&[1], 1));
-        assert!(
-            !excludes(&[PROPOSE_9], 1),
-            "the membership is only proposed"
-        );
-        assert!(excludes(&[PROPOSE_9, ACTIVATE], 1) && !excludes(&[PROPOSE_9, ACTIVATE], 9));
+        assert!(!excludes(&[proposal], 1), "the membership is only proposed");
+        assert!(excludes(&[proposal, ACTIVATE], 1) && !excludes(&[proposal, ACTIVATE], 6));
     }
 }
