@@ -36,7 +36,7 @@ const UNBOUNDED_STATES: &str = "30000";
 
 /// The arguments of each run, longest run first. Each run uses one thread, because concurrent
 /// threads would lose counts.
-const RUNS: [&[&str]; 18] = [
+const RUNS: &[&[&str]] = &[
     &["run", "zab"],
     &["run", "unbounded"],
     &["live", "zab"],
@@ -50,6 +50,7 @@ const RUNS: [&[&str]; 18] = [
     &["run", "strict"],
     &["run", "progress"],
     &["run", "production"],
+    &["run", "fresh"],
     &["live", "health"],
     &["live", "ensemble"],
     &["live", "election"],
@@ -66,11 +67,9 @@ pub fn explore(root: &Path) -> Result<Counts, String> {
     }
     fs::create_dir_all(&profiles).map_err(|e| format!("{}: {e}", profiles.display()))?;
     println!("building check with counters");
-    // Build in the usual target directory, to reuse the dependencies. Building a test gives the
-    // dependencies the same features as in `cargo test`.
+    // Build in the usual target directory, to reuse the dependencies.
     let built = Command::new("cargo")
-        .args(["test", "--workspace", "--locked", "--quiet", "--no-run"])
-        .args(["--test", "spawn"])
+        .args(["build", "--locked", "--quiet", "--bin", "check"])
         .env(
             "RUSTC_WORKSPACE_WRAPPER",
             root.join("tests/coverage/instrument.sh"),

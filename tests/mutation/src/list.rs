@@ -87,7 +87,7 @@ pub fn mutants(package: &Path, files: &[&str], options: &[String]) -> Result<Vec
         files.iter().map(|file| format!("--file={file}")).collect()
     };
     let output = Command::new("cargo")
-        .args(["mutants", "--list", "--json", "--dir"])
+        .args(["mutants", "--workspace", "--list", "--json", "--dir"])
         .arg(package)
         .args(whole)
         .args(options)

@@ -40,13 +40,22 @@ impl<'a> SuiteRunner<'a> {
     /// Runs each test on the unmodified code, and records its duration and the mutants that it
     /// reaches.
     pub fn new(workspace: &'a Workspace, suite: &Suite) -> Result<Self, String> {
-        let program = workspace.programs.get(suite.target);
+        let program = workspace.programs.get(&suite.target);
         let mut runner = Self {
-            program: program.ok_or_else(|| format!("there is no test program {}", suite.target))?,
+            program: program
+                .ok_or_else(|| format!("there is no test program {:?}", suite.target))?,
             folder: &workspace.folder,
             timeout_s: suite.timeout_s,
             tests: Vec::new(),
         };
+        for filter in suite.arguments.iter().filter(|it| !it.starts_with("--")) {
+            if runner.list(&[filter])?.is_empty() {
+                return Err(format!(
+                    "no test of {:?} matches {filter}; update src/suites.rs",
+                    suite.target
+                ));
+            }
+        }
         let mut names = runner.list(suite.arguments)?;
         if !suite.arguments.contains(&"--ignored") {
             names = &names - &runner.list(&["--ignored"])?;
@@ -54,9 +63,14 @@ impl<'a> SuiteRunner<'a> {
         for name in names {
             let begin = Instant::now();
             let output = runner.run_test(&name, 0, runner.timeout_s)?;
+            let stdout = String::from_utf8_lossy(&output.stdout);
             if !output.status.success() {
-                let why = String::from_utf8_lossy(&output.stdout);
-                return Err(format!("{name} fails on the unmodified code:\n{why}"));
+                return Err(format!("{name} fails on the unmodified code:\n{stdout}"));
+            }
+            // With a mutant, the first panic ends the program. A test that expects a panic would
+            // therefore seem to catch every mutant that it reaches.
+            if stdout.contains(" - should panic ") {
+                continue;
             }
             let stderr = String::from_utf8_lossy(&output.stderr);
             let reached = |line: &str| line.strip_prefix("reached ")?.parse().ok();

@@ -13,14 +13,23 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
+/// A test program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    /// The unit tests of the package with this name.
+    Units(&'static str),
+    /// A package, and the name of one of its test targets.
+    Test(&'static str, &'static str),
+}
+
 /// A group of tests from one test program.
 pub struct Suite {
     /// The name for `--suites`.
     pub name: &'static str,
     /// The description in the report.
     pub description: &'static str,
-    /// The kind and name of the Cargo target, such as `lib zab`.
-    pub target: &'static str,
+    /// The test program.
+    pub target: Target,
     /// The filters that select the tests.
     pub arguments: &'static [&'static str],
     /// The CPU time after which a test counts as hanging, which catches the mutant. It is many
@@ -32,8 +41,6 @@ pub struct Suite {
 pub struct Subject {
     /// The name for `--crate`.
     pub name: &'static str,
-    /// The package that contains the suites' targets.
-    pub package: &'static str,
     /// The root file of the mutated crate.
     pub root: &'static str,
     /// The files to mutate, as globs for cargo-mutants.
@@ -54,29 +61,24 @@ impl Subject {
 pub const SUBJECTS: &[Subject] = &[
     Subject {
         name: "zab",
-        package: "keepright-zab",
         root: "src/zab/lib.rs",
         files: &["src/zab/**"],
         suites: ZAB_SUITES,
     },
     Subject {
         name: "verification",
-        // The integration tests of the protocol exercise this crate.
-        package: "keepright-zab",
         root: "models/properties/verification/lib.rs",
         files: &["models/properties/verification/**"],
         suites: ZAB_SUITES,
     },
     Subject {
         name: "service",
-        package: "keepright-service",
         root: "src/service/lib.rs",
         files: &["src/service/**"],
         suites: SERVICE_SUITES,
     },
     Subject {
         name: "transport",
-        package: "keepright-peer",
         root: "src/peer/lib.rs",
         files: &[
             "src/peer/transport/**",
@@ -88,7 +90,6 @@ pub const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "storage",
-        package: "keepright-storage",
         root: "src/storage/lib.rs",
         files: &[
             "src/storage/diff.rs",
@@ -111,7 +112,6 @@ pub const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "port",
-        package: "keepright-port",
         root: "src/port/lib.rs",
         files: &[
             "src/port/output_queue.rs",
@@ -123,27 +123,21 @@ pub const SUBJECTS: &[Subject] = &[
     },
 ];
 
-/// The unit test program of the models of Zab.
-pub const MODELS_TARGET: &str = "lib keepright_zab_models";
-
-/// The unit test program of the service model.
-pub const SERVICE_MODELS_TARGET: &str = "lib keepright_service_models";
-
-/// The unit test program of the `check` program.
-pub const CHECKER_TARGET: &str = "lib keepright_check";
+const ZAB_TESTS: Target = Target::Test("keepright-zab", "zab");
+const ZAB_MODELS: Target = Target::Units("keepright-zab-models");
 
 const TRANSPORT_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib keepright_peer",
+        target: Target::Units("keepright-peer"),
         arguments: &[],
         timeout_s: 30,
     },
     Suite {
         name: "ensembles",
         description: "simulated ensembles that catch up, fail over and use difficult paths",
-        target: "lib simulation",
+        target: Target::Units("keepright-simulation"),
         arguments: &[
             "peer_links::catching_up",
             "peer_links::failover",
@@ -157,7 +151,7 @@ const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib keepright_storage",
+        target: Target::Units("keepright-storage"),
         arguments: &[
             "--skip", FAULTS, "--skip", STARTS[0], "--skip", STARTS[1], "--skip", STARTS[2],
             "--skip", STARTS[3], "--skip", STARTS[4], "--skip", STARTS[5], "--skip", STARTS[6],
@@ -168,14 +162,14 @@ const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "starts",
         description: "unit tests that recover a directory many times, or that wait",
-        target: "lib keepright_storage",
+        target: Target::Units("keepright-storage"),
         arguments: STARTS,
         timeout_s: 20,
     },
     Suite {
         name: "faults",
         description: "I/O errors, power loss and corruption at every position",
-        target: "lib keepright_storage",
+        target: Target::Units("keepright-storage"),
         arguments: &[FAULTS],
         timeout_s: 120,
     },
@@ -197,7 +191,7 @@ const STARTS: &[&str] = &[
 const PORT_SUITES: &[Suite] = &[Suite {
     name: "units",
     description: "unit tests",
-    target: "lib keepright_port",
+    target: Target::Units("keepright-port"),
     arguments: &[],
     timeout_s: 30,
 }];
@@ -206,21 +200,21 @@ const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib keepright_service",
+        target: Target::Units("keepright-service"),
         arguments: &["--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2]],
         timeout_s: 5,
     },
     Suite {
         name: "large",
         description: "unit tests with many or large inputs",
-        target: "lib keepright_service",
+        target: Target::Units("keepright-service"),
         arguments: LARGE,
         timeout_s: 15,
     },
     Suite {
         name: "counts",
         description: "state counts of the service model",
-        target: SERVICE_MODELS_TARGET,
+        target: Target::Units("keepright-service-models"),
         arguments: &[
             "service_state_counts_are_as_recorded",
             "recorded_service_rows_match",
@@ -239,15 +233,14 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "units",
         description: "unit tests",
-        target: "lib keepright_zab",
-        // Skip the tests that expect a panic, because the first panic ends the program.
-        arguments: &["--skip", "_transaction_panics"],
+        target: Target::Units("keepright-zab"),
+        arguments: &[],
         timeout_s: 15,
     },
     Suite {
         name: "tests",
         description: "scenarios in tests/zab",
-        target: "test zab",
+        target: ZAB_TESTS,
         arguments: &[
             "--skip",
             "history::",
@@ -273,63 +266,63 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "histories",
         description: "properties of histories in tests/zab",
-        target: "test zab",
-        arguments: &["history::", "--skip", SHOULD_PANIC],
+        target: ZAB_TESTS,
+        arguments: &["history::"],
         timeout_s: 60,
     },
     Suite {
         name: "properties",
         description: "message encoding and symmetry in tests/zab",
-        target: "test zab",
+        target: ZAB_TESTS,
         arguments: &["codec::", "symmetry::"],
         timeout_s: 60,
     },
     Suite {
         name: "counts",
         description: "state counts of small models",
-        target: MODELS_TARGET,
+        target: ZAB_MODELS,
         arguments: COUNTS,
         timeout_s: 120,
     },
     Suite {
         name: "witnesses",
         description: "the recorded depth of each invariant's witness",
-        target: MODELS_TARGET,
+        target: ZAB_MODELS,
         arguments: &[WITNESSES],
         timeout_s: 60,
     },
     Suite {
         name: "walks",
         description: "random walks and peer timers in tests/zab",
-        target: "test zab",
-        arguments: &["walk::walks_reach", "peer_timers::"],
+        target: ZAB_TESTS,
+        arguments: &["walk::", "--skip", MUTANT_WALKS, "peer_timers::"],
         timeout_s: 60,
     },
     Suite {
         name: "schedules",
         description: "random schedules in virtual time and obsolete messages in tests/zab",
-        target: "test zab",
+        target: ZAB_TESTS,
         arguments: &["random::", "obsolete::", MEMBERSHIPS, MESSAGES],
         timeout_s: 120,
     },
     Suite {
         name: "mutant-walks",
         description: "random walks of the hand-written mutants in tests/zab",
-        target: "test zab",
-        arguments: &["walk::walks_detect_mutants"],
+        target: ZAB_TESTS,
+        arguments: &[MUTANT_WALKS],
         timeout_s: 60,
     },
     Suite {
         name: "mutants",
         description: "check mutants, check bugs",
-        target: CHECKER_TARGET,
+        target: Target::Units("keepright-check"),
         arguments: &[MUTANTS_AND_BUGS],
         timeout_s: 300,
     },
     Suite {
         name: "models",
         description: "the other model tests, with small bounds",
-        target: MODELS_TARGET,
+        target: ZAB_MODELS,
         arguments: &[
             "--skip", COUNTS[0], "--skip", COUNTS[1], "--skip", WITNESSES,
         ],
@@ -338,7 +331,7 @@ const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "default",
         description: "state counts with the default bounds",
-        target: MODELS_TARGET,
+        target: ZAB_MODELS,
         arguments: &["--ignored", "large_recorded_counts_are_correct"],
         timeout_s: 3600,
     },
@@ -352,9 +345,9 @@ const COUNTS: &[&str] = &[
     "small_recorded_counts_are_correct",
 ];
 
+const MUTANT_WALKS: &str = "walk::walks_detect_mutants";
 const MEMBERSHIPS: &str = "ensemble_recovers_after_random_reconfigurations";
 const MESSAGES: &str = "no_well_formed_message_panics";
-const SHOULD_PANIC: &str = "appending_out_of_order_panics";
 
 /// The suite and the test that caught each mutant, by [`Mutant::key`].
 pub type Ledger = BTreeMap<String, (String, String)>;

@@ -1,7 +1,7 @@
 //! Creates and compiles the copy of the workspace that contains all mutants.
 
 use crate::list::{self, Mutant};
-use crate::suites::{CHECKER_TARGET, MODELS_TARGET, SERVICE_MODELS_TARGET, Subject};
+use crate::suites::{Subject, Target};
 use crate::weave;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,19 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// The parts of the repository that are copied: the sources and the files that tests read.
-const COPIED: &[&str] = &[
-    "src",
-    "models",
-    "benches",
-    "tests",
-    "spec",
-    "docs/src",
-    "Cargo.lock",
-];
-
-/// The names of directories with build output, which are not copied.
-const SKIPPED: &[&str] = &["target", "node_modules"];
+/// The names of the directories that are not copied.
+const SKIPPED: &[&str] = &[".git", "target", "node_modules"];
 
 /// The source of the module `mutant`, which is added to the mutated crate. If a mutant is active,
 /// the first panic ends the program. Otherwise the module prints the ids of the mutants that
@@ -78,8 +67,8 @@ pub struct Workspace {
     pub mutants: Vec<Mutant>,
     /// The mutants that do not compile.
     pub unviable: BTreeSet<usize>,
-    /// The test programs, by the kind and name of their Cargo target.
-    pub programs: BTreeMap<String, PathBuf>,
+    /// The test programs.
+    pub programs: BTreeMap<Target, PathBuf>,
 }
 
 impl Workspace {
@@ -89,7 +78,7 @@ impl Workspace {
         root: &Path,
         out: &Path,
         subject: &'static Subject,
-        targets: &BTreeSet<&str>,
+        targets: &BTreeSet<Target>,
     ) -> Result<Self, String> {
         let plain = out.join("plain");
         let at = |error: io::Error| format!("copying to {}: {error}", out.display());
@@ -182,27 +171,14 @@ impl Workspace {
         &mut self,
         woven: &BTreeMap<String, String>,
         out: &Path,
-        targets: &BTreeSet<&str>,
+        targets: &BTreeSet<Target>,
     ) -> Result<BTreeSet<usize>, String> {
-        let own = format!("--package={}", self.subject.package);
-        let packages = targets
-            .iter()
-            .flat_map(|target| match target.split_once(' ') {
-                _ if *target == CHECKER_TARGET => {
-                    ["--package=keepright-check".to_owned(), "--lib".to_owned()]
-                }
-                _ if *target == SERVICE_MODELS_TARGET => {
-                    ["--package=keepright-service-models", "--lib"].map(str::to_owned)
-                }
-                _ if *target == MODELS_TARGET => {
-                    ["--package=keepright-zab-models", "--lib"].map(str::to_owned)
-                }
-                Some(("lib", name @ ("simulation" | "requests"))) => {
-                    [format!("--package=keepright-{name}"), "--lib".to_owned()]
-                }
-                Some(("test", name)) => [own.clone(), format!("--test={name}")],
-                _ => [own.clone(), "--lib".to_owned()],
-            });
+        let packages = targets.iter().flat_map(|target| match target {
+            Target::Units(package) => [format!("--package={package}"), "--lib".to_owned()],
+            Target::Test(package, name) => {
+                [format!("--package={package}"), format!("--test={name}")]
+            }
+        });
         // Cargo accepts `--lib` only once, and applies it to all packages.
         let packages: BTreeSet<_> = packages.collect();
         let output = Command::new("cargo")
@@ -228,12 +204,12 @@ impl Workspace {
             let Ok(event) = serde_json::from_str::<Event>(line) else {
                 continue;
             };
-            let is_test = event.profile.is_some_and(|profile| profile.test);
-            if let (true, Some(target), Some(executable)) =
-                (is_test, event.target, event.executable)
+            let is_test = event.profile.as_ref().is_some_and(|profile| profile.test);
+            if is_test
+                && let Some(program) = &event.executable
+                && let Some(target) = targets.iter().find(|target| event.is_about(**target))
             {
-                let name = format!("{} {}", target.kind.concat(), target.name);
-                self.programs.insert(name, executable);
+                self.programs.insert(*target, program.clone());
             }
             let Some(message) = event
                 .message
@@ -274,9 +250,22 @@ impl Workspace {
 #[derive(Deserialize)]
 struct Event {
     message: Option<Message>,
-    target: Option<Target>,
+    #[serde(default)]
+    package_id: String,
+    target: Option<CargoTarget>,
     executable: Option<PathBuf>,
     profile: Option<Profile>,
+}
+
+impl Event {
+    fn is_about(&self, wanted: Target) -> bool {
+        self.target.as_ref().is_some_and(|target| match wanted {
+            Target::Units(package) => {
+                target.kind == ["lib"] && self.package_id.contains(&format!("#{package}@"))
+            }
+            Target::Test(_, name) => target.kind == ["test"] && target.name == name,
+        })
+    }
 }
 
 #[derive(Deserialize)]
@@ -285,7 +274,7 @@ struct Profile {
 }
 
 #[derive(Deserialize)]
-struct Target {
+struct CargoTarget {
     kind: Vec<String>,
     name: String,
 }
@@ -306,9 +295,7 @@ struct Position {
 }
 
 fn copy_package(root: &Path, to: &Path) -> io::Result<()> {
-    for path in COPIED {
-        mirror(&root.join(path), &to.join(path), &|_| None)?;
-    }
+    mirror(root, to, &|_| None)?;
     let config = fs::read_to_string(root.join("tests/mutation/mutants.toml"))?;
     write(&to.join(".cargo/mutants.toml"), config.as_bytes())?;
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
