@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::sim::with_seeds;
+use crate::sim::{one_seed, with_seeds};
 use crate::walk::Walk;
 use stateright::actor::Command;
 use types::ServerId;
@@ -98,7 +98,10 @@ fn learner_accepts_only_its_leader_and_restarts_its_timer() {
             }
         }
     });
-    assert!(ignored > 1000 && taken > 1000, "{ignored}, {taken}");
+    assert!(
+        one_seed() || (ignored > 1000 && taken > 1000),
+        "{ignored}, {taken}"
+    );
 }
 
 #[test]
@@ -122,5 +125,5 @@ fn leader_restarts_the_timer_of_each_learner_that_it_accepts() {
             }
         }
     });
-    assert!(taken > 1000, "{taken}");
+    assert!(one_seed() || taken > 1000, "{taken}");
 }
