@@ -244,3 +244,45 @@ fn every_relative_link_has_a_target() {
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
+
+/// Returns the lines of all functions with this name in formatted source code, without indentation.
+fn lines_of_function<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
+    let heads = [format!("fn {name}("), format!("fn {name}<")];
+    let mut found = Vec::new();
+    let mut lines = source.lines();
+    while let Some(first) = lines.find(|line| heads.iter().any(|head| line.contains(head))) {
+        let last = " ".repeat(first.len() - first.trim_start().len()) + "}";
+        found.push(first.trim());
+        // A declaration in a trait has no body.
+        if !first.ends_with(';') {
+            let rest = lines.by_ref().take_while(|line| *line != last);
+            found.extend(rest.map(str::trim));
+        }
+    }
+    found
+}
+
+#[test]
+fn code_that_is_listed_as_unreached_exists() {
+    let list = "tests/coverage/unreached.toml";
+    let exists = |region: &str| {
+        let (location, line) = region.split_once(": ").unwrap_or((region, ""));
+        let Some((file, function)) = location.split_once(' ') else {
+            return root().join(location).is_file();
+        };
+        let source = read(file);
+        let lines = lines_of_function(&source, function.rsplit("::").next().unwrap());
+        !lines.is_empty() && (line.is_empty() || lines.contains(&line))
+    };
+    let entries = tables(list, "unreached");
+    let stale: Vec<&str> = entries
+        .iter()
+        .flat_map(|entry| entry["regions"].as_array().unwrap())
+        .map(|region| region.as_str().unwrap())
+        .filter(|region| !exists(region))
+        .collect();
+    assert!(
+        stale.is_empty(),
+        "update these entries of {list}: {stale:#?}"
+    );
+}
