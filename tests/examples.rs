@@ -173,6 +173,9 @@ impl StateMachine for Journal {
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, BoxError> {
+        if self.commands.last().is_some_and(|it| it == "fail") {
+            return Err("no snapshot".into());
+        }
         Ok(self.commands.join("\n").into())
     }
 
@@ -225,6 +228,17 @@ fn errors_state_whether_a_command_may_have_been_applied() {
         Err(Error::Stopped(_))
     ));
     assert!(matches!(two.leader(), Err(Error::Stopped(_))));
+}
+
+#[test]
+fn error_of_the_state_machine_stops_the_node() {
+    let ensemble = Ensemble::new(1);
+    let options = ensemble.options(1).set("snapCount", 2).set("tickTime", 200);
+    let node = Node::<Journal>::start(&options).unwrap();
+    let error = (0..2).find_map(|_| node.submit(&"fail".into()).err());
+    for error in [error, node.read(|_| ()).err()] {
+        assert_contains(&error.unwrap().to_string(), &["stopped", "no snapshot"]);
+    }
 }
 
 #[test]

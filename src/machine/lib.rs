@@ -40,10 +40,10 @@
 //! | --- | --- |
 //! | [`replica`] | the deterministic actor: forwards commands to Zab's leader, and applies them |
 //! | [`format`](mod@format) | the transactions, the messages and the files |
-//! | `event_loop` | connects the actor to the server's link layer, log writer and timers |
+//! | `application` | runs the actor on the event loop that the server also uses |
 //! | `node`, `options` | the interface of a running server |
 
-mod event_loop;
+mod application;
 pub mod format;
 mod node;
 mod options;

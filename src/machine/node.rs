@@ -1,6 +1,6 @@
 //! The handle through which an application uses its server.
 
-use crate::event_loop::{self, Call, Calls};
+use crate::application::{self, Call, Queues};
 use crate::replica::Machine;
 use crate::{Options, StateMachine};
 use std::any::Any;
@@ -40,7 +40,7 @@ pub enum Error {
 /// The methods block. Threads can share a node, and concurrent commands share the flushes of the
 /// log. The node reports its events through [`tracing`].
 pub struct Node<M> {
-    calls: Calls,
+    queues: Queues,
     thread: Option<JoinHandle<()>>,
     /// The error that has ended the event loop.
     failure: Arc<OnceLock<String>>,
@@ -55,9 +55,9 @@ impl<M: StateMachine> Node<M> {
     /// Returns [`Error::Options`] or [`Error::Start`].
     pub fn start(options: &Options) -> Result<Self, Error> {
         let failure = Arc::default();
-        let (calls, thread) = event_loop::spawn(options, Box::new(M::default()), &failure)?;
+        let (queues, thread) = application::spawn(options, Box::new(M::default()), &failure)?;
         Ok(Self {
-            calls,
+            queues,
             thread: Some(thread),
             failure,
             machine: PhantomData,
@@ -115,7 +115,7 @@ impl<M: StateMachine> Node<M> {
     fn call<T>(&self, call: impl FnOnce(mpsc::Sender<T>) -> Call) -> Result<T, Error> {
         let (sender, response) = mpsc::channel();
         // If the loop has ended, this drops the sender of the response.
-        let _ = self.calls.send(call(sender));
+        let _ = self.queues.calls.send(call(sender));
         let panic = "the state machine has panicked";
         let cause = || self.failure.get().map_or(panic, String::as_str).to_owned();
         response.recv().map_err(|_| Error::Stopped(cause()))
@@ -124,7 +124,7 @@ impl<M: StateMachine> Node<M> {
 
 impl<M> Drop for Node<M> {
     fn drop(&mut self) {
-        let _ = self.calls.send(Call::Stop);
+        let _ = self.queues.stop.send(());
         // The thread has already printed the message of a panic.
         let _ = self.thread.take().map(JoinHandle::join);
     }

@@ -3,11 +3,10 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::encoding::Wire;
-use crate::link_layer::{Event, LinkLayer};
 use serde::Serialize;
-use service::{Input, PeerMsg, ZooKeeper};
+use service::{PeerMsg, ZooKeeper};
 use types::Zxid;
-use zab::{Message, State, Zab};
+use zab::Message;
 use znode::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder};
 
 impl Wire for PeerMsg {
@@ -67,17 +66,5 @@ impl Wire for PeerMsg {
 
     fn finish(tree: TreeBuilder) -> Option<Tree> {
         tree.finish().ok()
-    }
-}
-
-impl LinkLayer {
-    /// Returns the [next event](Self::next_event) as an input of the replica actor.
-    pub fn next_input(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Input> {
-        Some(match self.next_event(zab, state)? {
-            Event::Contact(contact) => Input::Contact(contact),
-            Event::Summary(peer, summary) => Input::Summary(peer, summary),
-            Event::Links(links) => Input::Links(links),
-            Event::Message(peer, message) => Input::Peer(peer, message),
-        })
     }
 }

@@ -7,11 +7,11 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+pub use crate::process::Sockets;
 pub use crate::recovery::Memory;
-pub use crate::runtime::Sockets;
 
+use crate::process::{Control, RunError, Server, start};
 use crate::recovery::examine;
-use crate::runtime::{Event, RunError, Server, start};
 use config::{Config, ConfigFile};
 use service::Input;
 use service::replica::Timer;
@@ -56,7 +56,7 @@ pub struct Status {
 
 /// A server on its own thread. Dropping this value kills the server and waits for the thread.
 pub struct EmbeddedServer {
-    events: UnboundedSender<Event>,
+    events: UnboundedSender<Control>,
     thread: Option<JoinHandle<Result<(), RunError>>>,
     /// Exists while the server is paused. A message resumes the server, and dropping it kills it.
     pause: Option<Sender<()>>,
@@ -107,7 +107,7 @@ impl EmbeddedServer {
     /// Returns the state of the server, or `None` if it is paused or has ended.
     pub fn status(&self) -> Option<Status> {
         self.call(|server| {
-            let replica = server.replica();
+            let replica = server.app.replica();
             let state = server.state();
             let memberships = replica.zab().voter_config(state.zab()).memberships();
             Status {
@@ -132,7 +132,7 @@ impl EmbeddedServer {
     /// Loses all traffic on the connections that this server dials to `peers`, and to no other
     /// server. A paused server applies the change when it resumes.
     pub fn disconnect(&self, peers: ServerSet) {
-        self.send(move |server| server.io.network.disconnect(peers));
+        self.send(move |server| server.app.io.network.disconnect(peers));
         self.call(|_| ());
     }
 
@@ -142,7 +142,7 @@ impl EmbeddedServer {
     /// `advanced` is the sum of all earlier calls, so that fractions of a tick add up.
     pub fn advance_clock(&self, advanced: Duration, time: Duration, active: Vec<SessionId>) {
         self.send(move |server| {
-            let config = server.replica().config();
+            let config = server.app.replica().config();
             let me = config.sid;
             let tick = config.session_tick;
             let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
@@ -152,7 +152,7 @@ impl EmbeddedServer {
                 Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
             let most = count(longest) + 3;
             let ticks = (count(advanced + time) - count(advanced)).min(most);
-            server.io.clock.advance(time);
+            server.app.io.clock.advance(time);
             server.update_clock();
             // The jump has ended the leases of this server's connections.
             server.step(Input::Renew(active.clone()));
@@ -170,9 +170,9 @@ impl EmbeddedServer {
         }
         let (pause, resumed) = channel::<()>();
         let (confirm, confirmed) = channel::<()>();
-        let _ = self.events.send(Event::Call(Box::new(move |server| {
+        let _ = self.events.send(Control::Call(Box::new(move |server| {
             // The lock also stops the keepalive thread.
-            let _transport = server.link_layer.transport();
+            let _transport = server.context.link_layer.transport();
             drop(confirm);
             resumed.recv().map_or(Break(()), Continue)
         })));
@@ -194,7 +194,7 @@ impl EmbeddedServer {
 
     /// Makes the server end without notifying its peers or clients. Does not wait.
     pub fn kill(&mut self) {
-        let _ = self.events.send(Event::Call(Box::new(|_| Break(()))));
+        let _ = self.events.send(Control::Call(Box::new(|_| Break(()))));
         self.pause = None;
     }
 
@@ -224,7 +224,7 @@ impl EmbeddedServer {
 
     /// Queues `function` for the server's thread. It never runs if the server has ended.
     fn send(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
-        let _ = self.events.send(Event::Call(Box::new(|server| {
+        let _ = self.events.send(Control::Call(Box::new(|server| {
             function(server);
             Continue(())
         })));

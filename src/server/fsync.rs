@@ -17,7 +17,7 @@ pub struct FsyncMonitor {
     /// The time at which the previous flush completed. The next flush cannot have started earlier.
     last_completed: Option<Instant>,
     /// The duration above which a flush is slow (`fsync.warningthresholdms`).
-    threshold: Duration,
+    pub threshold: Duration,
     warned: Option<Instant>,
     /// The durations of all flushes, in milliseconds.
     pub times: Distribution,

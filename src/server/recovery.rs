@@ -2,15 +2,16 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::bootstrap;
 use crate::member_files::MemberFiles;
 use config::{Config, ConfigFile};
 use port::StartupTimes;
+use runtime::bootstrap;
+use runtime::driver::{TimedLogEvent, report_to};
 use service::ZooKeeper;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use storage::{ExaminedDir, Layout, LoadStats, LogEvent, LogWriter, StorageError, ZooKeeperCodec};
+use storage::{ExaminedDir, Layout, LoadStats, LogWriter, StorageError, ZooKeeperCodec};
 use tokio::sync::mpsc::UnboundedSender;
 use zab::{DiskState, History, Snapshot, Storage};
 use znode::Tree;
@@ -22,7 +23,7 @@ use znode::Tree;
 const MAX_REPLAY_BYTES: usize = 256 << 20;
 
 /// The queue for the log writer's events, each with the time at which it occurred.
-type LogEvents = UnboundedSender<(Instant, LogEvent)>;
+type LogEvents = UnboundedSender<TimedLogEvent>;
 
 /// The durable state of a server, and the means to continue writing it.
 pub(crate) struct Recovered {
@@ -149,9 +150,4 @@ fn log_warnings(config: &Config) {
     for warning in &config.warnings {
         tracing::warn!(%warning, "configuration warning");
     }
-}
-
-fn report_to(events: LogEvents) -> impl FnMut(LogEvent) {
-    // The receiver is dropped only during shutdown.
-    move |event| drop(events.send((Instant::now(), event)))
 }

@@ -16,9 +16,9 @@ use config::Config;
 use members::PeerAddress;
 use peer::link_layer::LinkLayer;
 use peer::transport::Datagrams;
-use server::bootstrap;
+use runtime::bootstrap;
+use server::application::{App, Io, ServerLoop};
 use server::clock::Clock;
-use server::event_loop::{EventLoop, Io};
 use server::journal::Journal;
 use service::clock::Time;
 use service::replica::State;
@@ -265,7 +265,7 @@ impl Io for Around {
 pub struct Process {
     /// A random id that identifies this process among all restarts.
     pub process_id: u64,
-    pub event_loop: EventLoop<Around>,
+    pub event_loop: ServerLoop<Around>,
     pub port: Port,
     log: Log,
     /// The saves that are not durable yet, oldest first.
@@ -416,7 +416,7 @@ impl Machine {
         }
         bootstrap::resolve_disk_state(&config, &mut dir).map_err(refused)?;
         let entropy = [rng.next_u64() as u8; SECRET_BYTES];
-        let (mut zab, service) = server::runtime::actor_configs(&config, entropy, rng.next_u64());
+        let (mut zab, service) = server::process::actor_configs(&config, entropy, rng.next_u64());
         zab.max_counter = self.settings.max_counter;
         zab.retain = self.settings.retain.unwrap_or(zab.retain);
         if let (Some(limit), Some(flow)) = (self.settings.memory_limit, &mut zab.flow_control) {
@@ -430,7 +430,7 @@ impl Machine {
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
         let quic_seed = std::array::from_fn(|_| rng.next_u64() as u8);
-        let transport = server::runtime::transport(&config, rng.next_u64(), quic_seed)
+        let transport = runtime::setup::transport(&config, rng.next_u64(), quic_seed)
             .map_err(|error| error.to_string())?;
         let (wall, true_time) = times;
         let recovered = self
@@ -458,8 +458,8 @@ impl Machine {
         let mut link_layer = LinkLayer::new(transport);
         // An encoding runs on this thread, so it must not wait for the stream.
         link_layer.max_encoded_chunks = 1 << 20;
-        let mut event_loop = EventLoop::start(replica, journal, storage, link_layer, seed, io);
-        event_loop.set_recovered_state(end);
+        let mut event_loop = App::start(replica, journal, storage, link_layer, seed, io);
+        event_loop.app.set_recovered_state(end);
         self.process = Some(Process {
             process_id: rng.next_u64(),
             event_loop,
@@ -488,8 +488,8 @@ impl Machine {
             // The process is dead, so the result is irrelevant.
             let _ = process.log.save(process.queue.drain(..));
         }
-        self.last_monitor = process.event_loop.io.monitor;
-        self.paused_until = process.event_loop.io.now;
+        self.last_monitor = process.event_loop.app.io.monitor;
+        self.paused_until = process.event_loop.app.io.now;
         self.buffered = 0;
     }
 
@@ -497,7 +497,7 @@ impl Machine {
     pub fn stop(&mut self) {
         if let Some(process) = self.process.take() {
             let Process { mut log, queue, .. } = process;
-            self.last_monitor = process.event_loop.io.monitor;
+            self.last_monitor = process.event_loop.app.io.monitor;
             if log.save(queue.into_iter()).is_ok() {
                 log.close();
             }

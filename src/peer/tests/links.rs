@@ -1,7 +1,8 @@
 //! Tests of dialing and of the failure detector.
 
 use super::*;
-use service::{Input, ZooKeeper};
+use crate::link_layer::Event;
+use service::ZooKeeper;
 use types::quorum::Membership;
 use zab::{Follower, Role, State, StateSummary, Storage, Zab};
 
@@ -215,8 +216,8 @@ fn actor_learns_its_links_when_all_voters_are_up_or_had_time_to_connect() {
     let mut state = State::<ZooKeeper>::restored(Storage::default(), role);
     let report = |net: &mut Net, voters, state: &State<_>| {
         let zab = Zab::new(zab::Config::new(Membership::majority(voters)));
-        match net.host(1).next_input(&zab, state) {
-            Some(Input::Links(links)) => Some(links),
+        match net.host(1).next_event(&zab, state) {
+            Some(Event::Links(links)) => Some(links),
             _ => None,
         }
     };

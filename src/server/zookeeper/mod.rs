@@ -8,9 +8,10 @@
 pub(crate) mod ports;
 mod secure;
 
-use crate::event_loop::{EventLoop, Io};
+use crate::application::{App, Io};
 use migration::requests::Translator;
 use migration::{Event, Gateway, Host, Link, Notification, Output, Packet};
+use runtime::{Application, Context};
 use service::replica::Timer;
 use service::{Input, PeerMsg, ZooKeeper};
 use types::ServerId;
@@ -38,34 +39,25 @@ pub(crate) struct Migration {
     translator: Translator,
 }
 
-/// The event loop as the host of its gateway.
-struct Server<'a, S> {
-    event_loop: &'a mut EventLoop<S>,
+/// The server as the host of its gateway.
+struct Server<'a, S: Io> {
+    app: &'a mut App<S>,
+    context: &'a mut Context<App<S>>,
     translator: &'a mut Translator,
 }
 
-impl<S: Io> EventLoop<S> {
+impl<S: Io> App<S> {
     /// Passes an event to the gateway. Does nothing unless the server takes part in a migration.
-    pub fn on_zookeeper(&mut self, event: Event<ZooKeeper>) {
-        self.with_gateway(|gateway, host| gateway.handle(host, event));
-    }
-
-    /// Passes an input from the link layer to the actor, or to the gateway if there is one.
-    pub(crate) fn on_link_input(&mut self, input: Input) {
-        match input {
-            Input::Peer(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
-                self.on_zookeeper(Event::Peer(peer, message));
-            }
-            input => self.step(input),
-        }
+    pub fn on_zookeeper(&mut self, event: Event<ZooKeeper>, context: &mut Context<Self>) {
+        self.with_gateway(context, |gateway, host| gateway.handle(host, event));
     }
 
     /// Lets the gateway react to the actor's steps, and forwards the service's messages to a
     /// ZooKeeper leader.
-    pub(crate) fn review_migration(&mut self) {
-        self.with_gateway(|gateway, host| {
+    pub(crate) fn review_migration(&mut self, context: &mut Context<Self>) {
+        self.with_gateway(context, |gateway, host| {
             gateway.review(host);
-            while let Some((peer, message)) = host.event_loop.for_zookeeper.pop_front() {
+            while let Some((peer, message)) = host.app.for_zookeeper.pop_front() {
                 if gateway.leader() == Some(peer) {
                     host.forward(peer, message);
                 }
@@ -73,44 +65,49 @@ impl<S: Io> EventLoop<S> {
         });
     }
 
-    fn with_gateway(&mut self, run: impl FnOnce(&mut Gateway<ZooKeeper>, &mut Server<'_, S>)) {
+    fn with_gateway(
+        &mut self,
+        context: &mut Context<Self>,
+        run: impl FnOnce(&mut Gateway<ZooKeeper>, &mut Server<'_, S>),
+    ) {
         let Some(mut migration) = self.migration.take() else {
             return;
         };
         let mut host = Server {
-            event_loop: self,
+            app: self,
+            context,
             translator: &mut migration.translator,
         };
         run(&mut migration.gateway, &mut host);
         self.zookeeper_servers = migration.gateway.zookeeper_servers();
-        self.link_layer.transport().foreign = self.zookeeper_servers.clone();
+        context.link_layer.transport().foreign = self.zookeeper_servers.clone();
         self.migration = Some(migration);
     }
 }
 
 impl<S: Io> Server<'_, S> {
     fn forward(&mut self, leader: ServerId, message: PeerMsg) {
-        let tree = self.event_loop.state().service().tree();
+        let tree = self.app.state().service().tree();
         let mut bytes = Vec::new();
         let response = self.translator.translate(message, tree, &mut bytes);
-        (self.event_loop.io).act_on_zookeeper(Action::Forward(leader, bytes));
+        self.app.io.act_on_zookeeper(Action::Forward(leader, bytes));
         if let Some(response) = response {
-            self.event_loop.step(Input::Peer(leader, response));
+            self.app.step(Input::Peer(leader, response), self.context);
         }
     }
 }
 
 impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
     fn id(&self) -> ServerId {
-        self.event_loop.replica().config().sid
+        self.app.replica().config().sid
     }
 
     fn zab(&self) -> &Zab<ZooKeeper> {
-        self.event_loop.replica().zab()
+        self.app.replica().zab()
     }
 
     fn state(&self) -> &State<ZooKeeper> {
-        self.event_loop.state().zab()
+        self.app.state().zab()
     }
 
     fn run(&mut self, input: migration::Input<ZooKeeper>) {
@@ -130,7 +127,7 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
             }),
             migration::Input::Restrict(restriction) => Input::Restrict(restriction),
         };
-        self.event_loop.step(input);
+        self.app.step(input, self.context);
     }
 
     fn emit(&mut self, output: Output<ZooKeeper>) {
@@ -143,12 +140,12 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
             Output::Send(link, packet) => Action::Send(link, packet),
             Output::Close(link) => Action::Close(link),
             Output::ToPeer(peer, message) => {
-                return (self.event_loop.link_layer).send(peer, &PeerMsg::Zab(message));
+                return self.context.link_layer.send(peer, &PeerMsg::Zab(message));
             }
             Output::Synced(committed) => {
                 let response = self.translator.on_synced(committed);
                 if let (Some(leader), Some(response)) = (self.state().following(), response) {
-                    self.event_loop.step(Input::Peer(leader, response));
+                    self.app.step(Input::Peer(leader, response), self.context);
                 }
                 return;
             }
@@ -156,6 +153,6 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
                 return tracing::warn!(%problem, "cannot work with a ZooKeeper server");
             }
         };
-        self.event_loop.io.act_on_zookeeper(action);
+        self.app.io.act_on_zookeeper(action);
     }
 }

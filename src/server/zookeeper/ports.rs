@@ -7,7 +7,7 @@
 
 use super::Action;
 use super::secure::{Security, Stream};
-use crate::runtime::{self, RunError, Server};
+use crate::process::{Control, RunError, Server};
 use config::Config;
 use members::{Endpoint, Members};
 use migration::wire::{self, Decoder, Frame, WireError};
@@ -73,7 +73,7 @@ struct Context {
     security: Security,
     /// The silence after which a connection to a quorum port ends (initLimit).
     read_timeout: Duration,
-    queue: mpsc::UnboundedSender<runtime::Event>,
+    queue: mpsc::UnboundedSender<Control>,
     /// The accepted connections that wait for the event loop.
     accepted: RefCell<Vec<Accepted>>,
     /// The last error of each connection. A server that is down fails alike at every poll.
@@ -98,7 +98,7 @@ impl Ports {
     pub(crate) async fn open(
         config: &Config,
         members: &Members,
-        queue: mpsc::UnboundedSender<runtime::Event>,
+        queue: mpsc::UnboundedSender<Control>,
     ) -> Result<Self, RunError> {
         let context = Rc::new(Context {
             me: config.my_id,
@@ -122,7 +122,9 @@ impl Ports {
         spawn_local(async move {
             loop {
                 sleep(POLL_INTERVAL).await;
-                polling.call(|it| it.on_zookeeper(Event::Poll)).await;
+                polling
+                    .call(|it| it.app.on_zookeeper(Event::Poll, &mut it.context))
+                    .await;
             }
         });
         Ok(Self {
@@ -183,16 +185,17 @@ impl Ports {
 }
 
 fn ports(server: &mut Server) -> &mut Ports {
-    (server.io.zookeeper.as_mut()).expect("only the tasks of open ports call this")
+    (server.app.io.zookeeper.as_mut()).expect("only the tasks of open ports call this")
 }
 
 /// Forgets the connection with this key, if there is one, and notifies the gateway.
 fn end_connection(server: &mut Server, key: Key) {
     if ports(server).connections.remove(&key).is_some() {
-        server.on_zookeeper(match key {
+        let event = match key {
             Key::Election(peer) => Event::Disconnected(peer),
             Key::Quorum(link) => Event::Closed(link),
-        });
+        };
+        server.app.on_zookeeper(event, &mut server.context);
     }
 }
 
@@ -203,7 +206,9 @@ fn adopt_callers(server: &mut Server) {
         // Of two servers, the one with the higher id opens the connection for their election.
         let must_call_back = matches!(key, Key::Election(peer) if peer < ports(server).context.me);
         ports(server).start(key, (!must_call_back).then_some(open));
-        events.into_iter().for_each(|it| server.on_zookeeper(it));
+        for event in events {
+            server.app.on_zookeeper(event, &mut server.context);
+        }
     }
 }
 
@@ -230,7 +235,7 @@ impl Context {
             ControlFlow::Continue(())
         };
         // Both operations fail only when the server stops.
-        let _ = self.queue.send(runtime::Event::Call(Box::new(task)));
+        let _ = self.queue.send(Control::Call(Box::new(task)));
         let _ = finished.await;
     }
 
@@ -336,7 +341,7 @@ impl Task {
         let each = move |server: &mut Server| {
             for event in events {
                 if is_open(server, key, serial) {
-                    server.on_zookeeper(event);
+                    server.app.on_zookeeper(event, &mut server.context);
                 }
             }
         };

@@ -1,13 +1,12 @@
 //! Runs a server on a real machine.
 //!
-//! One thread receives the events from sockets, the log writer, timers and clients, and passes them
-//! to the event loop. That thread never waits for the transaction log. It reports a save only after
-//! the log writer has made it durable, and it stops the server at the first disk error.
+//! This module opens the ports, recovers the data, and passes the server to [`runtime::driver`]. It
+//! also connects the actor to the client port, the signals and the metrics.
 //!
 //! Spec: `spec/server/server.md`.
 
+use crate::application::{App, Io, ServerLoop};
 use crate::clock::Clock;
-use crate::event_loop::{EventLoop, Io};
 use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
@@ -18,14 +17,17 @@ use crate::zookeeper::{Action, ports::Ports};
 use config::{Config, ConfigFile};
 use members::PeerAddress;
 use metrics::ProtocolTracker;
-use peer::identity::{Identity, IdentityError};
+use peer::identity::IdentityError;
 use peer::link_layer::LinkLayer;
 use peer::network::Network;
-use peer::transport::{Datagrams, Settings, Transport};
+use peer::transport::Datagrams;
 use port::audit;
 use port::{
     ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes, Status, StatusRequest, Threads,
 };
+use runtime::driver::{self, Exit, LogError, Process, TimedLogEvent};
+use runtime::setup::{random, transport, zab_config};
+use runtime::{Application, Context};
 use service::Input;
 use service::clock::Time;
 use service::replica::State;
@@ -36,12 +38,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use storage::{LogEvent, LogWriter, Save, StorageError};
+use storage::{LogWriter, Save, StorageError};
 use tokio::sync::mpsc;
-use tokio::task::{JoinHandle, LocalSet, spawn_blocking, spawn_local, yield_now};
+use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use traces::{Traces, WriteTracer};
 use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
@@ -55,7 +56,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The data directory is unusable, or the disk failed.
+    /// The data directory is unusable.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The UDP sockets for the other servers could not be opened.
@@ -85,9 +86,9 @@ pub enum RunError {
     /// The operating system could not provide a thread, a signal handler or random bytes.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
-    /// The log writer thread ended without reporting an error.
-    #[error("the log writer stopped unexpectedly; please report this bug and include the log")]
-    LogWriterGone,
+    /// The disk or the log writer failed while the server was running.
+    #[error(transparent)]
+    Log(#[from] LogError),
 }
 
 /// Runs a server until SIGTERM or SIGINT stops it cleanly.
@@ -139,8 +140,8 @@ async fn serve(
         tokio::select! {
             ended = running.join() => return ended,
             action = signals.next() => match action {
-                SignalAction::Stop => drop(sender.send(Event::Stop)),
-                SignalAction::Report => drop(sender.send(Event::Report)),
+                SignalAction::Stop => drop(sender.send(Control::Stop)),
+                SignalAction::Report => drop(sender.send(Control::Report)),
                 SignalAction::Reload => on_hangup(),
             },
         }
@@ -177,7 +178,10 @@ pub(crate) async fn start(
     sockets: Option<Sockets>,
     journal: Option<&Path>,
     traces: Option<Arc<Traces>>,
-    (queue, events): (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
+    (queue, events): (
+        mpsc::UnboundedSender<Control>,
+        mpsc::UnboundedReceiver<Control>,
+    ),
 ) -> Result<Running, RunError> {
     let (client_socket, peer_socket) =
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
@@ -192,7 +196,7 @@ pub(crate) async fn start(
     }
     spawn_local(async move {
         while let Some(request) = status_requests.recv().await
-            && queue.send(Event::Status(request)).is_ok()
+            && queue.send(Control::Status(request)).is_ok()
         {}
     });
     let moves = examined
@@ -267,16 +271,18 @@ pub(crate) async fn start(
         output: OutputBuffer::default(),
         has_views,
         log,
+        log_dir: config.data_log_dir.clone(),
         clock,
         flushes: FsyncMonitor::new(config.slow_fsync_threshold),
         progress: ProtocolTracker::new(Instant::now()),
         writes: traces.map(WriteTracer::new),
         start,
         audited: config.audit.then_some(storage.history.last_zxid()),
+        stop_at: None,
     };
     let seed = u64::from_ne_bytes(random()?);
-    let mut server = Server::start(replica, journal, storage, link_layer, seed, machine);
-    server.set_recovered_state(end);
+    let mut server = App::start(replica, journal, storage, link_layer, seed, machine);
+    server.app.set_recovered_state(end);
     port.watch_certificates();
     for listener in listeners {
         port.open(listener);
@@ -297,8 +303,8 @@ pub(crate) async fn start(
     })
 }
 
-/// The infrequent events. They share one queue, because every iteration polls every queue.
-pub(crate) enum Event {
+/// The infrequent events.
+pub(crate) enum Control {
     Status(StatusRequest),
     Report,
     Stop,
@@ -314,75 +320,15 @@ type Task = Box<dyn FnOnce(&mut Server) -> ControlFlow<()> + Send>;
 async fn run_loop(
     config: Config,
     mut server: Server,
-    mut log_events: mpsc::UnboundedReceiver<(Instant, LogEvent)>,
-    mut events: mpsc::UnboundedReceiver<Event>,
+    mut log_events: mpsc::UnboundedReceiver<TimedLogEvent>,
+    mut events: mpsc::UnboundedReceiver<Control>,
 ) -> Result<(), RunError> {
     if config.audit {
         audit::on_server("serverStart");
     }
-    let port = Arc::clone(&server.io.port);
-    let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
-    // Client requests can be slow. After each batch of them, all other work gets up to the same
-    // amount of time, which also lets the connections send their responses.
-    let mut pause_until = Instant::now();
-    let mut stop_at = None;
-    loop {
-        end_iteration(&mut server);
-        if stop_at.is_some_and(|at| at <= Instant::now() || !server.awaits_successor()) {
-            break;
-        }
-        let requests_paused = port.has_requests() && Instant::now() < pause_until;
-        if requests_paused {
-            yield_now().await;
-        }
-        let deadline = server.deadline().into();
-        // Resetting the timer costs a system call, and most deadlines move later before they
-        // expire. So the timer is only moved earlier, and it may fire when nothing is due.
-        if deadline < timer.deadline() {
-            timer.as_mut().reset(deadline);
-        }
-        tokio::select! {
-            () = server.io.network.wake.notified() => on_datagrams(&mut server),
-            // The requests are handled after this statement.
-            () = port.requests(), if !requests_paused => pause_until = Instant::now(),
-            // This branch becomes ready when there is no other work.
-            () = yield_now(), if requests_paused => pause_until = Instant::now(),
-            event = log_events.recv() => {
-                on_log_event(&config, &mut server, event.ok_or(RunError::LogWriterGone)?)?;
-            }
-            () = &mut timer => {
-                server.on_timers();
-                timer.as_mut().reset(server.deadline().into());
-            }
-            Some(event) = events.recv() => match event {
-                // The requester may have disconnected.
-                Event::Status(reply) => drop(reply.send(status(&server))),
-                Event::Report => tracing::info!("status report for SIGQUIT:\n{}", port.report(&status(&server))),
-                Event::Stop if stop_at.is_some() => break,
-                Event::Stop => {
-                    stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
-                    server.step(Input::Stopping);
-                }
-                Event::Call(function) => if function(&mut server).is_break() {
-                    server.io.network.close();
-                    return Ok(());
-                },
-            },
-        }
-        // All events that are ready share one iteration, and thus its packets and its flush.
-        if pin!(server.io.network.wake.notified()).enable() {
-            on_datagrams(&mut server);
-        }
-        while let Ok(event) = log_events.try_recv() {
-            on_log_event(&config, &mut server, event)?;
-        }
-        if port.has_requests()
-            && let start = Instant::now()
-            && start >= pause_until
-        {
-            on_requests(&mut server);
-            pause_until = Instant::now() + start.elapsed();
-        }
+    if let Exit::Kill = driver::run(&mut server, &mut log_events, &mut events).await? {
+        server.app.io.network.close();
+        return Ok(());
     }
     tracing::info!("shutting down; flushing queued writes");
     systemd::notify_stopping();
@@ -392,46 +338,6 @@ async fn run_loop(
     server.send_shutdown_notice();
     drop(server);
     Ok(())
-}
-
-fn end_iteration(server: &mut Server) {
-    server.end_iteration();
-    if let Some(audited) = server.io.audited {
-        let applied = server.state().service().applied();
-        audit::on_applied(&server.state().zab().storage().history, audited, applied);
-        server.io.audited = Some(applied.max(audited));
-    }
-    for encoding in server.link_layer.take_encodings() {
-        let network = Arc::clone(&server.io.network);
-        spawn_blocking(move || encoding.run(|| network.wake.notify_one()));
-    }
-}
-
-/// Handles an event that the log writer has reported at the given time.
-fn on_log_event(
-    config: &Config,
-    server: &mut Server,
-    (at, event): (Instant, LogEvent),
-) -> Result<(), StorageError> {
-    let count = match event {
-        LogEvent::Saved(count) => count,
-        LogEvent::Failed(error) => return Err(error),
-    };
-    if let Some(elapsed) = server.io.flushes.on_saved(at, count) {
-        warn_slow_fsync(config, elapsed);
-    }
-    server.on_saved(count);
-    Ok(())
-}
-
-/// Warns about a slow disk, which is the most common cause of a slow ensemble.
-fn warn_slow_fsync(config: &Config, elapsed: Duration) {
-    tracing::warn!(
-        duration_ms = elapsed.as_millis() as u64,
-        threshold_ms = config.slow_fsync_threshold.as_millis() as u64,
-        dir = %config.data_log_dir.display(),
-        "slow fsync of transaction log"
-    );
 }
 
 fn log_start(config: &Config, storage: &zab::Storage<ZooKeeper>, listeners: &[Listener]) {
@@ -445,17 +351,6 @@ fn log_start(config: &Config, storage: &zab::Storage<ZooKeeper>, listeners: &[Li
         epoch = storage.current_epoch.0,
         "starting server"
     );
-}
-
-/// Returns random bytes from the operating system.
-///
-/// # Errors
-///
-/// Returns an error if the operating system's random number generator fails.
-pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// Derives the configurations of the protocol and of the service from the server's configuration.
@@ -486,42 +381,6 @@ pub fn actor_configs(
     (zab_config(config), config.service.apply_to(service))
 }
 
-/// Derives the configuration of the protocol from the server's configuration.
-pub fn zab_config(config: &Config) -> zab::Config {
-    let settings = zab::Settings {
-        tick: config.tick_time,
-        init_limit: config.init_limit,
-        sync_limit: config.sync_limit,
-        disk_stall_threshold: config.disk_stall_threshold,
-        bootstrap_wait: config.bootstrap_wait,
-        is_standalone: config.members.is_none(),
-        is_migrating: config.service.is_migrating,
-    };
-    zab::Config::production(config.membership(), settings)
-}
-
-/// Creates the transport to the other servers.
-///
-/// `incarnation` and `seed` must be fresh random values at each start.
-///
-/// # Errors
-///
-/// Returns an error if a key or certificate is unreadable or unusable.
-pub fn transport(
-    config: &Config,
-    incarnation: u64,
-    seed: [u8; 32],
-) -> Result<Transport, IdentityError> {
-    let settings = Settings {
-        id: config.my_id,
-        admits_non_members: config.service.reconfig,
-        failure_timeout: config.peers.failure_timeout,
-        incarnation,
-        seed,
-    };
-    Ok(Transport::new(settings, Identity::load(config)?))
-}
-
 /// The real implementation of [`Io`].
 pub(crate) struct Machine {
     pub(crate) network: Arc<Network>,
@@ -533,6 +392,7 @@ pub(crate) struct Machine {
     /// Whether connections may serve reads from a published view, without the actor.
     has_views: bool,
     log: LogWriter<ZooKeeper>,
+    log_dir: PathBuf,
     pub(crate) clock: Clock,
     flushes: FsyncMonitor,
     progress: ProtocolTracker,
@@ -541,9 +401,11 @@ pub(crate) struct Machine {
     start: StartupTimes,
     /// The zxid of the last transaction in the audit log, if that log is enabled.
     audited: Option<Zxid>,
+    /// The time at which a stopping server no longer waits for its successor.
+    stop_at: Option<Instant>,
 }
 
-pub(crate) type Server = EventLoop<Machine>;
+pub(crate) type Server = ServerLoop<Machine>;
 
 impl Io for Machine {
     fn now(&self) -> Instant {
@@ -599,10 +461,14 @@ impl Io for Machine {
         self.port.end_iteration(&mut self.output, view);
         let now = Instant::now();
         let time = self.time_of_day();
-        *self.network.last_iteration.lock() = now;
         let advance = self.progress.on_iteration(now, time, replica, state);
         if let Some(writes) = &mut self.writes {
             writes.on_iteration(&state.zab().storage().history, advance);
+        }
+        if let Some(audited) = self.audited {
+            let applied = state.service().applied();
+            audit::on_applied(&state.zab().storage().history, audited, applied);
+            self.audited = Some(applied.max(audited));
         }
     }
 
@@ -615,76 +481,118 @@ impl Io for Machine {
     }
 }
 
-fn on_datagrams(server: &mut Server) {
-    server.process_peer_messages();
-    let undecodable = std::mem::take(&mut server.link_layer.undecodable);
-    if undecodable > 0 {
-        tracing::warn!(
-            count = undecodable,
-            "cannot decode peer messages; check that all servers run the same version"
-        );
-    }
-}
+impl Process for App<Machine> {
+    type Control = Control;
 
-/// Passes client requests to the actor until none is left or the time slice ends.
-fn on_requests(server: &mut Server) {
-    server.update_clock();
-    let port = Arc::clone(&server.io.port);
-    let sessions = port.take_renewals();
-    if !sessions.is_empty() {
-        server.step(Input::Renew(sessions));
+    fn network(&self) -> &Arc<Network> {
+        &self.io.network
     }
-    let start = Instant::now();
-    let mut before = start;
-    let mut last = None;
-    while before - start < REQUEST_TIME_SLICE
-        && let Some((connection, inputs)) =
-            port.next_request(last.take(), |input| response_size(server, input))
-    {
-        if let [ClientInput::Connect { request, .. }] = &inputs[..]
-            && server.state().service().is_behind(request)
-            && !server.state().service().is_holding()
-        {
-            let applied = server.state().service().applied();
-            port.on_client_ahead(connection, request.last_zxid_seen, applied);
+
+    fn has_requests(&self) -> bool {
+        self.io.port.has_requests()
+    }
+
+    fn wait_for_requests(&mut self) -> impl Future<Output = ()> {
+        self.io.port.requests()
+    }
+
+    /// Passes client requests to the actor until none is left or the time slice ends.
+    fn on_requests(&mut self, context: &mut Context<Self>) {
+        self.update_clock(context);
+        let port = Arc::clone(&self.io.port);
+        let sessions = port.take_renewals();
+        if !sessions.is_empty() {
+            self.step(Input::Renew(sessions), context);
         }
-        let id = usize::from(Id::from(connection)) as u64;
-        server.step(Input::from_client(id, inputs));
-        let now = Instant::now();
-        last = Some((connection, now - before));
-        before = now;
+        let start = Instant::now();
+        let mut before = start;
+        let mut last = None;
+        while before - start < REQUEST_TIME_SLICE
+            && let Some((connection, inputs)) =
+                port.next_request(last.take(), |input| response_size(self.state(), input))
+        {
+            if let [ClientInput::Connect { request, .. }] = &inputs[..]
+                && self.state().service().is_behind(request)
+                && !self.state().service().is_holding()
+            {
+                let applied = self.state().service().applied();
+                port.on_client_ahead(connection, request.last_zxid_seen, applied);
+            }
+            let id = usize::from(Id::from(connection)) as u64;
+            self.step(Input::from_client(id, inputs), context);
+            let now = Instant::now();
+            last = Some((connection, now - before));
+            before = now;
+        }
+        if let Some((connection, elapsed)) = last {
+            port.on_served(connection, elapsed);
+        }
     }
-    if let Some((connection, elapsed)) = last {
-        port.on_served(connection, elapsed);
+
+    fn on_control(server: &mut Server, control: Control) -> ControlFlow<Exit> {
+        match control {
+            // The requester may have disconnected.
+            Control::Status(reply) => drop(reply.send(status(server))),
+            Control::Report => tracing::info!(
+                "status report for SIGQUIT:\n{}",
+                server.app.io.port.report(&status(server))
+            ),
+            Control::Stop if server.app.io.stop_at.is_some() => {
+                return ControlFlow::Break(Exit::Stop);
+            }
+            Control::Stop => {
+                server.app.io.stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
+                server.step(Input::Stopping);
+            }
+            Control::Call(function) => return function(server).map_break(|()| Exit::Kill),
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Warns about a slow disk, which is the most common cause of a slow ensemble.
+    fn on_flush(&mut self, at: Instant, count: usize) {
+        if let Some(elapsed) = self.io.flushes.on_saved(at, count) {
+            tracing::warn!(
+                duration_ms = elapsed.as_millis() as u64,
+                threshold_ms = self.io.flushes.threshold.as_millis() as u64,
+                dir = %self.io.log_dir.display(),
+                "slow fsync of transaction log"
+            );
+        }
+    }
+
+    fn should_stop(&self) -> bool {
+        let is_due = |at| at <= Instant::now() || !self.awaits_successor();
+        self.io.stop_at.is_some_and(is_due)
     }
 }
 
-fn response_size(server: &Server, input: &ClientInput) -> usize {
+fn response_size(state: &State, input: &ClientInput) -> usize {
     match input {
-        ClientInput::Request { request, .. } => server.state().service().response_size(request),
+        ClientInput::Request { request, .. } => state.service().response_size(request),
         ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
     }
 }
 
 /// Collects the server's status for four-letter commands, metrics and the AdminServer.
 fn status(server: &Server) -> Status {
-    let replica = server.replica();
+    let replica = server.app.replica();
     let state = server.state();
-    let transport = server.link_layer.transport();
+    let transport = server.context.link_layer.transport();
     Status {
-        flushes: server.io.flushes.times.clone(),
-        slow_flushes: server.io.flushes.slow,
-        start: server.io.start,
+        flushes: server.app.io.flushes.times.clone(),
+        slow_flushes: server.app.io.flushes.slow,
+        start: server.app.io.start,
         valid_until: transport.identity.valid_until,
-        snapshots: server.io.log.snapshot_times(),
-        protocol: server.io.progress.metrics().clone(),
-        unsaved: server.io.flushes.pending(),
+        snapshots: server.app.io.log.snapshot_times(),
+        protocol: server.app.io.progress.metrics().clone(),
+        unsaved: server.app.io.flushes.pending(),
         stats: replica.stats(state),
         quorum: replica.quorum(state),
         epoch: state.zab().epoch().unwrap_or(Epoch(0)),
         datagrams: transport.counters,
         peers: transport.status(),
-        servers: server.servers().clone(),
+        servers: server.app.servers().clone(),
         tree: state.service().tree().clone(),
         digests: state.service().digests().clone(),
         watches: state.service().watches().clone(),

@@ -1,9 +1,8 @@
-//! The event loop: how a server handles each event, and what it does at the end of each iteration.
+//! The replica actor as an application of the event loop.
 //!
-//! The loop reaches sockets, disks, clocks and clients through the [`Io`] trait. [`crate::runtime`]
-//! implements the trait for a real machine, and `tests/simulation` for a simulated one. The loop
-//! never waits for the network or the transaction log, and never reads a clock directly. If the
-//! journal is enabled, the loop writes each input to it before any effect of that input leaves the
+//! It reaches sockets, disks, clocks and clients through the [`Io`] trait. [`crate::process`]
+//! implements the trait for a real machine, and `tests/simulation` for a simulated one. If the
+//! journal is enabled, each input is written to it before any effect of that input leaves the
 //! process.
 //!
 //! Spec: `spec/server/server.md`.
@@ -11,28 +10,27 @@
 use crate::diagnosis::Diagnosis;
 use crate::journal::Journal;
 use crate::state_log::StateLogger;
-use crate::timers::Timers;
 use crate::zookeeper::{Action, Migration};
 use members::PeerAddress;
-use metrics::DiskMonitor;
-use peer::link_layer::LinkLayer;
+use peer::link_layer::{Event as LinkEvent, LinkLayer};
 use peer::transport::Datagrams;
 use port::ConnectionId;
+use runtime::{Application, Context, Event, EventLoop};
 use service::Input;
 use service::clock::Time;
 use service::replica::{State, Timer};
 use service::{ClientOutput, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Id, Out};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
-use storage::{Save, Saves};
+use storage::Save;
 use tracing::Level;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::{Snapshot, StepOutcome, Storage};
+use zab::{Snapshot, StepOutcome, Storage, Zab};
 use znode::Tree;
 
-/// The interface between the event loop and the machine that it runs on.
+/// The interface between a server and the machine that it runs on.
 pub trait Io {
     /// Returns the monotonic time that drives timers and paces datagrams.
     fn now(&self) -> Instant;
@@ -63,7 +61,7 @@ pub trait Io {
         input.run(replica, state, out);
     }
     /// Acts on the connections to ZooKeeper servers, during a migration. The implementation must
-    /// pass their events to [`EventLoop::on_zookeeper`].
+    /// pass their events to [`App::on_zookeeper`].
     fn act_on_zookeeper(&mut self, _: Action) {}
     /// Observes the outcome of a protocol step, for metrics.
     fn on_step_outcome(&mut self, _: StepOutcome) {}
@@ -74,24 +72,17 @@ pub trait Io {
 }
 
 /// The event loop of one server.
-pub struct EventLoop<S> {
+pub type ServerLoop<S> = EventLoop<App<S>>;
+
+/// The replica actor with its state, its journal and its I/O.
+pub struct App<S> {
     /// The machine that the server runs on.
     pub io: S,
-    /// The peer link layer, which carries messages between the actor and the other servers.
-    pub link_layer: LinkLayer,
     me: ServerId,
     replica: Replica,
     /// The actor's state. It is `None` only before and during a step.
     state: Option<State>,
     journal: Option<Journal>,
-    /// The saves of this iteration. They go to the log writer together, after the journal has
-    /// recorded the inputs that caused them.
-    pending_saves: Vec<Save<ZooKeeper>>,
-    saves: Saves,
-    disk: DiskMonitor,
-    timers: Timers<Timer>,
-    /// The timers that were set without a delay. They fire at the end of this iteration.
-    deferred: BTreeSet<Timer>,
     /// The clock readings that the actor received last.
     time: Time,
     /// An instant that is no later than those readings.
@@ -110,7 +101,7 @@ pub struct EventLoop<S> {
     pub(crate) for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
 }
 
-impl<S: Io> EventLoop<S> {
+impl<S: Io> App<S> {
     /// Starts a server from its recovered storage. `seed` determines the jitter of its timers.
     pub fn start(
         replica: Replica,
@@ -119,30 +110,25 @@ impl<S: Io> EventLoop<S> {
         link_layer: LinkLayer,
         seed: u64,
         io: S,
-    ) -> Self {
+    ) -> ServerLoop<S> {
         let me = replica.config().sid;
-        let mut server = Self {
-            disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
+        let app = Self {
             migration: replica.config().is_migrating.then(Box::default),
             time_read_at: io.now(),
             zookeeper_servers: ServerSet::EMPTY,
             for_zookeeper: VecDeque::new(),
             io,
-            link_layer,
             me,
             replica,
             state: None,
             journal,
-            pending_saves: Vec::new(),
-            saves: Saves::default(),
-            timers: Timers::new(seed),
-            deferred: BTreeSet::new(),
             time: Time::default(),
             state_logger: StateLogger::new(me),
             diagnosis: Diagnosis::default(),
             servers: BTreeMap::new(),
             members_version: None,
         };
+        let mut server = EventLoop::new(app, link_layer, seed);
         server.step(Input::Start(Box::new(storage)));
         server.update_clock();
         server
@@ -156,11 +142,6 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    /// Returns the state of the actor.
-    pub fn state(&self) -> &State {
-        self.state.as_ref().expect("every step restores the state")
-    }
-
     /// Returns the actor.
     pub fn replica(&self) -> &Replica {
         &self.replica
@@ -171,46 +152,18 @@ impl<S: Io> EventLoop<S> {
         &self.servers
     }
 
-    /// Passes one input to the actor and carries out the resulting commands.
-    pub fn step(&mut self, input: Input) {
-        let journal = self.journal.as_mut();
-        let io = &self.io;
-        let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
-        let mut out = Out::new();
-        let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
-        self.io
-            .run_actor(input, &self.replica, &mut self.state, &mut out);
-        if let (Some(journal), Some(record)) = (&mut self.journal, record) {
-            journal.end(record, &out);
-        }
-        self.execute(out, &description.unwrap_or_default());
+    /// Returns whether a leadership transfer is in progress and can succeed. After
+    /// [`Input::Stopping`], the server keeps running while this is true.
+    pub fn awaits_successor(&self) -> bool {
+        let state = self.state().zab();
+        state.yields && self.replica.zab().may_lead(self.me, state)
     }
 
-    /// Passes the clock readings to the actor if they have changed.
-    pub fn update_clock(&mut self) {
-        self.time_read_at = self.io.now();
-        let time = self.io.read_clocks();
-        if self.time != time {
-            self.time = time;
-            self.step(Input::Clock(time));
-        }
-    }
-
-    /// Reports that the oldest `count` saves are durable.
-    ///
-    /// Updates the clock first, so that the resulting commits see the current time.
-    pub fn on_saved(&mut self, count: usize) {
-        self.disk.on_saved(self.io.now());
-        self.update_clock();
-        self.step(Input::Saved(count));
-    }
-
-    /// Carries out the actor's commands. No command waits for a save, because the actor itself
-    /// holds back the messages that depend on one.
-    fn execute(&mut self, out: Out<Replica>, input: &str) {
+    /// Carries out the actor's commands.
+    fn execute(&mut self, out: Out<Replica>, input: &str, context: &mut Context<Self>) {
         for command in out {
             match command {
-                Command::Send(to, Msg::Peer(message)) => self.send_to_peer(to, &message),
+                Command::Send(to, Msg::Peer(message)) => self.send_to_peer(to, &message, context),
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
                         self.io.send_to_client(connection, output);
@@ -246,137 +199,25 @@ impl<S: Io> EventLoop<S> {
                     | Msg::Client(_)
                     | Msg::Pipeline(_),
                 ) => {}
-                Command::SetTimer(timer, range) if range.end.is_zero() => {
-                    self.deferred.insert(timer);
-                }
-                Command::SetTimer(timer, range) => self.timers.set(self.io.now(), timer, range),
-                Command::CancelTimer(timer) => {
-                    self.deferred.remove(&timer);
-                    self.timers.cancel(&timer);
-                }
-                Command::Save(storage) => self.pending_saves.push(self.saves.next(storage)),
+                Command::SetTimer(timer, range) => context.set_timer(self, timer, range),
+                Command::CancelTimer(timer) => context.cancel_timer(&timer),
+                Command::Save(storage) => context.save(storage),
                 Command::ChooseRandom(..) => {} // The actor makes no random choices.
             }
         }
     }
 
-    fn send_to_peer(&mut self, to: Id, message: &PeerMsg) {
+    fn send_to_peer(&mut self, to: Id, message: &PeerMsg, context: &mut Context<Self>) {
         let Some(peer) = ServerId::from_actor(to) else {
             return;
         };
         self.io.on_peer_message_sent(peer, message);
         if !self.zookeeper_servers.contains(peer) {
-            self.link_layer.send(peer, message);
+            context.link_layer.send(peer, message);
         } else if !matches!(message, PeerMsg::Zab(_)) {
             // The gateway needs no messages from Zab, because it reads Zab's state.
             self.for_zookeeper.push_back((peer, message.clone()));
         }
-    }
-
-    /// Passes the received peer messages to the actor. Call this after giving datagrams to the
-    /// transport.
-    pub fn process_peer_messages(&mut self) {
-        self.link_layer.receive(self.io.now());
-        let mut clock_updated = false;
-        while let Some(state) = &self.state
-            && let Some(input) = self.link_layer.next_input(self.replica.zab(), state.zab())
-        {
-            if !std::mem::replace(&mut clock_updated, true) {
-                self.update_clock();
-            }
-            self.on_link_input(input);
-        }
-    }
-
-    /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
-    pub fn on_timers(&mut self) {
-        // The transport may have acknowledged a snapshot while the loop was busy. A status that
-        // ignored it would make the leader send it again.
-        self.process_peer_messages();
-        let now = self.io.now();
-        while let Some(timer) = self.timers.take_due(now) {
-            self.update_clock();
-            self.step(Input::Timeout(timer));
-        }
-        self.process_peer_messages();
-    }
-
-    /// Reports the health of the disk, the transfers and the congested links, if they have changed.
-    fn report_progress(&mut self) {
-        let now = self.io.now();
-        let is_busy = self.state().zab().pending_saves() > 0;
-        let health = self.disk.update(now, is_busy);
-        if health != self.state().zab().disk_health {
-            self.step(Input::Disk(health));
-        }
-        let peers = self.link_layer.transferring(now);
-        if peers != self.state().zab().transferring {
-            self.step(Input::Transferring(peers));
-        }
-        // Messages that arrive with the last acknowledgement of a transfer predate its effect. The
-        // actor has already handled them here, so they do not make it send the same data again.
-        let congested = self.link_layer.congested();
-        if congested != self.state().zab().congested {
-            self.step(Input::Congested(congested));
-        }
-    }
-
-    /// Ends an iteration: writes the journal, sends the datagrams, and queues the saves.
-    pub fn end_iteration(&mut self) {
-        self.report_progress();
-        self.review_migration();
-        while let Some(timer) = self.deferred.pop_first() {
-            self.step(Input::Timeout(timer));
-            self.review_migration();
-        }
-        if let Some(journal) = &mut self.journal {
-            journal.flush();
-        }
-        self.update_peers();
-        if let Some(state) = &self.state {
-            let io = &mut self.io;
-            let now = io.now();
-            let send = |datagrams: Datagrams<'_>| io.send(datagrams);
-            self.link_layer.describe(self.replica.zab(), state.zab());
-            self.link_layer.transmit(now, state.zab().partners(), send);
-        }
-        // Queue the saves after sending. The log writer may preempt this thread, and the peers need
-        // longer because they must both receive and save.
-        if !self.pending_saves.is_empty() {
-            self.io.save(self.pending_saves.split_off(0));
-        }
-        if let Some(state) = &self.state {
-            self.state_logger.log_changes(state);
-            let peers = || self.link_layer.transport().linked_summaries();
-            let zab = self.replica.zab();
-            self.diagnosis
-                .on_iteration(self.io.now(), self.me, zab, state.zab(), peers);
-            self.io.on_iteration_end(&self.replica, state);
-        }
-    }
-
-    /// Returns the time at which to call [`Self::on_timers`], unless another event occurs first.
-    pub fn deadline(&self) -> Instant {
-        let now = self.io.now();
-        let link_layer = self.link_layer.deadline(now, self.state().zab());
-        let deadlines = [self.timers.next(), link_layer];
-        let idle = now + Duration::from_secs(60);
-        deadlines.into_iter().flatten().min().unwrap_or(idle)
-    }
-
-    /// Returns whether a leadership transfer is in progress and can succeed. After
-    /// [`Input::Stopping`], the server keeps running while this is true.
-    pub fn awaits_successor(&self) -> bool {
-        let state = self.state().zab();
-        state.yields && self.replica.zab().may_lead(self.me, state)
-    }
-
-    /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
-    pub fn send_shutdown_notice(&mut self) {
-        let now = self.io.now();
-        let mut transport = self.link_layer.transport();
-        transport.close(now);
-        transport.transmit(now, |datagrams| self.io.send(datagrams));
     }
 
     /// Returns the servers whose addresses must not change now, because they work.
@@ -393,7 +234,7 @@ impl<S: Io> EventLoop<S> {
     }
 
     /// Updates the set of peers to the current and the proposed members.
-    fn update_peers(&mut self) {
+    fn update_peers(&mut self, context: &Context<Self>) {
         let history = &self.state().zab().storage().history;
         let last_change = history.changes().last();
         let last_change = last_change.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
@@ -427,7 +268,108 @@ impl<S: Io> EventLoop<S> {
         self.io.set_peers(self.me, &servers);
         let host = |(id, server): (&ServerId, &PeerAddress)| (*id, server.peer().host.clone());
         let hosts = servers.iter().map(host).collect();
-        self.link_layer.transport().set_members(hosts);
+        context.link_layer.transport().set_members(hosts);
         self.servers = servers;
+    }
+}
+
+impl<S: Io> Application for App<S> {
+    type Payload = ZooKeeper;
+    type Message = PeerMsg;
+    type Timer = Timer;
+    type Input = Input;
+    type State = State;
+
+    #[inline]
+    fn state(&self) -> &State {
+        self.state.as_ref().expect("every step restores the state")
+    }
+
+    #[inline]
+    fn zab(&self) -> &Zab<ZooKeeper> {
+        self.replica.zab()
+    }
+
+    #[inline]
+    fn zab_state(&self) -> &zab::State<ZooKeeper> {
+        self.state().zab()
+    }
+
+    fn step(&mut self, input: Input, context: &mut Context<Self>) {
+        let journal = self.journal.as_mut();
+        let io = &self.io;
+        let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
+        let mut out = Out::new();
+        let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
+        self.io
+            .run_actor(input, &self.replica, &mut self.state, &mut out);
+        if let (Some(journal), Some(record)) = (&mut self.journal, record) {
+            journal.end(record, &out);
+        }
+        self.execute(out, &description.unwrap_or_default(), context);
+    }
+
+    fn update_clock(&mut self, context: &mut Context<Self>) {
+        self.time_read_at = self.io.now();
+        let time = self.io.read_clocks();
+        if self.time != time {
+            self.time = time;
+            self.step(Input::Clock(time), context);
+        }
+    }
+
+    #[inline]
+    fn on_event(&mut self, event: Event<Self>, context: &mut Context<Self>) {
+        let input = match event {
+            Event::Link(LinkEvent::Message(peer, PeerMsg::Zab(message)))
+                if self.migration.is_some() =>
+            {
+                return self.on_zookeeper(migration::Event::Peer(peer, message), context);
+            }
+            Event::Link(LinkEvent::Message(peer, message)) => Input::Peer(peer, message),
+            Event::Link(LinkEvent::Contact(contact)) => Input::Contact(contact),
+            Event::Link(LinkEvent::Summary(peer, summary)) => Input::Summary(peer, summary),
+            Event::Link(LinkEvent::Links(links)) => Input::Links(links),
+            Event::Timeout(timer) => Input::Timeout(timer),
+            Event::Saved(count) => Input::Saved(count),
+            Event::Disk(health) => Input::Disk(health),
+            Event::Transferring(peers) => Input::Transferring(peers),
+            Event::Congested(peers) => Input::Congested(peers),
+        };
+        self.step(input, context);
+    }
+
+    fn after_events(&mut self, context: &mut Context<Self>) {
+        self.review_migration(context);
+    }
+
+    fn before_output(&mut self, context: &mut Context<Self>) {
+        if let Some(journal) = &mut self.journal {
+            journal.flush();
+        }
+        self.update_peers(context);
+    }
+
+    fn after_output(&mut self, context: &Context<Self>) {
+        let Some(state) = &self.state else { return };
+        self.state_logger.log_changes(state);
+        let peers = || context.link_layer.transport().linked_summaries();
+        let zab = self.replica.zab();
+        self.diagnosis
+            .on_iteration(self.io.now(), self.me, zab, state.zab(), peers);
+        self.io.on_iteration_end(&self.replica, state);
+    }
+
+    #[inline]
+    fn now(&self) -> Instant {
+        self.io.now()
+    }
+
+    fn send(&mut self, datagrams: Datagrams<'_>) {
+        self.io.send(datagrams);
+    }
+
+    fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
+        self.io.save(saves);
     }
 }

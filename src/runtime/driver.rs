@@ -1,0 +1,162 @@
+//! Drives the event loop on a real machine.
+//!
+//! One task waits for the sockets, the log writer, the timers and the clients, and divides the time
+//! between them. It never waits for a flush, and it ends at the first disk error.
+//!
+//! Spec: `spec/server/server.md`.
+
+use crate::event_loop::{Application, Context, EventLoop};
+use peer::network::Network;
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use storage::{LogEvent, StorageError};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::task::{spawn_blocking, yield_now};
+
+/// An application that has real sockets and clients.
+pub trait Process: Application {
+    /// An infrequent event, such as a signal. All kinds share one queue, because every iteration
+    /// polls every queue.
+    type Control;
+
+    /// Returns the sockets for the other servers.
+    fn network(&self) -> &Arc<Network>;
+    /// Returns whether client requests are waiting.
+    fn has_requests(&self) -> bool;
+    /// Waits until there are client requests. Dropping the future must not lose a request.
+    fn wait_for_requests(&mut self) -> impl Future<Output = ()>;
+    /// Passes a limited batch of client requests to the actor.
+    fn on_requests(&mut self, context: &mut Context<Self>);
+    /// Handles an infrequent event. If it breaks, [`run`] returns without ending the iteration.
+    fn on_control(event_loop: &mut EventLoop<Self>, control: Self::Control) -> ControlFlow<Exit>;
+    /// Observes that a number of saves became durable at the given time, for metrics.
+    fn on_flush(&mut self, _: Instant, _: usize) {}
+    /// Returns whether to stop after the iteration that has just ended.
+    fn should_stop(&self) -> bool;
+}
+
+/// The way in which a process has asked to end.
+pub enum Exit {
+    /// An orderly stop. The caller of [`run`] should notify the peers.
+    Stop,
+    /// An imitated crash, in a test.
+    Kill,
+}
+
+/// The reason why no more saves can become durable.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// The disk failed.
+    #[error(transparent)]
+    Storage(StorageError),
+    /// The log writer thread ended without reporting an error.
+    #[error("the log writer stopped unexpectedly; please report this bug and include the log")]
+    WriterGone,
+}
+
+/// An event of the log writer, and the time at which it occurred.
+pub type TimedLogEvent = (Instant, LogEvent);
+
+/// Runs the event loop until the process asks to end. Call this on a `LocalSet`.
+///
+/// # Errors
+///
+/// Returns an error if the log writer fails.
+pub async fn run<P: Process>(
+    event_loop: &mut EventLoop<P>,
+    log_events: &mut UnboundedReceiver<TimedLogEvent>,
+    controls: &mut UnboundedReceiver<P::Control>,
+) -> Result<Exit, LogError> {
+    let network = Arc::clone(event_loop.app.network());
+    let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
+    // Client requests can be slow. After each batch of them, all other work gets up to the same
+    // amount of time, which also lets the connections send their responses.
+    let mut pause_until = Instant::now();
+    loop {
+        event_loop.end_iteration();
+        for encoding in event_loop.context.link_layer.take_encodings() {
+            let network = Arc::clone(&network);
+            spawn_blocking(move || encoding.run(|| network.wake.notify_one()));
+        }
+        let now = Instant::now();
+        *network.last_iteration.lock() = now;
+        if event_loop.app.should_stop() {
+            return Ok(Exit::Stop);
+        }
+        let requests_paused = now < pause_until && event_loop.app.has_requests();
+        if requests_paused {
+            yield_now().await;
+        }
+        let deadline = event_loop.deadline().into();
+        // Resetting the timer costs a system call, and most deadlines move later before they
+        // expire. So the timer is only moved earlier, and it may fire when nothing is due.
+        if deadline < timer.deadline() {
+            timer.as_mut().reset(deadline);
+        }
+        tokio::select! {
+            () = network.wake.notified() => on_datagrams(event_loop),
+            // The requests are handled after this statement.
+            () = event_loop.app.wait_for_requests(), if !requests_paused => pause_until = now,
+            // This branch becomes ready when there is no other work.
+            () = yield_now(), if requests_paused => pause_until = now,
+            event = log_events.recv() => {
+                on_log_event(event_loop, event.ok_or(LogError::WriterGone)?)?;
+            }
+            () = &mut timer => {
+                event_loop.on_timers();
+                timer.as_mut().reset(event_loop.deadline().into());
+            }
+            Some(control) = controls.recv() => {
+                if let ControlFlow::Break(exit) = P::on_control(event_loop, control) {
+                    return Ok(exit);
+                }
+            }
+        }
+        // All events that are ready share one iteration, and thus its packets and its flush.
+        if pin!(network.wake.notified()).enable() {
+            on_datagrams(event_loop);
+        }
+        while let Ok(event) = log_events.try_recv() {
+            on_log_event(event_loop, event)?;
+        }
+        if event_loop.app.has_requests()
+            && let start = Instant::now()
+            && start >= pause_until
+        {
+            event_loop.app.on_requests(&mut event_loop.context);
+            pause_until = Instant::now() + start.elapsed();
+        }
+    }
+}
+
+/// Returns the function through which a log writer reports to [`run`].
+pub fn report_to(events: UnboundedSender<TimedLogEvent>) -> impl FnMut(LogEvent) {
+    // The receiver is dropped only during shutdown.
+    move |event| drop(events.send((Instant::now(), event)))
+}
+
+fn on_datagrams(event_loop: &mut EventLoop<impl Process>) {
+    event_loop.process_peer_messages();
+    let undecodable = std::mem::take(&mut event_loop.context.link_layer.undecodable);
+    if undecodable > 0 {
+        tracing::warn!(
+            count = undecodable,
+            "cannot decode peer messages; check that all servers run the same version"
+        );
+    }
+}
+
+fn on_log_event(
+    event_loop: &mut EventLoop<impl Process>,
+    (at, event): TimedLogEvent,
+) -> Result<(), LogError> {
+    let count = match event {
+        LogEvent::Saved(count) => count,
+        LogEvent::Failed(error) => return Err(LogError::Storage(error)),
+    };
+    event_loop.app.on_flush(at, count);
+    event_loop.on_saved(count);
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Derives the settings of Zab and of the transport from a server's configuration.
+//!
+//! Spec: `spec/server/server.md`.
+
+use config::Config;
+use peer::identity::{Identity, IdentityError};
+use peer::transport::{Settings, Transport};
+
+/// Returns random bytes from the operating system.
+///
+/// # Errors
+///
+/// Returns an error if the operating system's random number generator fails.
+pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Derives the configuration of the protocol from the server's configuration.
+pub fn zab_config(config: &Config) -> zab::Config {
+    let settings = zab::Settings {
+        tick: config.tick_time,
+        init_limit: config.init_limit,
+        sync_limit: config.sync_limit,
+        disk_stall_threshold: config.disk_stall_threshold,
+        bootstrap_wait: config.bootstrap_wait,
+        is_standalone: config.members.is_none(),
+        is_migrating: config.service.is_migrating,
+    };
+    zab::Config::production(config.membership(), settings)
+}
+
+/// Creates the transport to the other servers.
+///
+/// `incarnation` and `seed` must be fresh random values at each start.
+///
+/// # Errors
+///
+/// Returns an error if a key or certificate is unreadable or unusable.
+pub fn transport(
+    config: &Config,
+    incarnation: u64,
+    seed: [u8; 32],
+) -> Result<Transport, IdentityError> {
+    let settings = Settings {
+        id: config.my_id,
+        admits_non_members: config.service.reconfig,
+        failure_timeout: config.peers.failure_timeout,
+        incarnation,
+        seed,
+    };
+    Ok(Transport::new(settings, Identity::load(config)?))
+}
