@@ -7,7 +7,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::diagnosis::Diagnosis;
+use crate::diagnosis::{Diagnosis, Links};
 use crate::journal::Journal;
 use crate::state_log::StateLogger;
 use crate::zookeeper::{Action, Migration};
@@ -353,10 +353,10 @@ impl<S: Io> Application for App<S> {
     fn after_output(&mut self, context: &Context<Self>) {
         let Some(state) = &self.state else { return };
         self.state_logger.log_changes(state);
-        let peers = || context.link_layer.transport().linked_summaries();
+        let links = || Links::of(&context.link_layer.transport());
         let zab = self.replica.zab();
         self.diagnosis
-            .on_iteration(self.io.now(), self.me, zab, state.zab(), peers);
+            .on_iteration(self.io.now(), self.me, zab, state.zab(), links);
         self.io.on_iteration_end(&self.replica, state);
     }
 

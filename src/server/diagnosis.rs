@@ -3,11 +3,13 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::state_log::list;
+use peer::status::Problem;
+use peer::transport::Transport;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId};
-use zab::{DiskHealth, Payload, PeerSummary, Search, State, Zab};
+use types::{Epoch, ServerId, Zxid};
+use zab::{DiskHealth, DiskState, Payload, PeerSummary, Search, State, Zab};
 
 /// The interval between two examinations of the server.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -23,6 +25,25 @@ const FORCE_NEW_CLUSTER: &str = "stop the remaining servers, list the new member
 
 /// The summaries of the peers to which a server has a link.
 type Peers = BTreeMap<ServerId, PeerSummary>;
+
+/// The transport's knowledge of the other servers.
+pub struct Links {
+    peers: Peers,
+    /// The reason for each link that is down.
+    problems: Vec<(ServerId, Problem)>,
+}
+
+impl Links {
+    pub fn of(transport: &Transport) -> Self {
+        let down = transport.status().into_iter().filter(|(_, it)| !it.is_up);
+        Self {
+            peers: transport.linked_summaries(),
+            problems: down
+                .filter_map(|(id, it)| Some((id, it.problem?)))
+                .collect(),
+        }
+    }
+}
 
 /// Examines a server periodically, and logs the problems that last.
 #[derive(Default)]
@@ -44,7 +65,7 @@ impl Diagnosis {
         me: ServerId,
         zab: &Zab<P>,
         state: &State<P>,
-        peers: impl FnOnce() -> Peers,
+        links: impl FnOnce() -> Links,
     ) {
         if state.is_ready() {
             self.leaderless = 0;
@@ -54,9 +75,10 @@ impl Diagnosis {
             return;
         }
         self.examined_at = Some(now);
-        let peers = peers();
+        let links = links();
+        let peers = &links.peers;
         let own = zab.summarize(me, state);
-        if let Some(peer) = self.lasting_rival(&own, &peers, zab.config.peer_timeout) {
+        if let Some(peer) = self.lasting_rival(&own, peers, zab.config.peer_timeout) {
             tracing::error!(
                 %peer,
                 peer_voters = %list(&peers[&peer].voters),
@@ -67,7 +89,7 @@ impl Diagnosis {
             );
         }
         if !state.is_ready() {
-            self.log_obstacle(Obstacle::find(me, zab, state, &peers));
+            self.log_obstacle(Obstacle::find(me, zab, state, &links));
         }
     }
 
@@ -132,11 +154,11 @@ impl Obstacle {
 
     /// Returns the first cause that applies. Any sign that the ensemble lives elsewhere comes first,
     /// because `force-new-cluster` would then be harmful advice.
-    fn find<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>, peers: &Peers) -> Self {
-        Self::of_this_server(state)
-            .or_else(|| Self::of_existing_leader(me, zab, state, peers))
+    fn find<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>, links: &Links) -> Self {
+        Self::of_this_server(state, links)
+            .or_else(|| Self::of_existing_leader(me, zab, state, links))
             .or_else(|| Self::of_membership(me, zab, state))
-            .or_else(|| Self::of_quorum(me, zab, state, peers))
+            .or_else(|| Self::of_quorum(me, zab, state, links))
             .unwrap_or_else(|| {
                 Self::new(
                     "a quorum is reachable, but its election or synchronization has not finished",
@@ -146,7 +168,7 @@ impl Obstacle {
             })
     }
 
-    fn of_this_server<P: Payload>(state: &State<P>) -> Option<Self> {
+    fn of_this_server<P: Payload>(state: &State<P>, links: &Links) -> Option<Self> {
         if state.disk_health == DiskHealth::Stalled {
             return Some(Self::new(
                 "the disk of this server is stalled",
@@ -160,9 +182,17 @@ impl Obstacle {
                 "run `keepright status`, and check the disks of the other voters",
             ));
         }
-        let Search::Running { silent, .. } = state.search()? else {
-            return None;
+        let silent = match state.search()? {
+            Search::Running { silent, .. } => silent,
+            // An empty server can do nothing until it has a link to a server with data.
+            Search::Found(servers) if !servers.iter().any(|id| links.peers.contains_key(&id)) => {
+                return Self::of_rejection(&servers, links);
+            }
+            Search::Found(_) | Search::NothingFound => return None,
         };
+        if let Some(rejection) = Self::of_rejection(&silent, links) {
+            return Some(rejection);
+        }
         let reason = if silent.is_empty() {
             "this server is empty, and listens for an existing ensemble".to_owned()
         } else {
@@ -181,21 +211,23 @@ impl Obstacle {
         me: ServerId,
         zab: &Zab<P>,
         state: &State<P>,
-        peers: &Peers,
+        links: &Links,
     ) -> Option<Self> {
-        let (peer, summary, leader) = peers.iter().find_map(|(peer, summary)| {
+        let (peer, summary, leader) = links.peers.iter().find_map(|(peer, summary)| {
             Some((peer, summary, summary.leader.filter(|id| *id != me)?))
         })?;
         let is_foreign = !zab.summarize(me, state).is_comparable_to(summary);
         Some(if is_foreign || state.diverged().contains_key(&leader) {
             Self::diverged(&ServerSet::of(leader))
-        } else if peers.contains_key(&leader) {
+        } else if links.peers.contains_key(&leader) {
             Self::new(
                 format!("this server has not yet synchronized with the leader, server {leader}"),
                 "wait, or run `keepright status` to see the progress",
             )
         } else if !summary.voters.contains(me) && zab.voter_config(state).votes(me) {
             Self::not_a_voter(*peer, summary)
+        } else if let Some(rejection) = Self::of_rejection(&ServerSet::of(leader), links) {
+            rejection
         } else {
             Self::new(
                 format!("server {peer} follows server {leader}, to which this server has no link"),
@@ -230,12 +262,25 @@ impl Obstacle {
         me: ServerId,
         zab: &Zab<P>,
         state: &State<P>,
-        peers: &Peers,
+        links: &Links,
     ) -> Option<Self> {
         let config = zab.voter_config(state);
         let voters = config.voters();
         let mut usable = state.links().unwrap_or_default().union(&ServerSet::of(me));
+        let unlinked = voters.difference(&usable);
+        let rejection = Self::of_rejection(&unlinked, links);
+        let is_first_start = !knows_of_data(state, &links.peers);
         if !config.is_quorum(&usable) {
+            if rejection.is_some() {
+                return rejection;
+            }
+            let mut hint = "start those servers or repair their links".to_owned();
+            if !is_first_start {
+                hint += &format!(
+                    ", and resolve any rejected link in this log first; if they are permanently \
+                     lost, {FORCE_NEW_CLUSTER}"
+                );
+            }
             let lists = Vec::from_iter(config.memberships().map(|it| list(&it.voters)));
             let origin = if state.storage().history.has_membership() {
                 "; a reconfiguration stored the voters in the data, so editing the configuration \
@@ -246,13 +291,10 @@ impl Obstacle {
             return Some(Self::new(
                 format!(
                     "servers {} are unreachable, and a leader needs a quorum of {}{origin}",
-                    list(&voters.difference(&usable)),
+                    list(&unlinked),
                     lists.join(" and of ")
                 ),
-                format!(
-                    "start those servers or repair their links, and resolve any rejected link in \
-                     this log first; if they are permanently lost, {FORCE_NEW_CLUSTER}"
-                ),
+                hint,
             ));
         }
         let diverged = state.diverged().keys().copied().collect();
@@ -283,8 +325,11 @@ impl Obstacle {
             ));
         }
         let own = zab.summarize(me, state);
-        let all = peers.iter().chain([(&me, &own)]);
-        let empty = all.filter(|(_, it)| !it.disk_state.has_all_promises(it.history.current_epoch));
+        let all = links.peers.iter().chain([(&me, &own)]);
+        let empty = all.filter(|(_, it)| match it.disk_state {
+            DiskState::New if is_first_start => false,
+            disk_state => !disk_state.has_all_promises(it.history.current_epoch),
+        });
         let empty = empty.map(|(id, _)| *id).collect();
         // In some cases, empty disks count. Only a server with data knows that, or one that has begun
         // to receive the data.
@@ -302,7 +347,10 @@ impl Obstacle {
                 )
             });
         }
-        let hint = if usable.difference(&empty).is_empty() {
+        if rejection.is_some() {
+            return rejection;
+        }
+        let hint = if is_first_start || usable.difference(&empty).is_empty() {
             "start the servers that have data, and check that they list this server; only if no \
              server has data, run `touch initialize` in each dataDir and restart the servers"
                 .to_owned()
@@ -315,6 +363,25 @@ impl Obstacle {
             "the disks of servers {} were empty, and the other reachable voters are not a quorum",
             list(&empty)
         );
+        Some(Self::new(reason, hint))
+    }
+
+    /// Reports the rejected connections among the `needed` servers, none of which has a link. Such
+    /// a server is running, so it is neither unreachable nor lost.
+    fn of_rejection(needed: &ServerSet, links: &Links) -> Option<Self> {
+        let problems = || links.problems.iter().filter(|(id, _)| needed.contains(*id));
+        let (kind, (cause, hint)) =
+            problems().find_map(|(_, it)| Some((it.label(), explain_rejection(it)?)))?;
+        let rejected = problems().filter(|(_, it)| it.label() == kind);
+        let rejected = rejected.map(|(id, _)| *id).collect();
+        let mut reason = format!(
+            "the connections with servers {} are rejected ({kind}): {cause}",
+            list(&rejected)
+        );
+        let others = needed.difference(&rejected);
+        if !others.is_empty() {
+            reason += &format!("; there is also no link to servers {}", list(&others));
+        }
         Some(Self::new(reason, hint))
     }
 
@@ -341,9 +408,153 @@ impl Obstacle {
     }
 }
 
+/// Returns the cause of a rejected connection and its fix, or `None` if the peer does not respond.
+///
+/// The details of a problem depend on which end rejected the last attempt. They are omitted, because
+/// a reason that keeps changing would be logged every few seconds.
+fn explain_rejection(problem: &Problem) -> Option<(&'static str, &'static str)> {
+    Some(match problem {
+        Problem::Unresolved(_) | Problem::NoPackets | Problem::PortClosed => return None,
+        Problem::WrongEnsemble(..) => (
+            "their data belongs to another ensemble",
+            "check the server lines; if they are correct, stop each server that has the wrong \
+             data, and run `keepright reset-data` on its dataDir",
+        ),
+        Problem::NotAMember(_) => (
+            "they do not list this server as a member",
+            "stop this server if it was removed; to add it, list it in their zoo.cfg and restart \
+             them one at a time",
+        ),
+        Problem::Handshake(_) => (
+            "their credentials or versions do not match those of this server",
+            "compare the ensemble keys, the certificates and the versions of the servers",
+        ),
+        Problem::WrongServer { .. } => (
+            "an address leads to another server than its line states",
+            "check the server lines and myid on all servers",
+        ),
+        Problem::Duplicate(_) => (
+            "two processes use the same server id",
+            "stop the copy, or correct its myid",
+        ),
+    })
+}
+
+/// Returns whether this server or any server that it knows of has data.
+fn knows_of_data<P: Payload>(state: &State<P>, peers: &Peers) -> bool {
+    state.storage().has_data()
+        || matches!(state.search(), Some(Search::Found(_)))
+        || peers.values().any(|it| it.history.last_zxid > Zxid::ZERO)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use service::ZooKeeper;
+    use stateright::actor::Actor;
+    use std::borrow::Cow;
+    use types::quorum::Membership;
+    use zab::{Bootstrap, Contact, EnsembleId, Msg, Out, Storage};
+
+    const ME: ServerId = ServerId(1);
+
+    /// Server 1 of three voters.
+    struct Server {
+        zab: Zab<ZooKeeper>,
+        state: Cow<'static, State<ZooKeeper>>,
+    }
+
+    impl Server {
+        /// Starts the server. It has data if its disk is intact. `wait` is its `bootstrapWait`.
+        fn start(disk_state: DiskState, wait: Option<Duration>) -> Self {
+            let mut config =
+                zab::Config::new(Membership::majority((1..=3).map(ServerId).collect()));
+            let listen = Duration::ZERO;
+            config.bootstrap = Some(Bootstrap { listen, wait });
+            let epoch = Epoch((disk_state == DiskState::Intact).into());
+            let storage = Storage {
+                disk_state,
+                accepted_epoch: epoch,
+                current_epoch: epoch,
+                ..Storage::default()
+            };
+            let zab = Zab::new(config);
+            let state = Cow::Owned(zab.on_start(ME.into(), &Some(storage), &mut Out::new()));
+            Self { zab, state }
+        }
+
+        fn report(&mut self, msg: Msg<ZooKeeper>) {
+            let id = ME.into();
+            let _ = self
+                .zab
+                .handle(id, &mut self.state, id, msg, &mut Out::new());
+        }
+
+        /// Returns the reason and the hint while the link to server 3 has `problem`. Server 2 is
+        /// linked and has the disk state `second`, or it is down.
+        fn diagnose(&mut self, second: Option<DiskState>, problem: Problem) -> String {
+            let summary = |disk_state| PeerSummary {
+                disk_state,
+                ..PeerSummary::default()
+            };
+            let peers = Peers::from_iter(second.map(|it| (ServerId(2), summary(it))));
+            self.report(Msg::Links(peers.keys().copied().collect()));
+            let problems = vec![(ServerId(3), problem)];
+            let found = Obstacle::find(ME, &self.zab, &self.state, &Links { peers, problems });
+            format!("{}. {}", found.reason, found.hint)
+        }
+    }
+
+    #[track_caller]
+    fn assert_mentions(text: &str, present: &[&str], absent: &[&str]) {
+        assert!(present.iter().all(|it| text.contains(it)), "{text}");
+        assert!(!absent.iter().any(|it| text.contains(it)), "{text}");
+    }
+
+    #[test]
+    fn peer_of_another_ensemble_is_not_called_unreachable() {
+        let mut server = Server::start(DiskState::Intact, None);
+        let foreign = Problem::WrongEnsemble(EnsembleId::NONE, EnsembleId::NONE);
+        assert_mentions(
+            &server.diagnose(None, foreign.clone()),
+            &["3 are rejected (wrong_ensemble)", "no link to servers 2"],
+            &["unreachable", "force-new-cluster"],
+        );
+        let down = server.diagnose(None, Problem::PortClosed);
+        assert_mentions(&down, &["2,3 are unreachable", "force-new-cluster"], &[]);
+        let with_quorum = server.diagnose(Some(DiskState::Intact), foreign);
+        assert_mentions(&with_quorum, &["a quorum is reachable"], &[]);
+    }
+
+    #[test]
+    fn rejected_new_servers_do_not_blame_their_disks() {
+        let mut server = Server::start(DiskState::New, None);
+        // The rejection is the reason while the search runs, and after it has found the ensemble.
+        for (peer, has_data) in [(ServerId(2), false), (ServerId(3), true)] {
+            server.report(Msg::Contact(Contact { peer, has_data }));
+            assert_mentions(
+                &server.diagnose(Some(DiskState::New), Problem::NotAMember(ME)),
+                &["3 are rejected (not_a_member)"],
+                &["empty", "initialize", "force-new-cluster"],
+            );
+        }
+        let down = server.diagnose(Some(DiskState::New), Problem::NoPackets);
+        assert_mentions(&down, &["1,2 were empty"], &[]);
+    }
+
+    #[test]
+    fn first_start_needs_no_recovery() {
+        let mut server = Server::start(DiskState::New, Some(Duration::ZERO));
+        for (second, reason) in [
+            (None, "2,3 are unreachable"),
+            (Some(DiskState::New), "a quorum is reachable"),
+            (Some(DiskState::Intact), "a quorum is reachable"),
+            (Some(DiskState::Wiped), "servers 2 were empty"),
+        ] {
+            let text = server.diagnose(second, Problem::NoPackets);
+            assert_mentions(&text, &[reason], &["force-new-cluster"]);
+        }
+    }
 
     #[test]
     fn only_a_lasting_second_leader_is_reported() {

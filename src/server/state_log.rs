@@ -88,7 +88,7 @@ impl StateLogger {
     /// Logs everything that has changed since the last call.
     pub fn log_changes(&mut self, state: &State) {
         self.log_ensemble(state);
-        self.log_search(state);
+        self.log_search(state.zab().search());
         self.log_mismatch(state);
         self.log_divergence(state);
         self.log_disk(state);
@@ -111,8 +111,8 @@ impl StateLogger {
     }
 
     /// Logs why an empty server does not start an ensemble.
-    fn log_search(&mut self, state: &State) {
-        let (silent, with_data) = match state.zab().search() {
+    fn log_search(&mut self, search: Option<Search>) {
+        let (silent, with_data) = match search {
             Some(Search::Running { left, silent }) if left.listen.is_zero() => {
                 (silent, ServerSet::EMPTY)
             }
@@ -129,12 +129,11 @@ impl StateLogger {
                 "data directory is empty; waiting for servers that may have data"
             );
         }
+        // This is normal for the last servers of a first start, so it suggests no recovery.
         if !with_data.is_empty() && before.1.is_empty() {
             tracing::info!(
                 servers = %list(&with_data),
-                hint = "if this server does not join, check that its zoo.cfg lists all members; if \
-                        a majority has lost its data, run `keepright force-new-cluster` on the \
-                        server with the newest data",
+                hint = "if this server does not join, check that its zoo.cfg lists all members",
                 "found an existing ensemble; not starting a new one"
             );
         }
@@ -231,4 +230,22 @@ impl StateLogger {
 pub(crate) fn list(servers: &ServerSet) -> String {
     let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();
     ids.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn joining_server_is_not_told_to_force_a_new_cluster() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(file.reopen().unwrap());
+        tracing::subscriber::with_default(subscriber.finish(), || {
+            let found = Search::Found(ServerSet::of(ServerId(1)));
+            StateLogger::new(ServerId(3)).log_search(Some(found));
+        });
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert!(log.contains("found an existing ensemble"), "{log}");
+        assert!(!log.contains("force-new-cluster"), "{log}");
+    }
 }
