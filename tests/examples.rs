@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tempfile::{TempDir, tempdir};
 
 fn example(name: &str) -> Command {
@@ -205,8 +205,13 @@ fn lagging_node_catches_up_by_a_snapshot_in_many_parts() {
     });
     assert!(files(&ensemble.directory(3), "snapshot.1").is_empty());
     let three = ensemble.start(3);
+    // If the node forwarded a command before the snapshot arrived, its outcome would be unknown.
+    let started = Instant::now();
+    while !three.read(|journal| journal.was_restored).unwrap() {
+        assert!(started.elapsed() < Duration::from_secs(60), "no snapshot");
+        thread::sleep(Duration::from_millis(10));
+    }
     assert_eq!(three.submit(&"last".into()).unwrap(), 650);
-    assert!(three.read(|journal| journal.was_restored).unwrap());
 
     assert_eq!(one.submit(&"after".into()).unwrap(), 651);
     let commands = |node: &Node<Journal>| node.read(|it| it.commands[..650].to_vec()).unwrap();
