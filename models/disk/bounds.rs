@@ -39,7 +39,7 @@ pub enum Corruptions {
     Loss,
     /// Also a truncated file, a changed bit, a zeroed sector, or an old copy of an epoch file
     All,
-    /// Each of these together with the loss of the high-water mark
+    /// Each of these together with the loss of both records of the log's durable end
     Unmarked,
 }
 
@@ -63,6 +63,9 @@ pub struct Options {
     /// Compress snapshots, and lower the size limits of the log writer to a few records
     #[arg(long)]
     pub small_limits: bool,
+    /// Leave less free space than one record needs, whenever the server starts or writes
+    #[arg(long)]
+    pub full_disk: bool,
 }
 
 impl Options {
@@ -73,6 +76,7 @@ impl Options {
         group: 1,
         corruption: Corruptions::None,
         small_limits: false,
+        full_disk: false,
     };
 }
 
@@ -119,6 +123,11 @@ impl Bounds {
         self
     }
 
+    pub(crate) const fn full_disk(mut self) -> Self {
+        self.options.full_disk = true;
+        self
+    }
+
     pub(crate) const fn disk_error(mut self) -> Self {
         self.disk_errors = 1;
         self
@@ -159,6 +168,7 @@ impl Bounds {
             (errors > 0).then(|| format!("disk-errors {errors}")),
             (self.has_corruption()).then(|| format!("corruption {}", name(&options.corruption))),
             options.small_limits.then(|| "small-limits".to_owned()),
+            options.full_disk.then(|| "full-disk".to_owned()),
         ];
         extras.into_iter().flatten()
     }

@@ -18,6 +18,8 @@ impl Model {
         match &execution.result {
             // An I/O error may stop the server.
             Err(_) if execution.failing.is_some() => {}
+            // A full disk may stop it too, but must not prevent its recovery.
+            Err(_) if execution.is_full && execution.task != Task::Start => {}
             Err(error) => check_rejection(&mut findings, expected, error),
             Ok(server) => {
                 if execution.task == Task::Start {

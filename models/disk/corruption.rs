@@ -97,6 +97,7 @@ impl Model {
         if name == "keepright.lineage" && kind == Kind::Lose
             || matches!(kind, Kind::Restore(_))
             || name == "keepright.highwater"
+            || name == "keepright.flushed"
         {
             return false;
         }
@@ -135,9 +136,10 @@ impl Model {
         let files = &state.files;
         let mut later = files.list(self.log_dir()).filter(|other| *other > path);
         let is_last = !later.any(|other| has_transactions(files, other));
-        // The high-water mark always covers the first record of a log.
+        // The flush marker is exact unless the power has failed, and the high-water mark always
+        // covers the first record of a log.
         let cut_at = |offset| {
-            if is_last && offset >= LOG_HEADER_BYTES + RECORD_BYTES {
+            if state.expected.lost_power && is_last && offset >= LOG_HEADER_BYTES + RECORD_BYTES {
                 Duty::DetectBelowMark
             } else {
                 Duty::Detect
@@ -172,19 +174,7 @@ impl Model {
             }
         }
         for (number, start) in (0..end).step_by(SECTOR_BYTES).enumerate() {
-            // Zeros at the end look like a truncation. The flush marker distinguishes other zeros
-            // from an interrupted write, but it can be out of date after a power loss.
-            let is_hole = content
-                .iter()
-                .skip(start + SECTOR_BYTES)
-                .any(|byte| *byte != 0);
-            let is_exact = is_hole && !state.expected.lost_power;
-            let duty = if is_exact {
-                Duty::Detect
-            } else {
-                cut_at(start)
-            };
-            all.push((Kind::Zero(number), duty));
+            all.push((Kind::Zero(number), cut_at(start)));
         }
         all
     }
@@ -197,6 +187,8 @@ impl Model {
     ) {
         if self.bounds.options.corruption == Corruptions::Unmarked {
             files.set(&self.dirs[0].join("keepright.highwater"), None);
+            let marker = self.log_dir().join("keepright.flushed");
+            files.set(&marker, files.exists(&marker).then(|| b"corrupt".into()));
         }
         let mut content = files.read(path).unwrap_or_default();
         match *kind {

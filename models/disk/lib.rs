@@ -65,6 +65,7 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Member, 1, 2, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Zookeeper, 1, 0, 1).corruption(Corruptions::Unmarked),
     Bounds::new(Start::Skipped, 1, 1, 1),
+    Bounds::new(Start::Purging, 1, 1, 2).full_disk(),
 ];
 
 /// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.

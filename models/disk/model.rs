@@ -22,6 +22,9 @@ pub(crate) const SMALL_LIMITS: Limits = Limits {
     shrink_step_bytes: RECORD_BYTES as u64,
 };
 
+/// The free space of a full disk. It suffices for the small files, but not for a record.
+pub(crate) const FULL_DISK_FREE_BYTES: usize = RECORD_BYTES - 1;
+
 /// One server and its disk, within bounds.
 pub struct Model {
     pub bounds: Bounds,

@@ -19,6 +19,8 @@ pub enum Bug {
     OmitSyncDir,
     /// These files are never replaced by a new version.
     OmitRename(&'static [&'static str]),
+    /// Recovery flushes the last log without writing its tail again.
+    OmitRewrite,
     /// A purge also removes the oldest remaining one of these files.
     PurgeOldest(&'static str),
 }
@@ -28,7 +30,7 @@ pub const ALL: &[Case<Bug, Bounds>] = &[
     Case {
         name: "log_not_flushed",
         invariant: "reported_saves_survive",
-        bounds: Bounds::new(Start::Zookeeper, 1, 0, 1),
+        bounds: Bounds::new(Start::Member, 1, 0, 1),
         mutant: Bug::OmitSync("log."),
     },
     Case {
@@ -52,8 +54,8 @@ pub const ALL: &[Case<Bug, Bounds>] = &[
     Case {
         name: "last_log_not_rewritten",
         invariant: "recovery_is_idempotent",
-        bounds: Bounds::new(Start::Member, 1, 1, 2),
-        mutant: Bug::OmitRename(&["log."]),
+        bounds: Bounds::new(Start::Member, 1, 1, 1).disk_error(),
+        mutant: Bug::OmitRewrite,
     },
     Case {
         name: "purge_keeps_one_snapshot",
@@ -86,6 +88,18 @@ impl Bug {
             }
             (Self::OmitSyncDir, FileOp::SyncDir(_)) => true,
             _ => false,
+        }
+    }
+
+    /// Empties the writes that the mutant omits in only one kind of task.
+    pub(crate) fn change_operations(self, task: Task, operations: &mut [FileOp]) {
+        for operation in operations {
+            if let (Self::OmitRewrite, Task::Start, FileOp::Write(path, _, bytes)) =
+                (self, task, operation)
+                && file_name(path).starts_with("log.")
+            {
+                *bytes = [].into();
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 //! transactions, so that the loss of any transaction is visible.
 
 use std::io::{self, Read, Write};
-use storage::{Codec, Mismatch};
+use storage::{Apply, Codec};
 use types::Zxid;
 use zab::{History, Payload, Snapshot};
 
@@ -38,8 +38,9 @@ impl Payload for Digests {
 
 /// Returns the transaction at `zxid` that follows the transactions `before`.
 pub fn entry_after(before: &[Entry], zxid: Zxid) -> Entry {
-    let zxids = before.iter().map(|entry| entry.zxid).chain([zxid]);
-    let bytes = Vec::from_iter(zxids.flat_map(|zxid| zxid.0.to_be_bytes()));
+    let mut bytes = Vec::new();
+    before.iter().for_each(|entry| encode(entry, &mut bytes));
+    bytes.extend(zxid.0.to_be_bytes());
     let txn = checksum(&bytes) | 1;
     Entry { zxid, txn }
 }
@@ -118,21 +119,15 @@ impl Codec<Digests> for Format {
         }
     }
 
-    fn check_digests(&self, history: &History<Digests>) -> Result<Option<Vec<Entry>>, Mismatch> {
-        let Snapshot { zxid, state } = history.snapshot();
-        let mut state = state.clone();
-        for (index, entry) in history.after(*zxid).enumerate() {
-            let found = entry_after(&state, entry.zxid);
-            if self.digests && found != *entry {
-                return Err(Mismatch {
-                    zxid: entry.zxid,
-                    written: entry.txn.into(),
-                    found: found.txn.into(),
-                    some_agree: index > 0,
-                });
-            }
-            state.push(found);
-        }
-        Ok(self.digests.then_some(state))
+    fn applier(&self) -> Option<Apply<Digests>> {
+        Some(|state, entry| {
+            let found = entry_after(state, entry.zxid).txn;
+            state.push(entry.clone());
+            Some((entry.txn.into(), found.into()))
+        })
+    }
+
+    fn checks_digests(&self) -> bool {
+        self.digests
     }
 }

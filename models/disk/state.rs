@@ -60,6 +60,8 @@ pub struct Execution {
     pub operations: Vec<FileOp>,
     /// The number of operations after which the log writer reported the saves as durable.
     pub reported_after: Option<usize>,
+    /// Whether a full disk has stopped the server.
+    pub is_full: bool,
     /// The server after the task, or the error that stopped it.
     pub result: Result<Arc<Server>, String>,
 }
@@ -220,8 +222,8 @@ pub enum Duty {
     Repair,
     /// The server must lose nothing, or it must not start.
     Detect,
-    /// The corruption can look like an interrupted write, so only the transactions up to the
-    /// high-water mark are protected (S10, S11).
+    /// After a power loss, the corruption can look like an interrupted write, so only the
+    /// transactions up to the high-water mark are protected (S10, S11).
     DetectBelowMark,
     /// The files do not belong together, so the server must not start.
     Reject,

@@ -1,7 +1,7 @@
 //! Runs the production code for a task, and then performs its file operations one at a time.
 
 use crate::changes::snapshot;
-use crate::model::Model;
+use crate::model::{FULL_DISK_FREE_BYTES, Model};
 use crate::payload::{Storage, transactions};
 use crate::state::{Execution, Expected, Phase, Server, State, Task, View};
 use search::engine::fingerprint;
@@ -18,16 +18,24 @@ impl Model {
     pub(crate) fn begin(&self, origin: &State, task: Task, failing: Option<usize>) -> State {
         let mut reported_after = None;
         let (result, mut memory) = Memory::run(origin.files.clone(), failing, || {
+            if self.bounds.options.full_disk && origin.budget.step > self.script.len() {
+                Memory::fill(FULL_DISK_FREE_BYTES);
+            }
             self.execute(origin, task, &mut reported_after)
         });
         if let Some(case) = self.mutant {
             let extra = case.mutant.extra_operation(self, task, &memory.files);
             memory.operations.extend(extra);
+            case.mutant.change_operations(task, &mut memory.operations);
         }
         let mut state = origin.clone();
         state.budget.disk_errors -= u8::from(failing.is_some());
         if let (Task::Write, Phase::Up(server)) = (task, &origin.phase) {
             Arc::make_mut(&mut state.expected).allow_saves(server);
+        }
+        // A new snapshot file changes which logs the next recovery reads.
+        if matches!(&origin.phase, Phase::Up(server) if server.log.has_pending_snapshot()) {
+            Arc::make_mut(&mut state.expected).recovered = None;
         }
         let can_interrupt = self.has_faults(origin);
         let mut execution = Execution {
@@ -37,6 +45,7 @@ impl Model {
             hash: 0,
             operations: memory.operations,
             reported_after,
+            is_full: result.as_ref().is_err_and(StorageError::is_disk_full),
             result: result.map(Arc::new).map_err(|error| error.to_string()),
         };
         let count = execution.operations.len();

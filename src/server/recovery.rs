@@ -16,8 +16,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use zab::{DiskState, History, Snapshot, Storage};
 use znode::Tree;
 
-/// The size of the log at which a deferred snapshot is written. A restart replays about this much,
-/// and holds those transactions in memory until the server serves again.
+/// The size of the log at which a deferred snapshot is written. A restart replays about this much.
 ///
 /// Departs from ZooKeeper: D189 in `spec/deviations.toml`.
 const MAX_REPLAY_BYTES: usize = 256 << 20;

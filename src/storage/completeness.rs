@@ -8,9 +8,9 @@
 use crate::error::StorageError;
 use crate::format::{Codec, Tail};
 use crate::layout::Layout;
-use crate::recovery::{examine, follows, read_log, stored_epoch};
+use crate::recovery::{examine, follows, read_log};
 use crate::zookeeper::ZooKeeperCodec;
-use crate::{flushed, pairing, snapshots};
+use crate::{pairing, snapshots};
 use std::io::{self, ErrorKind, Read, Write};
 use types::Zxid;
 use zab::{Entry, Payload, Snapshot, Storage};
@@ -64,22 +64,7 @@ impl Codec<Self> for Outline {
 /// been durable before the call.
 pub(crate) fn outline(layout: &Layout) -> Result<Storage<Outline>, StorageError> {
     pairing::examine(layout)?;
-    // The high-water mark of a busy server lags behind, but its flush marker is exact. The marker
-    // is invalid if ZooKeeper has since accepted an epoch, which it stores without a checksum.
-    let is_own = matches!(stored_epoch(&layout.accepted_epoch())?, Some((_, true)));
-    let flushed = flushed::read(layout).filter(|_| is_own);
-    let storage = examine(layout, &Outline)?.storage;
-    let end = storage.history.last_zxid();
-    match flushed {
-        Some(durable) if end < durable => Err(StorageError::MissingTail {
-            data_dir: layout.data_dir.clone(),
-            file: "the last log".to_owned(),
-            durable: durable.0,
-            end: end.0,
-            mark: layout.flushed(),
-        }),
-        Some(_) | None => Ok(storage),
-    }
+    Ok(examine(layout, &Outline)?.storage)
 }
 
 /// Returns the oldest zxid from which every state can be restored.

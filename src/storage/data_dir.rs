@@ -6,7 +6,7 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::recovery::{self, LoadStats, Recovered};
 use crate::store::Store;
-use crate::{lineage, pairing};
+use crate::{lineage, pairing, purge};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use zab::{DiskId, DiskState, Lineage, Payload, Snapshot, Storage};
@@ -18,6 +18,8 @@ pub struct DataDir<P: Payload, C> {
     warnings: Vec<String>,
     loading: LoadStats,
     end: Option<Snapshot<P::Snapshot>>,
+    /// The snapshot that recovery has rebuilt from the log. The log writer must write its file.
+    pub(crate) rebuilt: Option<Snapshot<P::Snapshot>>,
 }
 
 impl<P: Payload, C: Codec<P>> DataDir<P, C> {
@@ -49,9 +51,20 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         }
         let locks = layout.lock()?;
         disk.pin_dirs(&layout.dirs())?;
-        pairing::join(&layout, &disk)?;
-        let recovered = recovery::recover(&layout, &codec, &disk, examined)?;
+        let recover = |examined| {
+            pairing::join(&layout, &disk)?;
+            recovery::recover(&layout, &codec, &disk, examined)
+        };
+        let recovered = match recover(examined) {
+            Err(error) if error.is_disk_full() => {
+                purge::free_space(&layout, &codec, &disk);
+                recover(None)?
+            }
+            result => result?,
+        };
+        let snapshot = recovered.storage.history.snapshot();
         Ok(Self {
+            rebuilt: (snapshot.zxid > recovered.base).then(|| snapshot.clone()),
             store: Store::new(layout, codec, disk, recovered.storage)?,
             locks,
             warnings: recovered.warnings,

@@ -78,26 +78,26 @@ pub enum StorageError {
         /// The last zxid that recovery found.
         end: u64,
     },
-    /// The history ends below the durable high-water mark.
+    /// The history ends before a transaction that was durable.
     #[error(
         "transactions are missing at the end of the log: zxid 0x{durable:x} was durable in {file}, \
          but the history ends at zxid 0x{end:x}. Restore that file. Or, if the other servers are \
          healthy, run `keepright reset-data {}` so that this server resynchronizes from the \
          leader. As a last resort, remove {}; this discards the missing transactions even if they \
          were acknowledged",
-        data_dir.display(), mark.display()
+        data_dir.display(), Vec::from_iter(records.iter().map(|path| path.to_string_lossy())).join(" and ")
     )]
     MissingTail {
         /// The configured `dataDir`.
         data_dir: PathBuf,
         /// The name of the file that contained the last durable transaction.
         file: String,
-        /// The zxid of the high-water mark.
+        /// The zxid of that transaction.
         durable: u64,
         /// The last zxid that recovery found.
         end: u64,
-        /// The file that stores the high-water mark.
-        mark: PathBuf,
+        /// The files that prove the loss.
+        records: Vec<PathBuf>,
     },
     /// There is no snapshot, and the log does not start with the first transaction.
     #[error(
@@ -253,6 +253,12 @@ fn io_hint(error: &io::Error) -> &'static str {
 }
 
 impl StorageError {
+    /// Returns whether a write has failed for lack of space.
+    pub fn is_disk_full(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
+    }
+
     /// Creates the error for invalid bytes at `offset` of `file`.
     pub(crate) fn corrupt(file: &Path, offset: usize, problem: impl ToString) -> Self {
         Self::Corrupt {

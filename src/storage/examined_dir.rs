@@ -10,13 +10,13 @@ use crate::data_dir::DataDir;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::format::Codec;
-use crate::layout::{Layout, file_name, zxid_of};
-use crate::recovery::{Recovered, examine, pending_replacement};
+use crate::layout::Layout;
+use crate::recovery::{Recovered, examine};
 use crate::{files, pairing, snapshots};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::SystemTime;
-use zab::{History, Payload, Snapshot};
+use zab::{History, Payload};
 
 /// A data directory that has been read, but is neither locked nor changed.
 pub struct ExaminedDir<P: Payload, C> {
@@ -25,7 +25,7 @@ pub struct ExaminedDir<P: Payload, C> {
     /// The files before they were read.
     listing: Listing,
     history: History<P>,
-    /// The content, unless recovery must first create a directory or complete a replacement.
+    /// The content, unless recovery must first create a directory.
     content: Option<Recovered<P>>,
 }
 
@@ -43,8 +43,6 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
         let mut content = None;
         let history = if !layout.snapshots().is_dir() {
             History::default()
-        } else if let Some(replacement) = pending_replacement(&layout)? {
-            History::from_snapshot(read_replacement(&layout, &codec, replacement.snapshot)?)
         } else if !layout.logs().is_dir() {
             let newest = snapshots::read_newest(&layout, &codec)?;
             History::from_snapshot(newest.readable.unwrap_or_default().1)
@@ -83,24 +81,6 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     }
 }
 
-/// Reads the snapshot that replaces the history, and that has or will get the path `target`.
-fn read_replacement<P: Payload, C: Codec<P>>(
-    layout: &Layout,
-    codec: &C,
-    target: PathBuf,
-) -> Result<Snapshot<P::Snapshot>, StorageError> {
-    let zxid = zxid_of(&file_name(&target), "snapshot.").unwrap_or_default();
-    let staged = layout.incoming();
-    let file = if staged.exists() { staged } else { target };
-    match snapshots::read(codec, zxid, &file) {
-        Ok(state) => Ok(Snapshot { zxid, state }),
-        Err(error) => Err(StorageError::NoSnapshot {
-            file,
-            problem: error.to_string(),
-        }),
-    }
-}
-
 fn list(layout: &Layout) -> Listing {
     let describe = |path: PathBuf| {
         let file = path.metadata().ok()?;
@@ -114,7 +94,8 @@ fn list(layout: &Layout) -> Listing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checksummed::with_checksum;
+    use crate::layout::file_name;
+    use crate::tests::replacement_marker;
     use crate::tests::{Op, Plain, Script, all, layout, open, scratch, snapshot_at, write};
 
     #[test]
@@ -141,7 +122,7 @@ mod tests {
             let layout = layout(&dir);
             drop(open(&layout).unwrap());
             let target = layout.snapshot(snapshot.zxid);
-            let marker = with_checksum(&file_name(&target));
+            let marker = replacement_marker(&file_name(&target));
             std::fs::write(layout.replacement_marker(), marker).unwrap();
             let path = if is_staged { layout.incoming() } else { target };
             snapshots::write(&layout, &Plain, &Disk::default(), &snapshot, &path).unwrap();

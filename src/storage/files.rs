@@ -79,11 +79,11 @@ pub(crate) fn is_dir(path: &Path) -> bool {
     path.is_dir()
 }
 
-/// Returns the length of a file in bytes, or `None` if it is missing or has further hard links.
+/// Returns the length of a file in bytes, or `None` if it is missing or is linked from elsewhere.
 pub(crate) fn length_if_unshared(path: &Path) -> Option<u64> {
     in_memory!(|memory| Some(memory.read(path).ok()?.len() as u64));
     let file = path.symlink_metadata().ok()?;
-    (file.nlink() == 1).then_some(file.len())
+    (file.is_file() && file.nlink() == 1).then_some(file.len())
 }
 
 /// Lists the files in `dir` in any order. Omits subdirectories, in which an operator may keep

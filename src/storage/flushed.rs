@@ -1,4 +1,4 @@
-//! The flush marker, which lets recovery distinguish a hole left by a power loss from corruption.
+//! The flush marker, which lets recovery distinguish an interrupted write from lost data.
 //!
 //! A disk writes the sectors of one flush in any order. After a power loss, later sectors may be
 //! present while earlier ones are missing, which looks like a wiped sector. ZooKeeper's format does
@@ -18,7 +18,7 @@ use crate::checksummed::{LineFile, parse_line_file, with_checksum};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::files::{self, OpenFile};
-use crate::high_water;
+
 use crate::layout::Layout;
 use std::path::PathBuf;
 use types::Zxid;
@@ -70,16 +70,12 @@ fn content(zxid: Zxid) -> Vec<u8> {
     with_checksum(&format!("{:016x}", zxid.0)).into_bytes()
 }
 
-/// Returns the zxid after which the log may have holes, or `None` if no hole is acceptable. If a
-/// server is running, call this before reading the log.
-///
-/// If the marker is unreadable, for example because it is being written, the high-water mark is
-/// used.
+/// Returns the zxid in the marker, or `None` if there is no marker. A marker that is corrupt or is
+/// being written proves nothing, and yields zero.
 pub(crate) fn read(layout: &Layout) -> Option<Zxid> {
     let recorded = match parse_line_file(&files::read(&layout.flushed()).ok()?) {
         LineFile::Checksummed(line) => u64::from_str_radix(&line, 16).ok(),
         LineFile::Plain(_) | LineFile::Corrupt => None,
     };
-    let (mark, _) = high_water::read(layout).ok()?;
-    Some(mark.zxid.max(Zxid(recorded.unwrap_or(0))))
+    Some(Zxid(recorded.unwrap_or(0)))
 }

@@ -11,7 +11,7 @@
 
 use std::io::{self, Read, Write};
 use std::ops::Range;
-use zab::{Entry, History, Payload, Snapshot};
+use zab::{Entry, Payload, Snapshot};
 
 /// Converts transactions and snapshots to and from bytes.
 pub trait Codec<P: Payload>: Clone + Send + 'static {
@@ -45,15 +45,30 @@ pub trait Codec<P: Payload>: Clone + Send + 'static {
     /// Fails if `reader` fails or the bytes are not a valid snapshot.
     fn read_snapshot(&self, zxid: types::Zxid, reader: &mut dyn Read) -> io::Result<P::Snapshot>;
 
-    /// Replays a history and compares the state with the digests in its transactions. Returns the
-    /// final state if it was computed, so that the caller need not replay the history again.
+    /// Checks that a snapshot is intact. A codec with large snapshots should not load the state.
     ///
     /// # Errors
-    /// Returns the first transaction from which all digests up to the end of the history differ.
-    fn check_digests(&self, _history: &History<P>) -> Result<Option<P::Snapshot>, Mismatch> {
-        Ok(None)
+    /// Fails if `reader` fails or the bytes have changed since they were written.
+    fn verify_snapshot(&self, zxid: types::Zxid, reader: &mut dyn Read) -> io::Result<()> {
+        self.read_snapshot(zxid, reader).map(drop)
+    }
+
+    /// Returns the function that applies a transaction, if the codec knows it. Without it, recovery
+    /// keeps all transactions after the newest snapshot file in memory.
+    fn applier(&self) -> Option<Apply<P>> {
+        None
+    }
+
+    /// Returns whether recovery applies all transactions in order to compare their digests.
+    fn checks_digests(&self) -> bool {
+        false
     }
 }
+
+/// Applies a transaction to a state. If the transaction has a digest, returns that digest and the
+/// digest of the resulting state.
+pub type Apply<P> =
+    fn(&mut <P as Payload>::Snapshot, &Entry<<P as Payload>::Txn>) -> Option<(u64, u64)>;
 
 /// A transaction whose logged digest differs from the digest of the replayed state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

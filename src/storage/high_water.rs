@@ -4,7 +4,8 @@
 //! a shorter history. The file `keepright.highwater` therefore stores one checksummed line: the
 //! accepted epoch, the current epoch, a zxid up to which everything was durable (hexadecimal), the
 //! name of the file that contained it, and the disk state unless the disk is intact. The epochs and
-//! the disk state are copies, which replace a lost epoch file or lineage file.
+//! the disk state are copies, which replace a lost epoch file or lineage file. The line ends with
+//! the zxid of the server's last snapshot, if it has taken one.
 //!
 //! The mark never exceeds the durable state. It is written when a log file gets its first durable
 //! transactions, before they are acknowledged. It is lowered before a truncation. It is also
@@ -33,6 +34,9 @@ pub(crate) struct HighWaterMark {
     pub(crate) current: Epoch,
     pub(crate) zxid: Zxid,
     pub(crate) disk_state: DiskState,
+    /// The zxid of the last snapshot in memory, whose file may have been deferred or may have
+    /// failed. No truncation goes below it, so recovery need not keep earlier transactions.
+    pub(crate) snapshot: Zxid,
 }
 
 impl HighWaterMark {
@@ -43,26 +47,8 @@ impl HighWaterMark {
             current: storage.current_epoch,
             zxid: storage.history.last_zxid(),
             disk_state: storage.disk_state,
+            snapshot: storage.history.snapshot().zxid,
         }
-    }
-
-    /// Fails if the recovered history, which ends at `end`, is shorter than this mark.
-    pub(crate) fn check(
-        self,
-        layout: &Layout,
-        file: String,
-        end: Zxid,
-    ) -> Result<(), StorageError> {
-        if end >= self.zxid {
-            return Ok(());
-        }
-        Err(StorageError::MissingTail {
-            data_dir: layout.data_dir.clone(),
-            file,
-            durable: self.zxid.0,
-            end: end.0,
-            mark: layout.high_water_mark(),
-        })
     }
 }
 
@@ -91,6 +77,9 @@ pub(crate) fn file(
     if mark.disk_state != DiskState::Intact {
         line = format!("{line} {}", lineage::format_disk_state(mark.disk_state));
     }
+    if mark.snapshot > Zxid::ZERO {
+        line = format!("{line} snapshot={:x}", mark.snapshot.0);
+    }
     Ok((layout.high_water_mark(), with_checksum(&line).into_bytes()))
 }
 
@@ -104,6 +93,7 @@ fn file_with_zxid(layout: &Layout, zxid: Zxid) -> Result<String, StorageError> {
 }
 
 fn parse(line: &str) -> Option<(HighWaterMark, String)> {
+    let (line, snapshot) = line.split_once(" snapshot=").unwrap_or((line, "0"));
     let mut fields = line.splitn(5, ' ');
     let accepted = fields.next()?;
     let current = fields.next()?;
@@ -115,6 +105,7 @@ fn parse(line: &str) -> Option<(HighWaterMark, String)> {
         current: Epoch(current.parse().ok()?),
         zxid: Zxid(u64::from_str_radix(zxid, 16).ok()?),
         disk_state: disk_state.unwrap_or(Some(DiskState::Intact))?,
+        snapshot: Zxid(u64::from_str_radix(snapshot, 16).ok()?),
     };
     // The current epoch never exceeds the accepted one. Recovery would copy such invalid epochs to
     // their files.
@@ -169,11 +160,13 @@ mod tests {
                     "log.200000001",
                     "keepright reset-data",
                     "keepright.highwater",
+                    "keepright.flushed",
                 ] {
                     assert!(text.contains(word), "{text}");
                 }
             }
-            // Removing the mark accepts the loss.
+            // Removing both records accepts the loss.
+            fs::remove_file(layout.flushed()).unwrap();
             fs::remove_file(layout.high_water_mark()).unwrap();
             let found = all(&open(&layout).unwrap().storage().history);
             assert_eq!(found.len(), 6 - 2 * count);

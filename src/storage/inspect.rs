@@ -11,7 +11,7 @@ use crate::recovery::{
     Repair, examine, pending_replacement, read_log, stored_epoch, temporary_files,
 };
 use crate::zookeeper::ZooKeeperCodec;
-use crate::{flushed, format::Tail, pairing, snapshots, zookeeper_verdict};
+use crate::{durable_end, format::Tail, pairing, snapshots, zookeeper_verdict};
 use service::ZooKeeper;
 use std::path::{Path, PathBuf};
 use types::Zxid;
@@ -142,16 +142,17 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         }
     };
     for (zxid, file) in layout.list_snapshots()? {
-        let state = snapshot_state(zxid, &file);
-        let verdict = zookeeper_verdict::of_snapshot(&file, state.is_corrupt());
+        let (state, tree) = snapshot_state(zxid, &file);
+        let verdict = zookeeper_verdict::of_snapshot(&file, tree.as_ref());
         found(file, state, Some(verdict));
     }
     if layout.incoming().exists() {
         let file = layout.incoming();
-        let state = snapshot_state(Zxid::ZERO, &file);
+        let marker = pending_replacement(layout).ok().flatten();
+        let state = snapshot_state(marker.map_or(Zxid::ZERO, |it| it.zxid), &file).0;
         found(file, state, None);
     }
-    let flushed = flushed::read(layout);
+    let flushed = durable_end::holes_after(layout);
     for (_, file) in layout.list_logs()? {
         let state = log_state(&file, flushed);
         let verdict = zookeeper_verdict::of_log(&file);
@@ -178,22 +179,11 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
             found(file, FileState::Repairable(leftover.to_owned()), None);
         }
     }
-    let attempt = || match pending_replacement(layout)? {
-        Some(marker) => start_with_replacement(layout, &marker.snapshot),
-        None => start(layout),
-    };
+    let attempt = || start(layout);
     let attempts = if in_use { MAX_ATTEMPTS_IN_USE } else { 1 };
     let start = (1..attempts).fold(attempt(), |start, _| start.or_else(|_| attempt()));
-    // Only recovery checks the order of the records, because it depends on the other files.
-    if let Err(StorageError::Corrupt {
-        file,
-        offset,
-        problem,
-    }) = &start
-        && layout.list_logs()?.iter().any(|(_, log)| log == file)
-        && let Some(finding) = findings.iter_mut().find(|finding| finding.file == *file)
-    {
-        finding.state = corrupt_log(file, *offset, problem);
+    if let Err(error) = &start {
+        blame(&mut findings, error);
     }
     Ok(Report {
         findings,
@@ -202,17 +192,49 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     })
 }
 
+/// Marks the file that stops recovery as corrupt. A file can look valid in isolation, although its
+/// records are out of order or its end is lost.
+fn blame(findings: &mut Vec<Finding>, error: &StorageError) {
+    match error {
+        StorageError::Corrupt {
+            file,
+            offset,
+            problem,
+        } => match findings.iter_mut().find(|it| it.file == *file) {
+            Some(log) => log.state = corrupt_log(file, *offset, problem),
+            None => findings.push(Finding {
+                file: file.clone(),
+                state: corrupt(None, problem, RESYNC_OR_RESTORE_HINT),
+                zookeeper: None,
+            }),
+        },
+        StorageError::MissingTail {
+            file, durable, end, ..
+        } => {
+            if let Some(log) = findings.iter_mut().find(|it| it.file.ends_with(file)) {
+                let problem =
+                    format!("the transactions after zxid {end:#x} up to {durable:#x} are lost");
+                log.state = corrupt(None, problem, RESYNC_OR_RESTORE_HINT);
+            }
+        }
+        _ => {}
+    }
+}
+
 /// The advice for a server whose files cannot be trusted.
 const RESYNC_OR_RESTORE_HINT: &str = "if the other servers are healthy, move this data directory away (keep myid) and start the \
     server, which then resynchronizes from the leader. Otherwise restore the file from a backup";
 
-fn snapshot_state(zxid: Zxid, file: &Path) -> FileState {
+fn snapshot_state(zxid: Zxid, file: &Path) -> (FileState, Option<Tree>) {
     match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, file) {
-        Ok(tree) => FileState::Valid(content(&tree)),
+        Ok(tree) => (FileState::Valid(content(&tree)), Some(tree)),
         Err(problem) => {
             let hint =
                 "if a server can still start (see the last line), remove this file. If it cannot: ";
-            corrupt(None, problem, &format!("{hint}{RESYNC_OR_RESTORE_HINT}"))
+            (
+                corrupt(None, problem, &format!("{hint}{RESYNC_OR_RESTORE_HINT}")),
+                None,
+            )
         }
     }
 }
@@ -270,7 +292,7 @@ fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
 fn corrupt_log(file: &Path, offset: u64, problem: &str) -> FileState {
     let hint = format!(
         "{RESYNC_OR_RESTORE_HINT}. As a last resort, discard all later transactions, even acknowledged ones: run `truncate -s {offset} {}`, \
-                 then remove the later logs and snapshots, and keepright.highwater in the snapshot directory",
+                 then remove the later logs and snapshots, keepright.highwater and keepright.flushed",
         file.display()
     );
     corrupt(Some(offset), problem, &hint)
@@ -284,7 +306,7 @@ fn corrupt(offset: Option<u64>, problem: impl ToString, hint: &str) -> FileState
     }
 }
 
-/// Describes the state that recovery would find when no replacement is pending.
+/// Describes the state that recovery would find.
 fn start(layout: &Layout) -> Result<String, StorageError> {
     pairing::examine(layout)?;
     let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
@@ -298,33 +320,25 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
         history.last_zxid().0,
         snapshot.zxid.0,
         snapshot.state.znode_count(),
-        found.loading.transactions,
+        history.after(snapshot.zxid).count(),
         found.storage.accepted_epoch,
         found.storage.current_epoch,
     );
     if let Some(ensemble) = found.storage.ensemble() {
         text += &format!(", ensemble {ensemble}");
     }
+    if snapshot.zxid > found.base {
+        text += &format!(
+            "; startup rebuilds that snapshot from the one at {:#x}",
+            found.base.0
+        );
+    }
+    if pending_replacement(layout)?.is_some() {
+        text += "; a pending replacement first removes the previous history";
+    }
     let added = found.repairs.iter().filter(rewritten).count();
     if added > 0 {
         text += &format!(" (startup adds {added} files that ZooKeeper does not need)");
     }
     Ok(text)
-}
-
-/// Describes the state that recovery would find after completing a pending replacement.
-fn start_with_replacement(layout: &Layout, target: &Path) -> Result<String, StorageError> {
-    let incoming = Some(layout.incoming()).filter(|file| file.exists());
-    let file = incoming.unwrap_or_else(|| target.to_owned());
-    match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), Zxid::ZERO, &file) {
-        Ok(tree) => Ok(format!(
-            "a pending replacement first replaces the history with {}: {} znodes",
-            file.display(),
-            tree.znode_count()
-        )),
-        Err(error) => Err(StorageError::NoSnapshot {
-            file,
-            problem: error.to_string(),
-        }),
-    }
 }

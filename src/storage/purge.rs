@@ -1,18 +1,41 @@
 //! Removes the snapshots and logs that newer snapshots have made obsolete.
 //!
 //! A purge keeps at least the three newest snapshots, and every log that the oldest retained
-//! snapshot needs.
+//! snapshot needs. It first reads the newest snapshot back, so it never removes the last intact one.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
 
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge_lock::PurgeLock;
+use crate::{files, snapshots};
+use types::storage::Purge;
+use zab::Payload;
+
+/// Purges ahead of the schedule because the disk is full, unless purging is disabled.
+pub(crate) fn free_space<P: Payload>(layout: &Layout, codec: &impl Codec<P>, disk: &Disk) {
+    // During a replacement, the snapshots with the highest zxids may belong to the old history.
+    if layout.purge != Purge::Never && !files::exists(&layout.replacement_marker()) {
+        purge_or_log(layout, codec, disk);
+    }
+}
+
+/// Purges, and logs a failure.
+pub(crate) fn purge_or_log<P: Payload>(layout: &Layout, codec: &impl Codec<P>, disk: &Disk) {
+    if let Err(error) = purge(layout, codec, disk) {
+        tracing::error!(%error, "failed to purge old snapshots and logs");
+    }
+}
 
 /// Removes all but the newest snapshots, and the logs that those snapshots do not need. Does
 /// nothing while a backup holds the purge lock.
-pub(crate) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+pub(crate) fn purge<P: Payload>(
+    layout: &Layout,
+    codec: &impl Codec<P>,
+    disk: &Disk,
+) -> Result<(), StorageError> {
     let Some(_lock) = PurgeLock::for_purge(layout) else {
         let dir = layout.snapshots();
         tracing::warn!(dir = %dir.display(), "skipped purge: directory is locked, probably by a backup");
@@ -22,7 +45,15 @@ pub(crate) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
     let Some(oldest) = snapshots.len().checked_sub(layout.retain) else {
         return Ok(());
     };
-    let kept = snapshots.split_off(oldest);
+    let intact = snapshots.iter().rposition(|(zxid, path)| {
+        snapshots::verify(codec, *zxid, path)
+            .inspect_err(|error| tracing::error!(%error, "found corrupt snapshot"))
+            .is_ok()
+    });
+    let Some(intact) = intact else {
+        return Ok(());
+    };
+    let kept = snapshots.split_off(oldest.min(intact));
     for (_, path) in snapshots {
         disk.remove_large(&path)?;
     }

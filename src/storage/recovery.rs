@@ -3,12 +3,16 @@
 //! Recovery fails if it finds that a transaction that may have been acknowledged is missing. It
 //! discards only the remains of an interrupted write at the end of a log file.
 //!
+//! It copies no log, so it needs space only for a few small files. It reads one log at a time, and
+//! keeps only the transactions that the previous process had in memory.
+//!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
 use crate::checksummed::{
     LineFile, parse_line_file, read_checksummed, read_if_exists, with_checksum,
 };
 use crate::disk::{Disk, temporary};
+use crate::durable_end::DurableEnd;
 use crate::error::StorageError;
 use crate::files;
 use crate::flushed;
@@ -16,6 +20,7 @@ use crate::format::{self, Codec, RECORD_HEADER_BYTES, Scan, Tail, has_hole};
 use crate::high_water::{self, HighWaterMark};
 use crate::layout::{Layout, file_name, zxid_of};
 use crate::lineage;
+use crate::replay::Replay;
 use crate::snapshots::{self, Newest};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -34,7 +39,7 @@ pub struct LoadStats {
     pub snapshot: Duration,
     /// The time spent reading the log.
     pub log: Duration,
-    /// The number of transactions after the snapshot.
+    /// The number of transactions after the snapshot file.
     pub transactions: usize,
 }
 
@@ -51,18 +56,19 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     for dir in layout.dirs() {
         disk.sync_dir(&dir)?;
     }
+    let mut found = examined.map_or_else(|| examine(layout, codec), Ok)?;
     finish_replacement(layout, disk)?;
     for path in temporary_files(layout)? {
         disk.remove(&path)?;
     }
-    let mut found = examined.map_or_else(|| examine(layout, codec), Ok)?;
+
     let mut files = Vec::new();
     for repair in found.repairs.drain(..) {
         match repair {
             Repair::Remove(path) => disk.remove(&path)?,
             // The flush marker and the high-water mark refer to this log, so it must be durable
             // before they are.
-            Repair::Rewrite(path, content) => disk.write_files(&[(path, content)])?,
+            Repair::Seal(path, offset, tail) => disk.seal(&path, offset, &tail)?,
             Repair::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
             Repair::WriteLineage(disk_state) => {
                 files.push(lineage::file(
@@ -89,6 +95,9 @@ pub(crate) struct Recovered<P: Payload> {
     pub(crate) storage: Storage<P>,
     /// The high-water mark that was found.
     mark: HighWaterMark,
+    /// The zxid of the snapshot file that was loaded. The snapshot of the history is later if
+    /// recovery has rebuilt it from the log.
+    pub(crate) base: Zxid,
     pub(crate) repairs: Vec<Repair>,
     pub(crate) warnings: Vec<String>,
     pub(crate) loading: LoadStats,
@@ -99,12 +108,11 @@ pub(crate) struct Recovered<P: Payload> {
 /// A change that recovery makes to the directory.
 pub(crate) enum Repair {
     /// Removes the last log if it has no transactions, because a new log may need its name. Also
-    /// removes a high-water mark that another program has made invalid.
+    /// removes a record of the durable end that another program has made invalid.
     Remove(PathBuf),
-    /// Rewrites the last log without its torn tail. This happens even if nothing is torn: after a
-    /// failed flush the data may exist only in the page cache, and a second flush would not write
-    /// it.
-    Rewrite(PathBuf, Vec<u8>),
+    /// [Seals](Disk::seal) the last log. Has the offset and the bytes of the valid records that are
+    /// not known to be durable.
+    Seal(PathBuf, usize, Vec<u8>),
     /// Writes an epoch file that is missing, outdated or has no checksum.
     WriteEpoch(PathBuf, Epoch),
     /// Writes an empty lineage, which records that the directory is new or wiped.
@@ -113,18 +121,31 @@ pub(crate) enum Repair {
     FirstSnapshot,
 }
 
-/// Reads a directory without changing it. No replacement may be pending.
+/// Reads a directory without changing it. A pending replacement counts as completed.
 pub(crate) fn examine<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
 ) -> Result<Recovered<P>, StorageError> {
     let mut repairs = Vec::new();
     let mut warnings = Vec::new();
-    // Read the mark before the log. A running server advances both, and the log that is read later
-    // then contains everything below the mark.
-    let (mark, file_with_zxid) = high_water::read(layout)?;
+    let durable = DurableEnd::read(layout)?;
+    let mark = durable.mark;
+    // Only another program writes an epoch without a checksum. It may have truncated the history.
+    let of_accepted = stored_epoch(&layout.accepted_epoch())?;
+    let is_foreign = matches!(of_accepted, Some((epoch, false)) if epoch > mark.accepted);
     let begin = Instant::now();
-    let newest = snapshots::read_newest(layout, codec)?;
+    let (newest, known, logs) = match pending_replacement(layout)? {
+        Some(replacement) => (
+            replacement.read(layout, codec)?,
+            Some(replacement.lineage),
+            Vec::new(),
+        ),
+        None => (
+            snapshots::read_newest(layout, codec)?,
+            lineage::read(layout)?,
+            layout.list_logs()?,
+        ),
+    };
     let with_snapshot = Instant::now();
     for (_, path, problem) in &newest.unreadable {
         warnings.push(format!(
@@ -135,24 +156,52 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     if newest.readable.is_none() && newest.unreadable.is_empty() {
         repairs.push(Repair::FirstSnapshot);
     }
-    let known = lineage::read(layout)?;
+
     // If the lineage file is lost, a new or wiped disk must not become an intact one.
     let without_file = (mark.disk_state, DiskId::NONE, Lineage::default());
     let (mut disk_state, disk_id, lineage) = known.clone().unwrap_or(without_file);
-    let history = read_logs(layout, codec, newest, &lineage, &mut repairs, &mut warnings)?;
+    let base = newest
+        .readable
+        .as_ref()
+        .map_or(Zxid::ZERO, |(_, it)| it.zxid);
+    let logs = Logs {
+        files: logs,
+        lineage: &lineage,
+        holes_after: durable.holes_after(),
+        durable: if is_foreign {
+            Zxid::ZERO
+        } else {
+            durable.zxid()
+        },
+        snapshot: if is_foreign {
+            Zxid::ZERO
+        } else {
+            mark.snapshot
+        },
+    };
+    let (history, mut replay, transactions) =
+        read_logs(layout, codec, newest, logs, &mut repairs, &mut warnings)?;
     let loading = LoadStats {
         snapshot: with_snapshot - begin,
         log: with_snapshot.elapsed(),
-        transactions: history.after(history.snapshot().zxid).count(),
+        transactions,
     };
-    let checked = codec.check_digests(&history);
-    if let Err(mismatch) = checked {
+    let checked = codec
+        .applier()
+        .filter(|_| codec.checks_digests())
+        .map(|apply| {
+            for entry in history.after(replay.end.zxid) {
+                replay.step(apply, entry);
+            }
+            replay.mismatch.map_or(Ok(replay.end), Err)
+        });
+    if let Some(Err(mismatch)) = checked {
         let mut logs = layout.list_logs()?.into_iter().rev();
         let log = logs.find(|(first, _)| *first <= mismatch.zxid);
         let file = log.map_or_else(|| layout.logs(), |(_, path)| path);
         // A directory from ZooKeeper that starts with the empty state cannot lack earlier files. If
         // none of its digests matches, they were computed in a different way.
-        let is_complete = known.is_none() && history.snapshot().zxid == Zxid::ZERO;
+        let is_complete = known.is_none() && base == Zxid::ZERO;
         if mismatch.some_agree || !is_complete {
             return Err(StorageError::DigestMismatch { file, mismatch });
         }
@@ -163,17 +212,15 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         ));
     }
     let last = history.last_zxid();
-    let end = checked.ok().flatten();
-    let end = end.map(|state| Snapshot { zxid: last, state });
+    let end = checked.and_then(Result::ok);
     let (accepted_epoch, current_epoch) =
         read_epochs(layout, last.epoch(), mark, disk_state, &mut repairs)?;
-    // Only another program writes an epoch without a checksum. It may have truncated the history.
-    let of_accepted = stored_epoch(&layout.accepted_epoch())?;
-    if mark.zxid > last && matches!(of_accepted, Some((epoch, false)) if epoch > mark.accepted) {
-        // The mark must be gone before the epoch file gets its checksum.
-        repairs.push(Repair::Remove(layout.high_water_mark()));
+    if is_foreign {
+        // These records must be gone before the epoch file gets its checksum.
+        let invalid = durable.records_beyond(layout, last);
+        repairs.extend(invalid.into_iter().map(Repair::Remove));
     } else {
-        mark.check(layout, file_with_zxid, last)?;
+        durable.check(layout, last)?;
     }
     if known.is_none() {
         if disk_state == DiskState::Intact && last == Zxid::ZERO && current_epoch == Epoch(0) {
@@ -203,6 +250,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     Ok(Recovered {
         storage,
         mark,
+        base,
         repairs,
         warnings,
         loading,
@@ -213,28 +261,52 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
 /// The content of a replacement marker, which commits the replacement of the history (SNAP).
 pub(crate) struct Replacement {
     /// The snapshot file that replaces the history.
-    pub(crate) snapshot: PathBuf,
-    /// The lineage of the new history. Markers in an older format do not include it.
-    lineage: Option<(DiskState, DiskId, Lineage)>,
+    snapshot: PathBuf,
+    pub(crate) zxid: Zxid,
+    /// The lineage of the new history.
+    lineage: (DiskState, DiskId, Lineage),
+}
+
+impl Replacement {
+    /// Reads the snapshot, which may not have its final name yet.
+    fn read<P: Payload, C: Codec<P>>(
+        &self,
+        layout: &Layout,
+        codec: &C,
+    ) -> Result<Newest<P>, StorageError> {
+        let zxid = self.zxid;
+        let staged = Some(layout.incoming()).filter(|file| files::exists(file));
+        let file = staged.unwrap_or_else(|| self.snapshot.clone());
+        match snapshots::read(codec, zxid, &file) {
+            Ok(state) => Ok(Newest {
+                readable: Some((file, Snapshot { zxid, state })),
+                unreadable: Vec::new(),
+            }),
+            Err(error) => Err(StorageError::NoSnapshot {
+                file,
+                problem: error.to_string(),
+            }),
+        }
+    }
 }
 
 /// Reads the replacement marker, if there is one.
 pub(crate) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>, StorageError> {
     let parse = |line: &str| {
-        let (name, lineage) = match line.split_once(' ') {
-            Some((name, lineage)) => (name, Some(lineage::parse(lineage)?)),
-            None => (line, None),
-        };
-        zxid_of(name, "snapshot.")?;
-        let snapshot = layout.snapshots().join(name);
-        Some(Replacement { snapshot, lineage })
+        let (name, lineage) = line.split_once(' ')?;
+        Some(Replacement {
+            snapshot: layout.snapshots().join(name),
+            zxid: zxid_of(name, "snapshot.")?,
+            lineage: lineage::parse(lineage)?,
+        })
     };
     let marker = layout.replacement_marker();
-    read_checksummed(&marker, "the name of a snapshot", parse)
+    read_checksummed(&marker, "a snapshot name and a lineage", parse)
 }
 
 /// Completes a pending replacement of the history, if there is one. Every step is idempotent and
-/// the marker is removed last, so a crash at any point is safe.
+/// the marker is removed last, so a crash at any point is safe. The caller must have verified the
+/// snapshot.
 pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
     let Some(marker) = pending_replacement(layout)? else {
         return Ok(());
@@ -257,12 +329,10 @@ pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
             disk.remove(&path)?;
         }
     }
-    if let Some((disk_state, disk_id, lineage)) = marker.lineage {
-        // Do not reuse a leftover temporary file: if its flush failed, a second flush would not
-        // help.
-        disk.remove(&temporary(&layout.lineage()))?;
-        lineage::write(layout, disk, disk_state, disk_id, &lineage)?;
-    }
+    // Do not reuse a leftover temporary file: if its flush failed, a second flush would not help.
+    disk.remove(&temporary(&layout.lineage()))?;
+    let (disk_state, disk_id, lineage) = marker.lineage;
+    lineage::write(layout, disk, disk_state, disk_id, &lineage)?;
     disk.remove(&layout.replacement_marker())
 }
 
@@ -289,30 +359,48 @@ pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageEr
     Ok(files)
 }
 
-/// Reads the logs that follow the snapshot and builds the history.
+/// The log files, and the facts that other files record about them.
+struct Logs<'a> {
+    files: Vec<(Zxid, PathBuf)>,
+    lineage: &'a Lineage,
+    /// The zxid up to which the log is known to have been durable.
+    durable: Zxid,
+    /// The zxid after which the log may have holes.
+    holes_after: Option<Zxid>,
+    /// The zxid of the last snapshot that the previous process had in memory.
+    snapshot: Zxid,
+}
+
+/// Reads the logs that follow the snapshot file. Returns the history, the replay up to the snapshot
+/// of that history, and the number of transactions after the snapshot file.
 fn read_logs<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     newest: Newest<P>,
-    lineage: &Lineage,
+    logs: Logs<'_>,
     repairs: &mut Vec<Repair>,
     warnings: &mut Vec<String>,
-) -> Result<History<P>, StorageError> {
+) -> Result<(History<P>, Replay<P>, usize), StorageError> {
     let stored = newest.readable.is_some();
     let (_, snapshot) = newest.readable.unwrap_or_default();
     let base = snapshot.zxid;
-    let flushed = flushed::read(layout);
-    let mut files = layout.list_logs()?;
+    let mut replay = Replay::new(snapshot);
+    let mut transactions = 0;
+    let mut files = logs.files;
     // A log is named after its first zxid. The last log that starts at or before the snapshot is
     // therefore the first one that can contain later transactions.
     if let Some(first) = files.iter().rposition(|(zxid, _)| *zxid <= base) {
         files.drain(..first);
     }
     let snapshots = layout.list_snapshots()?;
-    let is_next = |previous, next| follows(previous, next, lineage, &snapshots);
+    let is_next = |previous, next| follows(previous, next, logs.lineage, &snapshots);
     let mut entries = Vec::new();
     for (index, (_, path)) in files.iter().enumerate() {
-        let read = read_log(path, codec, flushed)?;
+        let read = read_log(path, codec, logs.holes_after)?;
+        if index + 1 == files.len() {
+            repairs.push(repair_of_last(path, &read, logs.durable));
+        }
+        drop(read.bytes);
         let mut has_new_entry = false;
         for (offset, entry) in read.entries {
             if is_unparsed_request(codec, entries.last(), &entry) {
@@ -320,16 +408,20 @@ fn read_logs<P: Payload, C: Codec<P>>(
             }
             // A file must not start with a repeat. Truncation and purging assume that the earlier
             // files contain no zxid at or above the one in its name.
-            if has_new_entry && is_repeat(&entries, &entry, base) {
+            if has_new_entry && is_repeat(&entries, &entry, replay.end.zxid) {
                 continue;
             }
             has_new_entry = true;
             if !stored && entries.is_empty() && !FIRST_ZXIDS.contains(&entry.zxid) {
+                if let Some((_, file, problem)) = newest.unreadable.into_iter().next() {
+                    return Err(StorageError::NoSnapshot { file, problem });
+                }
                 return Err(StorageError::MissingPrefix {
                     file: path.clone(),
                     found: entry.zxid.0,
                 });
             }
+            transactions += usize::from(entry.zxid > base);
             push(&mut entries, entry, base, is_next, path, offset)?;
         }
         match read.scan.tail {
@@ -342,19 +434,24 @@ fn read_logs<P: Payload, C: Codec<P>>(
                 read.scan.end
             )),
             Tail::Corrupt(problem) => {
-                return Err(StorageError::corrupt(path, read.scan.end, problem));
+                let intact = entries.last().map_or(base, |entry| entry.zxid.max(base));
+let mut problem = format!("{problem}. The history is intact up to zxid {:#x}", intact.0);
+if intact < logs.durable { problem += &format!(", and was durable up to zxid {:#x}", logs.durable.0); }
+return Err(StorageError::corrupt(path, read.scan.end, problem));
             }
         }
-        if index + 1 < files.len() {
-            continue;
+        if let Some(apply) = codec.applier() {
+            let first = entries.partition_point(|entry| entry.zxid <= replay.end.zxid);
+            for entry in entries[first..]
+                .iter()
+                .take_while(|entry| entry.zxid <= logs.snapshot)
+            {
+                replay.step(apply, entry);
+            }
         }
-        repairs.push(if read.scan.records.is_empty() {
-            Repair::Remove(path.clone())
-        } else {
-            let mut content = read.bytes;
-            content.truncate(read.scan.end);
-            Repair::Rewrite(path.clone(), content)
-        });
+        if replay.end.zxid > base {
+            entries.drain(..start_index::<P>(&entries, replay.end.zxid));
+        }
     }
     // The log must extend at least to the zxid of the newest unreadable snapshot.
     let last = entries.last().map_or(base, |entry| entry.zxid.max(base));
@@ -363,7 +460,30 @@ fn read_logs<P: Payload, C: Codec<P>>(
     {
         return Err(StorageError::NoSnapshot { file, problem });
     }
-    Ok(assemble(snapshot, stored, entries))
+    let has_snapshot = stored || replay.end.zxid > base;
+    let history = assemble(replay.end.clone(), has_snapshot, entries);
+    Ok((history, replay, transactions))
+}
+
+/// Returns the repair that makes the valid part of the last log durable.
+fn repair_of_last<T>(path: &Path, log: &LogFile<T>, durable: Zxid) -> Repair {
+    if log.entries.is_empty() {
+        return Repair::Remove(path.to_owned());
+    }
+    let offset = match log
+        .entries
+        .iter()
+        .position(|(_, entry)| entry.zxid > durable)
+    {
+        Some(0) => 0, // The header is flushed together with the first record.
+        Some(index) => log.entries[index].0,
+        None => log.scan.end,
+    };
+    Repair::Seal(
+        path.to_owned(),
+        offset,
+        log.bytes[offset..log.scan.end].to_vec(),
+    )
 }
 
 /// The possible zxids of the very first transaction: in standalone ZooKeeper, and in an ensemble or
@@ -460,14 +580,7 @@ fn assemble<P: Payload>(
     let start = if !stored {
         Zxid::ZERO
     } else if reaches {
-        // The oldest retained entry is dropped too. Only its zxid is kept, as the start of the
-        // history.
-        let kept = retained::<P>(
-            entries[..before].iter().rev(),
-            RETAINED_TXNS,
-            zab::Config::RETAIN_BYTES,
-        );
-        let drop = (before - kept).saturating_sub(1);
+        let drop = start_index::<P>(&entries, snapshot.zxid);
         let start = entries[drop].zxid;
         entries.drain(..=drop);
         start
@@ -477,6 +590,15 @@ fn assemble<P: Payload>(
     };
     History::from_parts(start, Vector::from(entries), snapshot)
         .expect("entries are sorted, and the snapshot is at the start or at an entry")
+}
+
+/// Returns the index of the entry whose zxid becomes the start of a history with this snapshot. The
+/// history retains only the later entries.
+fn start_index<P: Payload>(entries: &[Entry<P::Txn>], snapshot: Zxid) -> usize {
+    let before = entries.partition_point(|entry| entry.zxid <= snapshot);
+    let latest = entries[..before].iter().rev();
+    let kept = retained::<P>(latest, RETAINED_TXNS, zab::Config::RETAIN_BYTES);
+    (before - kept).saturating_sub(1)
 }
 
 /// The valid part of a log file.

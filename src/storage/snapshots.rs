@@ -13,11 +13,12 @@ use crate::files;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::pacing::LogProgress;
-use crate::purge::purge;
+use crate::purge::{free_space, purge_or_log};
 use crate::worker::Worker;
 use metrics::Distribution;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -62,6 +63,20 @@ pub(crate) fn read<P: Payload, C: Codec<P>>(
     })
 }
 
+/// Checks that a snapshot file is intact.
+pub(crate) fn verify<P: Payload>(
+    codec: &impl Codec<P>,
+    zxid: Zxid,
+    path: &Path,
+) -> Result<(), StorageError> {
+    let file = files::reader(path).map_err(StorageError::io("read", path))?;
+    let verified = compress::read(file, |input| codec.verify_snapshot(zxid, input));
+    verified.map_err(|error| StorageError::Unreadable {
+        file: path.to_owned(),
+        problem: error.to_string(),
+    })
+}
+
 /// The newest snapshots of a directory, down to the first one that can be read.
 pub(crate) struct Newest<P: Payload> {
     /// The newest readable snapshot, and its file.
@@ -95,32 +110,28 @@ pub(crate) fn read_newest<P: Payload, C: Codec<P>>(
 /// Writes a snapshot and, if so configured, purges the files that it makes obsolete. Returns how
 /// long the write took.
 ///
-/// A failure is logged and returns `None`. It is not fatal, because the log still contains every
-/// transaction.
+/// A failure is logged. It is not fatal, because the log still contains every transaction.
 pub(crate) fn write_and_purge<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     disk: &Disk,
     snapshot: &Snapshot<P::Snapshot>,
-) -> Option<Duration> {
+) -> Result<Duration, StorageError> {
     let path = layout.snapshot(snapshot.zxid);
     let begin = Instant::now();
     if let Err(error) = write(layout, codec, disk, snapshot, &path) {
         tracing::error!(%error, "failed to write snapshot");
-        return None;
+        if error.is_disk_full() {
+            free_space(layout, codec, disk);
+        }
+        return Err(error);
     }
     tracing::info!(path = %path.display(), "wrote snapshot");
     let took = begin.elapsed();
     if layout.purge == Purge::WithSnapshots {
-        purge_or_log(layout, disk);
+        purge_or_log(layout, codec, disk);
     }
-    Some(took)
-}
-
-fn purge_or_log(layout: &Layout, disk: &Disk) {
-    if let Err(error) = purge(layout, disk) {
-        tracing::error!(%error, "failed to purge old snapshots and logs");
-    }
+    Ok(took)
 }
 
 /// The handle of the thread that writes periodic snapshots and purges old files.
@@ -139,6 +150,22 @@ pub(crate) struct SnapshotWriter<S> {
 pub(crate) struct Status {
     /// The durations of snapshot writes, in milliseconds.
     pub(crate) times: Mutex<Distribution>,
+    /// The number of snapshots that could not be written.
+    pub(crate) errors: AtomicU64,
+}
+
+impl Status {
+    fn record(&self, written: Result<Duration, StorageError>) {
+        match written {
+            Ok(took) => {
+                let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+                times.add(took.as_millis() as u64);
+            }
+            Err(_) => {
+                self.errors.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
 }
 
 /// The next snapshot to write. Only the newest one is kept, because each one holds an old version
@@ -212,11 +239,11 @@ fn work<P: Payload, C: Codec<P>>(
     disk: &Disk,
     jobs: &Receiver<Job>,
     pending: &Pending<P::Snapshot>,
-    Status { times }: &Status,
+    status: &Status,
 ) {
     let interval = match layout.purge {
         Purge::Every(interval) => {
-            purge_or_log(layout, disk);
+            purge_or_log(layout, codec, disk);
             interval
         }
         Purge::WithSnapshots | Purge::Never => Duration::MAX,
@@ -229,17 +256,14 @@ fn work<P: Payload, C: Codec<P>>(
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .take();
-                if let Some(snapshot) = snapshot
-                    && let Some(took) = write_and_purge(layout, codec, disk, &snapshot)
-                {
-                    let mut times = times.lock().unwrap_or_else(PoisonError::into_inner);
-                    times.add(took.as_millis() as u64);
+                if let Some(snapshot) = snapshot {
+                    status.record(write_and_purge(layout, codec, disk, &snapshot));
                 }
             }
             // The receiver may have been dropped.
             Ok(Job::Wait(done)) => drop(done.send(())),
             Err(RecvTimeoutError::Timeout) => {
-                purge_or_log(layout, disk);
+                purge_or_log(layout, codec, disk);
                 purged = Instant::now();
             }
             Err(RecvTimeoutError::Disconnected) => return,

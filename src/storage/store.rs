@@ -61,6 +61,8 @@ pub(crate) struct Store<P: Payload, C> {
     flushed: FlushMarker,
     /// The zxid of the last transaction that was appended.
     end: Zxid,
+    /// The value of [`HighWaterMark::snapshot`] for the next mark.
+    snapshot: Zxid,
     log: Option<Segment>,
     /// Encoded records that are not yet written to the file.
     buffer: Vec<u8>,
@@ -95,6 +97,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             disk,
             mark: HighWaterMark::of(&saved),
             end,
+            snapshot: saved.history.snapshot().zxid,
             saved,
             log: None,
             buffer: Vec::new(),
@@ -117,7 +120,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     pub(crate) fn variables(&self) -> impl std::hash::Hash + Eq {
         let log = self.log.as_ref();
         let log = log.map(|log| (&log.path, log.length, log.allocated, log.dirty, log.is_new));
-        let positions = (self.mark, self.flushed.zxid, self.end);
+        let positions = (self.mark, self.flushed.zxid, self.end, self.snapshot);
         (
             &self.saved,
             positions,
@@ -313,6 +316,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             current: self.saved.current_epoch,
             zxid,
             disk_state: self.saved.disk_state,
+            snapshot: self.snapshot,
         };
         let mut files = Vec::new();
         if mark != self.mark {
@@ -336,6 +340,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let kept = self.mark.zxid.min(self.end).min(to);
         self.flushed.set(&self.disk, self.end.min(to))?;
         self.end = to;
+        if to < self.snapshot {
+            self.snapshot = Zxid::ZERO;
+        }
         self.write_mark(self.mark.accepted, kept, None)
     }
 
@@ -346,6 +353,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let Some(due) = self.snapshot_due.take() else {
             return Ok(None);
         };
+        self.snapshot = due.zxid;
         // The mark may still be at the start of the log file. Once the snapshot covers that zxid,
         // the loss of the file would go unnoticed, although the file extends beyond the snapshot.
         self.raise_mark()?;
@@ -400,6 +408,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         (self.snapshot_due, self.logged_bytes) = (None, 0);
         let incoming = self.layout.incoming();
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
+        // This file is about to become the only copy of the history.
+        snapshots::verify(&self.codec, snapshot.zxid, &incoming)?;
         self.lower_marks(snapshot.zxid)?;
         let name = file_name(&self.layout.snapshot(snapshot.zxid));
         let marker = format!(
@@ -413,6 +423,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.saved.disk_state = next.disk_state;
         self.saved.disk_id = next.disk_id;
         self.saved.lineage = next.lineage.clone();
+        self.snapshot = snapshot.zxid;
         self.raise_mark()?;
         tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");
         Ok(())

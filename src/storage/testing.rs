@@ -95,7 +95,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
         Self {
             store: dir.store,
             failed: false,
-            due: None,
+            due: dir.rebuilt,
             _locks: dir.locks.into(),
         }
     }
@@ -129,7 +129,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
         let disk = store.disk.clone();
         let wait_for_snapshots = || {
             if let Some(snapshot) = due.take() {
-                write_and_purge(&layout, &codec, &disk, &snapshot);
+                let _ = write_and_purge(&layout, &codec, &disk, &snapshot);
             }
         };
         let written = write_group(store, saves, wait_for_snapshots, report);
@@ -169,7 +169,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
                 disk,
                 ..
             } = &self.store;
-            write_and_purge(layout, codec, disk, &snapshot);
+            let _ = write_and_purge(layout, codec, disk, &snapshot);
         }
     }
 

@@ -8,12 +8,14 @@
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::format::Codec;
+use crate::purge::free_space;
 use crate::save::Save;
 use crate::snapshots::{SnapshotWriter, Status};
 use crate::store::Store;
 use crate::worker::Worker;
 use metrics::Distribution;
 use std::fs::File;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -61,6 +63,9 @@ where
         let layout = store.layout.clone();
         let disk = store.disk.clone();
         let snapshots = SnapshotWriter::spawn(layout, store.codec.clone(), disk)?;
+        if let Some(snapshot) = dir.rebuilt {
+            snapshots.write(snapshot);
+        }
         let status = Arc::clone(&snapshots.status);
         let run = move |saves| write_log(&mut store, &saves, &snapshots, report);
         Ok(Self {
@@ -107,6 +112,11 @@ where
     pub fn snapshot_times(&self) -> Distribution {
         let times = self.snapshots.times.lock();
         times.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the number of snapshots that could not be written.
+    pub fn snapshot_errors(&self) -> u64 {
+        self.snapshots.errors.load(Ordering::Relaxed)
     }
 
     /// Queues a save without blocking.
@@ -163,7 +173,13 @@ fn write_log<P: Payload, C: Codec<P>>(
         let saved = |count| report(LogEvent::Saved(count));
         let due = match write_group(store, batch.into_iter(), || snapshots.wait(), saved) {
             Ok(due) => due,
-            Err(error) => return report(LogEvent::Failed(error)),
+            Err(error) => {
+                // The server stops anyway, but the next process should find space for its writes.
+                if error.is_disk_full() {
+                    free_space(&store.layout, &store.codec, &store.disk);
+                }
+                return report(LogEvent::Failed(error));
+            }
         };
         if recorded.elapsed() >= IDLE_INTERVAL {
             log_marker_failure(store.sync_flush_marker());

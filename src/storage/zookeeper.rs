@@ -2,8 +2,9 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::format::{Codec, Mismatch};
+use crate::format::{Apply, Codec, Mismatch};
 use crate::parallel::parallel_map;
+use crate::replay::Replay;
 use service::ZooKeeper;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -47,42 +48,34 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         jute::read_snapshot_by(reader, zxid, parallel_map).map_err(io::Error::other)
     }
 
-    /// Reports only a mismatch that lasts until the end of the history. A temporary mismatch is
-    /// harmless: ZooKeeper's fuzzy snapshots match no single transaction, and a leader with wrong
-    /// digests may have been replaced by a correct one.
-    fn check_digests(&self, history: &History<ZooKeeper>) -> Result<Option<Tree>, Mismatch> {
-        if !self.digests {
-            return Ok(None);
-        }
-        let (end, mismatch) = replay(history, history.last_zxid());
-        mismatch.map_or(Ok(Some(end.state)), Err)
+    fn verify_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<()> {
+        jute::snapshot::verify_snapshot(reader, zxid).map_err(io::Error::other)
     }
+
+    fn applier(&self) -> Option<Apply<ZooKeeper>> {
+        Some(apply)
+    }
+
+    fn checks_digests(&self) -> bool {
+        self.digests
+    }
+}
+
+fn apply(tree: &mut Tree, entry: &Entry<Arc<Txn>>) -> Option<(u64, u64)> {
+    // The outcome mattered only to the client that sent the request.
+    let _ = tree.apply_unwatched(entry.zxid, &entry.txn);
+    Some((entry.txn.digest?, tree.digest()))
 }
 
 /// Replays a history up to `to`. Returns the resulting state and, if the last logged digest
 /// is wrong, the first transaction from which all digests are wrong.
 pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>, Option<Mismatch>) {
-    let mut end = history.snapshot().clone();
-    let mut mismatch = None;
-    let mut some_agree = false;
-    for entry in history.after(end.zxid).take_while(|entry| entry.zxid <= to) {
-        let zxid = entry.zxid;
-        // The outcome mattered only to the client that sent the request.
-        let _ = end.state.apply_unwatched(zxid, &entry.txn);
-        end.zxid = zxid;
-        let found = end.state.digest();
-        match entry.txn.digest {
-            None => {}
-            Some(written) if written == found => (mismatch, some_agree) = (None, true),
-            Some(written) => {
-                mismatch.get_or_insert(Mismatch {
-                    zxid,
-                    written,
-                    found,
-                    some_agree,
-                });
-            }
-        }
+    let mut replay = Replay::<ZooKeeper>::new(history.snapshot().clone());
+    for entry in history
+        .after(replay.end.zxid)
+        .take_while(|entry| entry.zxid <= to)
+    {
+        replay.step(apply, entry);
     }
-    (end, mismatch)
+    (replay.end, replay.mismatch)
 }

@@ -16,6 +16,11 @@ use crate::layout::file_name;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
+use znode::Tree;
+
+/// The longest record or field that ZooKeeper 3.9 reads by default. It is `jute.maxbuffer` plus
+/// `zookeeper.jute.maxbuffer.extrasize`, which has the same default.
+const MAX_FIELD_BYTES: usize = 2 * 0xf_ffff;
 
 /// Describes how ZooKeeper would treat a log file.
 pub(crate) fn of_log(file: &Path) -> String {
@@ -36,12 +41,25 @@ pub(crate) fn of_log(file: &Path) -> String {
 }
 
 /// Describes how ZooKeeper would treat the bytes after the header of a log.
-fn of_records(mut rest: &[u8]) -> String {
+fn of_records(records: &[u8]) -> String {
+    let mut longest = 0;
+    let verdict = read_records(records, &mut longest);
+    if longest > MAX_FIELD_BYTES {
+        return format!(
+            "does not start with its default limit: a record needs -Djute.maxbuffer={longest}. With that, it {verdict}"
+        );
+    }
+    verdict
+}
+
+/// Like [`of_records`], but ignores the size limit, and sets `longest` to the largest length.
+fn read_records(mut rest: &[u8], longest: &mut usize) -> String {
     let mut count = 0u64;
     while let Some((checksum, length @ 1..)) = head(rest, 0) {
         if i32::try_from(length).is_err() {
             return format!("does not start: a length is negative after {count} records");
         }
+        *longest = length.max(*longest);
         let end = RECORD_HEADER_BYTES + length;
         let Some(marker) = rest.get(end) else { break };
         if *marker != END_OF_RECORD {
@@ -60,8 +78,14 @@ fn of_records(mut rest: &[u8]) -> String {
     }
 }
 
-/// Describes how ZooKeeper would treat a snapshot. `is_corrupt` is the result of our own check.
-pub(crate) fn of_snapshot(file: &Path, is_corrupt: bool) -> String {
+/// Describes how ZooKeeper would treat a snapshot. `tree` is its content, unless it is corrupt.
+pub(crate) fn of_snapshot(file: &Path, tree: Option<&Tree>) -> String {
+    let is_corrupt = tree.is_none();
+    let nodes = tree.into_iter().flat_map(Tree::walk);
+    let longest = nodes
+        .map(|(path, node)| path.len().max(node.data.len()))
+        .max()
+        .unwrap_or(0);
     let name = file_name(file);
     let mut start = [0; 2];
     let read = File::open(file).and_then(|mut file| file.read_exact(&mut start));
@@ -71,6 +95,9 @@ pub(crate) fn of_snapshot(file: &Path, is_corrupt: bool) -> String {
         _ => *b"ZK",
     };
     match read {
+        Ok(()) if start == by_name && longest > MAX_FIELD_BYTES => {
+            format!("skips it with its default limit: a znode needs -Djute.maxbuffer={longest}")
+        }
         Ok(()) if !is_corrupt && start == by_name => "reads it".to_owned(),
         Ok(()) if !is_corrupt => "skips it: its suffix does not match its compression".to_owned(),
         Ok(()) | Err(_) => {

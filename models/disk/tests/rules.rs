@@ -49,6 +49,7 @@ impl Directory {
         require!(current_epoch <= accepted, "R5");
         let is_foreign = matches!(self.epochs[0], Some((epoch, false)) if epoch > marked_accepted);
         require!(marked <= last || is_foreign, "S10");
+        require!(self.flushed <= Some(last) || is_foreign, "S11");
         let adopted = lineage.last().filter(|it| it.epoch == current_epoch);
         require!(adopted.is_none_or(|it| it.after <= last), "R6");
         if self.lineage.is_none() && is_intact && (last.0, current_epoch.0) == (0, 0) {

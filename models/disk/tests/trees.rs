@@ -143,8 +143,12 @@ pub fn check(random: &mut Random) -> Verdict {
         );
         let history = &dir.storage().history;
         require!(
-            history.snapshot().zxid == base,
+            dir.loading().transactions == replayed.len(),
             "recovery must use the snapshot at {base}"
+        );
+        require!(
+            Some(history.snapshot()) == steps.last().map(|it| it.storage.history.snapshot()),
+            "recovery must rebuild the last snapshot"
         );
         let retained = steps.iter().filter(|it| it.tree.zxid > history.start());
         let found = history.entries().iter().map(|it| &it.txn);
@@ -172,6 +176,7 @@ fn write(random: &mut Random, layout: &Layout, codec: ZooKeeperCodec, steps: &[S
             let mut dir = DataDir::open(layout.clone(), ZooKeeperCodec { digests: false })?;
             dir.defer_snapshots(limit);
             (log, logged) = (Log::new(dir), usize::MAX);
+            log.write_snapshot();
         }
         let is_error = matches!(txn.body, TxnBody::Error(_));
         require!(

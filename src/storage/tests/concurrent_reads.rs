@@ -86,11 +86,14 @@ fn purge_is_skipped_while_a_reader_holds_the_lock() {
         fs::create_dir_all(dir).unwrap();
     }
     for zxid in 1..=layout.retain as u64 + 1 {
-        fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
+        let mut file = fs::File::create(layout.snapshot(Zxid(zxid))).unwrap();
+        Plain
+            .write_snapshot(&Snapshot::default(), &mut file)
+            .unwrap();
         fs::write(layout.log(Zxid(zxid)), "").unwrap();
     }
     let left_by_purge = || {
-        purge(&layout, &Disk::default()).unwrap();
+        purge(&layout, &Plain, &Disk::default()).unwrap();
         [layout.snapshot(Zxid(1)), layout.log(Zxid(1))].map(|file| file.exists())
     };
     let reader = PurgeLock::for_reading(&layout);

@@ -337,10 +337,11 @@ fn failed_snapshot_leaves_no_file_and_is_not_fatal() {
     let mut opened = open(&layout).unwrap();
     let saves = script(&[Op::Append(4), Op::Compact(4, 0), Op::Append(1)]);
     assert_eq!(write(&mut opened.store, &saves[..1], 1), 1);
-    // The first call creates the snapshot file, and the second is its first write.
-    let faults = Faults::new(dir.path(), Plan::Once(1, Fault::Torn(3)));
+    // Five calls write the high-water mark, one creates the snapshot file, and the next writes it.
+    let faults = Faults::new(dir.path(), Plan::Once(6, Fault::Torn(3)));
     opened.store.disk.faults = Some(Arc::new(faults));
     assert_eq!(write(&mut opened.store, &saves[1..], 1), 2);
+    assert_eq!(layout.list_snapshots().unwrap().len(), 1);
     assert!(opened.store.disk.faults.as_ref().unwrap().is_hit());
     let names = fs::read_dir(layout.snapshots()).unwrap();
     let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -462,14 +463,13 @@ fn corrupt_byte_in_a_preallocated_log_is_detected() {
     each_change(&bytes, |at, changed| {
         fs::write(&path, changed).unwrap();
         match open(&layout) {
+            // Only the flush marker distinguishes a lost end marker from a torn write.
+            Err(StorageError::MissingTail { .. }) => assert_eq!((at, changed[at]), (end - 1, 0)),
             Err(error) => assert!(error.to_string().contains("at offset"), "{error}"),
-            // These changes look like a torn write: either the start of a new record, or a crash of
-            // ZooKeeper just before an end marker. The latter needs two changed bits.
+            // These changes look like the start of a new record.
             Ok(found) => {
-                let unmarked = at == end - 1 && changed[at] == 0;
-                assert!(unmarked || (end..end + 12).contains(&at), "at {at}");
-                let valid = 3 - usize::from(unmarked);
-                assert_eq!(all(&found.storage().history).len(), valid);
+                assert!((end..end + 12).contains(&at), "at {at}");
+                assert_eq!(all(&found.storage().history).len(), 3);
                 assert_eq!(found.warnings().len(), 1);
                 cut += 1;
             }

@@ -5,8 +5,8 @@
 //!
 //! * Unflushed data may survive in part, and any of its sectors may keep its old content.
 //! * A directory entry is durable only after its directory is flushed.
-//! * After one failed flush, a file is never flushed again, even if later flushes report success,
-//!   because its pages are no longer marked dirty.
+//! * After a failed flush, later flushes report success but have no effect, because the pages are no
+//!   longer marked dirty. That lasts until each affected sector is written again or is cut off.
 //!
 //! Tests sample one outcome of a power loss, and the model checker enumerates the outcomes.
 //!
@@ -124,8 +124,8 @@ struct Content {
     flushed: Vec<u8>,
     /// The changes since the last flush, oldest first.
     changes: Vec<Change>,
-    /// Whether a flush has failed.
-    lost: bool,
+    /// The sectors that a failed flush has dropped, and that were not written since.
+    lost: Vec<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -192,6 +192,12 @@ impl FileSystem {
         Some(content.after(content.changes.len()))
     }
 
+    /// Returns the total length of all files.
+    pub fn used_bytes(&self) -> usize {
+        let contents = self.names.values().map(|file| &self.files[*file]);
+        contents.map(|it| it.after(it.changes.len()).len()).sum()
+    }
+
     /// Returns whether a file exists.
     pub fn exists(&self, path: &Path) -> bool {
         self.names.contains_key(path.as_os_str())
@@ -242,7 +248,7 @@ impl FileSystem {
             }
             FileOp::Failed(failed) => {
                 if let FileOp::Sync(name) = &**failed {
-                    self.update(name, |content| content.lost = true);
+                    self.update(name, Content::fail_flush);
                 }
             }
         }
@@ -263,7 +269,7 @@ impl FileSystem {
     }
 
     fn change(&mut self, name: &Name, change: Change) {
-        self.update(name, |content| content.changes.push(change));
+        self.update(name, |content| content.change(change));
     }
 
     fn change_name(&mut self, from: Option<&Name>, to: Option<&Name>, file: Option<usize>) {
@@ -329,7 +335,7 @@ impl FileSystem {
             });
             for (name, &file) in &names {
                 let content = &self.files[file];
-                if content.changes.is_empty() && !content.lost {
+                if content.changes.is_empty() {
                     continue;
                 }
                 let mut outcomes = content.outcomes();
@@ -390,8 +396,25 @@ impl Hash for FileSystem {
 }
 
 impl Content {
+    fn change(&mut self, change: Change) {
+        self.lost.retain(|number| {
+            let start = number * SECTOR_BYTES;
+            match &change {
+                Change::Write(at, bytes) => {
+                    start.max(*at) >= (start + SECTOR_BYTES).min(at + bytes.len())
+                }
+                Change::Length(length) => start < *length,
+            }
+        });
+        self.changes.push(change);
+    }
+
+    fn fail_flush(&mut self) {
+        self.lost = self.dirty_sectors(&self.after(self.changes.len()));
+    }
+
     fn flush(&mut self) {
-        if !self.lost {
+        if self.lost.is_empty() {
             for change in self.changes.drain(..) {
                 change.apply(&mut self.flushed, change.size());
             }

@@ -122,11 +122,7 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
 fn replacement_marker_removes_nothing_unless_its_snapshot_exists() {
     let (_dir, layout) = directory(5, &[&[5, 6]]);
     for (name, files) in [("currentEpoch", 3), ("snapshot.9", 3), ("snapshot.5", 1)] {
-        fs::write(
-            layout.replacement_marker(),
-            checksummed::with_checksum(name),
-        )
-        .unwrap();
+        fs::write(layout.replacement_marker(), replacement_marker(name)).unwrap();
         assert_eq!(open(&layout).is_ok(), files == 1, "{name}");
         let left = layout.list_logs().unwrap().len() + layout.list_snapshots().unwrap().len();
         assert_eq!(left, files, "{name}");
@@ -140,7 +136,7 @@ fn recovery_flushes_both_directories_before_completing_a_replacement() {
     let (dir, layout) = directory(5, &[&[5, 6]]);
     fs::write(
         layout.replacement_marker(),
-        checksummed::with_checksum("snapshot.5"),
+        replacement_marker("snapshot.5"),
     )
     .unwrap();
     for (call, flushed) in [(0, layout.snapshots()), (1, layout.logs())] {

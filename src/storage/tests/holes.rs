@@ -116,7 +116,7 @@ fn watched(dir: &TempDir) -> (DataDir<Numbers, Plain>, Arc<Faults>) {
 fn known_after_power_cut(faults: &Faults) -> Option<u32> {
     let left = scratch();
     faults.power_cut(&mut |_| 0, false, left.path());
-    flushed::read(&layout(&left)).map(Zxid::counter)
+    durable_end::holes_after(&layout(&left)).map(Zxid::counter)
 }
 
 #[test]

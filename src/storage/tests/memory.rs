@@ -20,6 +20,8 @@ pub struct Memory {
     pub operations: Vec<FileOp>,
     /// The index of the operation that fails.
     failing: Option<usize>,
+    /// The limit on the total length of all files.
+    capacity: Option<usize>,
 }
 
 impl Memory {
@@ -30,9 +32,15 @@ impl Memory {
             files,
             operations: Vec::new(),
             failing,
+            capacity: None,
         }));
         let result = run();
         (result, MEMORY.take().expect("calls are not nested"))
+    }
+
+    /// Limits the capacity for the rest of the current [`Self::run`], so that `free_bytes` are free.
+    pub fn fill(free_bytes: usize) {
+        with(|memory| memory.capacity = Some(memory.files.used_bytes() + free_bytes));
     }
 
     /// Returns the number of operations in the current [`Self::run`].
@@ -63,6 +71,14 @@ impl Memory {
         };
         if !is_found {
             return Err(ErrorKind::NotFound.into());
+        }
+        if let (Call::Write(path, offset, bytes), Some(capacity)) = (call, self.capacity) {
+            let max_length = self.read(path)?.len() + capacity - files.used_bytes();
+            let fitting = max_length.saturating_sub(offset as usize);
+            if fitting < bytes.len() {
+                self.perform(Call::Write(path, offset, &bytes[..fitting]).into())?;
+                return Err(ErrorKind::StorageFull.into());
+            }
         }
         self.perform(call.into())
     }

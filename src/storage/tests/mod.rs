@@ -8,6 +8,7 @@ mod disk_faults;
 mod fuzzy_snapshots;
 mod handmade_directories;
 mod holes;
+mod integrity;
 mod lost_files;
 mod moved_files;
 mod new_ensembles;
@@ -116,6 +117,12 @@ pub(crate) fn layout(dir: &TempDir) -> Layout {
 
 pub(crate) fn open(layout: &Layout) -> Result<DataDir<Numbers, Plain>, StorageError> {
     DataDir::open(layout.clone(), Plain)
+}
+
+/// Returns the content of a marker that replaces the history with the snapshot `name`.
+pub(crate) fn replacement_marker(name: &str) -> String {
+    let lineage = lineage::format(DiskState::Intact, zab::DiskId::NONE, &Default::default());
+    checksummed::with_checksum(&format!("{name} {lineage}"))
 }
 
 /// Returns all transactions of a history, including those in its snapshot.
@@ -296,7 +303,7 @@ pub(crate) fn write(
         };
         reported += count;
         if let Ok(Some(snapshot)) = store.snapshot_due() {
-            write_and_purge(&store.layout, &store.codec, &store.disk, &snapshot);
+            let _ = write_and_purge(&store.layout, &store.codec, &store.disk, &snapshot);
         }
     }
     reported
@@ -353,6 +360,9 @@ fn log_truncated_at_any_byte_is_recovered_up_to_the_last_complete_record() {
     let bytes = fs::read(&path).unwrap();
     for cut in 0..=bytes.len() {
         fs::write(&path, &bytes[..cut]).unwrap();
+        // A power loss can leave the flush marker this far behind.
+        let (marker, content) = flushed::file(&layout, Zxid::ZERO);
+        fs::write(marker, content).unwrap();
         if (cut as u64) < lengths[0].0 {
             // The high-water mark covers the first transaction, so a power loss cannot explain
             // this.

@@ -146,6 +146,12 @@ fn resynchronizing_requires_emptying_both_directories() {
     for (_, path) in layout.list_logs().unwrap() {
         fs::remove_file(path).unwrap();
     }
+    // The server was killed, so its flush marker still proves that it had transactions.
+    assert!(matches!(
+        open(&layout),
+        Err(StorageError::MissingTail { .. })
+    ));
+    fs::remove_file(layout.flushed()).unwrap();
     starts(&layout, &Vec::new());
 }
 

@@ -136,7 +136,7 @@ fn old_snapshots_are_purged_again_after_the_interval() {
     let writer = writer.unwrap();
     writer.wait(); // For the purge at the start.
     for zxid in 1..=3 {
-        fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
+        fs::copy(layout.snapshot(Zxid::ZERO), layout.snapshot(Zxid(zxid))).unwrap();
     }
     let mut waits = 0..6000;
     while layout.snapshot(Zxid::ZERO).exists() {

@@ -263,7 +263,7 @@ fn purges_are_at_least_one_interval_apart() {
     };
     let mut disk = open(&layout).unwrap().store.disk;
     for zxid in 1..=3 {
-        std::fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
+        std::fs::copy(layout.snapshot(Zxid::ZERO), layout.snapshot(Zxid(zxid))).unwrap();
     }
     // Removing the oldest snapshot fails, so each purge makes exactly one call.
     let faults = Arc::new(Faults::new(dir.path(), Plan::Last(0, Fault::Fails)));

@@ -546,6 +546,12 @@ fn log_without_a_snapshot_must_start_at_the_first_transaction() {
                 .chain(snapshot)
                 .collect();
             let error = tree(&files).unwrap_err();
+            if files.len() == 2 {
+                assert!(
+                    matches!(error, StorageError::NoSnapshot { file, .. } if file.ends_with("snapshot.1"))
+                );
+                continue;
+            }
             assert!(
                 matches!(error, StorageError::MissingPrefix { found, .. } if found == first),
                 "{error}"
