@@ -1,7 +1,7 @@
 //! Backs up a data directory to one file, and restores a new ensemble from such a file.
 //!
 //! A backup is a gzip-compressed tar archive of the snapshots, logs and epoch files in ZooKeeper's
-//! formats, so other tools can read it.
+//! formats, so other tools can read it. It also contains a [`Manifest`].
 //!
 //! A server may run during a backup. It appends to its last log and creates new files, and the
 //! purge lock stops it from removing old ones. It truncates its history only when it follows
@@ -23,9 +23,11 @@ use crate::error::StorageError;
 use crate::examined_dir::ExaminedDir;
 use crate::format::{Codec, scan};
 use crate::layout::Layout;
+use crate::manifest;
+pub use crate::manifest::Manifest;
 use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
 use crate::purge_lock::PurgeLock;
-use crate::recovery::{examine, pending_replacement};
+use crate::recovery::{Recovered, examine, pending_replacement};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
@@ -88,6 +90,16 @@ pub enum BackupError {
     /// The archive contains no data.
     #[error("{} is not a backup: it contains no data", .0.display())]
     NotABackup(PathBuf),
+    /// The files of an archive do not produce the state that was backed up.
+    #[error(
+        "the backup is incomplete or was changed: its manifest records {recorded}, but its files produce {found}. Use another backup"
+    )]
+    WrongState {
+        /// The state that was backed up.
+        recorded: Manifest,
+        /// The nearest state that the files produce.
+        found: Manifest,
+    },
     /// Old data next to the target has accepted this epoch, which is not below the new one.
     #[error(
         "the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
@@ -132,6 +144,14 @@ pub struct ZxidRange {
     pub last: Zxid,
 }
 
+/// The verified data that an archive must contain.
+struct Contents<'a> {
+    outline: &'a Storage<Outline>,
+    manifest: Manifest,
+    /// The zxid of the newest snapshot to copy. A later one may include changes after the manifest.
+    snapshot: Zxid,
+}
+
 /// A listing of a data directory at one moment.
 struct Files {
     /// The epoch and lineage files, with their content.
@@ -174,24 +194,38 @@ impl Files {
         Ok(!self.are_still_in(&Self::of(layout)?))
     }
 
-    /// Writes the archive. Fails if it lacks a part of `outline`, or if the files have changed by the
-    /// end.
+    /// Writes the archive. Fails if it lacks a part of `contents`, or if the files have changed by
+    /// the end.
     fn write(
         &self,
         layout: &Layout,
-        outline: &Storage<Outline>,
+        contents: &Contents<'_>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
+        let Contents {
+            outline,
+            manifest,
+            snapshot,
+        } = *contents;
         // Dropping the archive would complete it. After an error it must stay incomplete, so that
         // `restore` rejects it even if a script has ignored the exit code.
         let encoder = GzEncoder::new(out, flate2::Compression::fast());
         let mut archive = ManuallyDrop::new(tar::Builder::new(encoder));
-        let mut add = |path: &Path, length: u64, content: &mut dyn Read| {
+        let mut append = |name: &Path, length: u64, content: &mut dyn Read| {
             let mut header = tar::Header::new_gnu();
             header.set_size(length);
             header.set_mode(0o600);
-            let name = Path::new("version-2").join(path.file_name().unwrap_or_default());
             archive.append_data(&mut header, name, content.take(length))
+        };
+        let text = manifest.encode();
+        append(
+            manifest::NAME.as_ref(),
+            text.len() as u64,
+            &mut text.as_bytes(),
+        )?;
+        let mut add = |path: &Path, length: u64, content: &mut dyn Read| {
+            let name = Path::new("version-2").join(path.file_name().unwrap_or_default());
+            append(&name, length, content)
         };
         for (path, bytes) in &self.small {
             add(path, bytes.len() as u64, &mut &bytes[..])?;
@@ -200,11 +234,12 @@ impl Files {
         let current = Self::of(layout).map_err(io::Error::other)?;
         let base = outline.history.snapshot().zxid;
         let mut has_base = base == Zxid::ZERO;
-        for (zxid, path) in &current.snapshots {
+        for (zxid, path) in current.snapshots.iter().filter(|it| it.0 <= snapshot) {
             let mut file = File::open(path)?;
             add(path, file.metadata()?.len(), &mut file)?;
             has_base |= *zxid == base && snapshots::read(&Outline, base, path).is_ok();
         }
+        let mut has_end = manifest.zxid == snapshot;
         let mut missing = outline.history.after(base).peekable();
         for (_, path) in &current.logs {
             // A log may end in an incomplete write.
@@ -212,13 +247,15 @@ impl Files {
             let valid = scan(&bytes);
             add(path, valid.end as u64, &mut &bytes[..])?;
             for record in valid.records {
-                missing.next_if_eq(&&Outline.decode_entry(&bytes[record])?);
+                let entry = Outline.decode_entry(&bytes[record])?;
+                has_end |= entry.zxid == manifest.zxid;
+                missing.next_if_eq(&&entry);
             }
         }
         if self.have_changed(layout).map_err(io::Error::other)? {
             return Err(io::Error::other("the data directory has changed"));
         }
-        if !has_base || missing.peek().is_some() {
+        if !has_base || !has_end || missing.peek().is_some() {
             return Err(io::Error::other("a file was corrupted during the backup"));
         }
         let archive = ManuallyDrop::into_inner(archive);
@@ -234,21 +271,45 @@ impl Files {
 pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
     must_be_new(file)?;
     with_retries(layout, |files, outline| {
-        let range = verify(layout, outline)?;
-        write_private(file, |out| files.write(layout, outline, out)).map(|()| range)
+        let (range, contents) = verify(layout, outline, &load(layout)?)?;
+        write_private(file, |out| files.write(layout, &contents, out)).map(|()| range)
     })
 }
 
-/// Loads the data to check that a server could start from it, and returns the zxids that it covers.
-fn verify(layout: &Layout, outline: &Storage<Outline>) -> Result<ZxidRange, BackupError> {
-    let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
+/// Loads the data as a server would.
+fn load(layout: &Layout) -> Result<Recovered<ZooKeeper>, StorageError> {
+    examine(layout, &ZooKeeperCodec::default())
+}
+
+/// Loads an unpacked archive, and compares it with its manifest.
+fn load_archive(copy: &Layout) -> Result<Recovered<ZooKeeper>, BackupError> {
+    let loaded = load(copy)?;
+    if let Some(recorded) = Manifest::read(&copy.snapshots())? {
+        let found = Manifest::of(&loaded, recorded.zxid);
+        if !recorded.matches(found) {
+            return Err(BackupError::WrongState { recorded, found });
+        }
+    }
+    Ok(loaded)
+}
+
+/// Checks that the loaded data is not empty. Returns the zxids that it covers, and what to copy.
+fn verify<'a>(
+    layout: &Layout,
+    outline: &'a Storage<Outline>,
+    found: &Recovered<ZooKeeper>,
+) -> Result<(ZxidRange, Contents<'a>), BackupError> {
     if new_ensemble::is_empty(&found.storage.history) {
         return Err(BackupError::NoData(layout.data_dir.clone()));
     }
-    Ok(ZxidRange {
-        first: oldest_state(layout, outline)?,
-        last: outline.history.last_zxid(),
-    })
+    let first = oldest_state(layout, outline)?;
+    let last = found.storage.history.last_zxid();
+    let contents = Contents {
+        outline,
+        manifest: Manifest::of(found, last),
+        snapshot: found.base.max(outline.history.snapshot().zxid),
+    };
+    Ok((ZxidRange { first, last }, contents))
 }
 
 /// Returns whether a directory has snapshots of ZooKeeper but no log. Its logs are then probably in
@@ -284,9 +345,9 @@ fn write_private(
 /// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
 pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRange, BackupError> {
     with_retries(layout, |files, outline| {
-        let range = verify(layout, outline)?;
+        let (range, contents) = verify(layout, outline, &load(layout)?)?;
         files
-            .write(layout, outline, out)
+            .write(layout, &contents, out)
             .map_err(BackupError::Stream)?;
         Ok(range)
     })
@@ -299,8 +360,16 @@ pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRang
 /// Fails if the directory is corrupt or keeps changing, or if `out` cannot be written.
 pub fn send(layout: &Layout, out: &mut dyn Write) -> Result<(), BackupError> {
     with_retries(layout, |files, outline| {
+        let contents = Contents {
+            outline,
+            manifest: Manifest {
+                zxid: outline.history.last_zxid(),
+                digest: None,
+            },
+            snapshot: outline.history.snapshot().zxid,
+        };
         files
-            .write(layout, outline, out)
+            .write(layout, &contents, out)
             .map_err(BackupError::Stream)
     })
 }
@@ -325,18 +394,21 @@ pub fn receive(
     let path = scratch.join("backup.tar.gz");
     let copy = Layout::new(scratch, scratch);
     fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
-    let mut stored = File::create_new(&path).map_err(file_error(&path))?;
-    io::copy(archive, &mut stored)
-        .and_then(|_| unpack(&mut File::open(&path)?, &copy.snapshots()))
-        .map_err(file_error(source))?;
-    match verify(&copy, &outline(&copy)?) {
-        Ok(range) => Ok(Received {
-            archive: path,
-            range,
-        }),
-        Err(BackupError::NoData(_)) => Err(BackupError::NoData(source.to_owned())),
-        Err(error) => Err(error),
-    }
+    unpack(archive, &copy.snapshots()).map_err(file_error(source))?;
+    let outline = outline(&copy)?;
+    let (range, contents) = match verify(&copy, &outline, &load_archive(&copy)?) {
+        Err(BackupError::NoData(_)) => return Err(BackupError::NoData(source.to_owned())),
+        verified => verified?,
+    };
+    // The archive is written again, so that its manifest includes the digest.
+    let files = Files::of(&copy)?;
+    File::create_new(&path)
+        .and_then(|mut stored| files.write(&copy, &contents, &mut stored))
+        .map_err(file_error(&path))?;
+    Ok(Received {
+        archive: path,
+        range,
+    })
 }
 
 impl Received {
@@ -490,10 +562,17 @@ fn restored_state(
     if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
         return Err(BackupError::BeforeStart(*first));
     }
-    for (_, path) in snapshots.iter().filter(|(zxid, _)| is_later(zxid)) {
-        fs::remove_file(path).map_err(file_error(path))?;
+    let mut found = load_archive(copy)?.storage;
+    if is_later(&found.history.snapshot().zxid) {
+        drop(found);
+        let later = snapshots.iter().filter(|(zxid, _)| is_later(zxid));
+        for (_, path) in later {
+            fs::remove_file(path).map_err(file_error(path))?;
+        }
+        // An archive from another tool may have a mark, from which recovery would rebuild them.
+        Disk::default().remove(&copy.high_water_mark())?;
+        found = load(copy)?.storage;
     }
-    let found = examine::<ZooKeeper, _>(copy, &ZooKeeperCodec::default())?.storage;
     if new_ensemble::is_empty(&found.history) {
         return Err(BackupError::NotABackup(file.to_owned()));
     }

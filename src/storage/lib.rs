@@ -49,6 +49,7 @@ pub mod inspect;
 mod layout;
 mod limits;
 mod lineage;
+mod manifest;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/memory.rs"]
 mod memory;

@@ -153,3 +153,42 @@ fn corruption_during_the_copy_leaves_an_archive_that_cannot_be_restored() {
         }
     }
 }
+
+#[test]
+fn restore_rejects_a_valid_archive_with_other_data_than_was_backed_up() {
+    let (_dir, layout) = busy_server();
+    let mut local = Vec::new();
+    backup::backup_to_stream(&layout, &mut local).unwrap();
+    let mut sent = Vec::new();
+    backup::send(&layout, &mut sent).unwrap();
+    let dir = scratch();
+    let mut downloaded = Vec::new();
+    let received = backup::receive(&mut &*sent, Path::new("-"), dir.path());
+    received.unwrap().write(&mut downloaded).unwrap();
+    let same = [7, 8, 9].map(|zxid| create(zxid, &format!("/{zxid}")));
+    let other = [7, 8, 9].map(|zxid| create(zxid, &format!("/other{zxid}")));
+    for archive in [&local, &downloaded] {
+        assert_eq!(
+            restored(&with_last_log(archive, &same), None).unwrap(),
+            LAST
+        );
+        for records in [&same[..2], &other] {
+            let error = restored(&with_last_log(archive, records), None).unwrap_err();
+            assert!(error.to_string().contains("manifest"), "{error}");
+        }
+    }
+    let short = with_last_log(&sent, &same[..2]);
+    assert!(backup::receive(&mut &*short, Path::new("-"), scratch().path()).is_err());
+}
+
+/// Returns a copy of a backup of [`busy_server`] in which the last log has other records.
+fn with_last_log(archive: &[u8], records: &[Vec<u8>]) -> Vec<u8> {
+    let dir = scratch();
+    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(archive));
+    archive.unpack(&dir).unwrap();
+    fs::write(dir.path().join("version-2/log.7"), log(records)).unwrap();
+    let encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let mut copy = tar::Builder::new(encoder);
+    copy.append_dir_all(".", &dir).unwrap();
+    copy.into_inner().unwrap().finish().unwrap()
+}
