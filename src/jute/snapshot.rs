@@ -125,7 +125,8 @@ pub enum SnapshotError {
 /// [`Tree::last_zxid`]. The function writes about 64 KiB at a time, so `out` needs no buffer.
 ///
 /// # Errors
-/// Returns any error from writing to or flushing `out`.
+/// Returns any error from writing to or flushing `out`. Fails with an error that contains a
+/// [`znode::CorruptZnode`] if a znode has changed in memory.
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
     let writer = Writer::new();
     let checksum = Adler32::new();
@@ -149,11 +150,19 @@ pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Re
         stream.flush_if_full()?;
     }
 
-    for (path, node) in tree.walk() {
+    let mut found = 0u64;
+    for znode in tree.walk_verified() {
+        let (path, node, digest) = znode.map_err(io::Error::other)?;
+        found = found.wrapping_add(digest);
         stream.writer.string(if path == "/" { "" } else { &path });
         let number = numbers.get(node.acl).copied().unwrap_or(OPEN_ACL);
         write_node(&node, number, &mut stream.writer);
         stream.flush_if_full()?;
+    }
+    // No reader would accept a snapshot from which znodes are missing.
+    let expected = tree.digest();
+    if with_digest && found != expected {
+        return Err(io::Error::other(SnapshotError::Digest { expected, found }));
     }
     stream.writer.string("/");
     stream.end()?;

@@ -435,7 +435,9 @@ pub fn packet(packet: &Packet<ZooKeeper>) -> Vec<u8> {
         Packet::Trunc(zxid) => plain(kind::TRUNC, *zxid),
         Packet::Snap(snapshot) => {
             let mut bytes = Vec::new();
-            jute::write_snapshot(&snapshot.state, false, &mut bytes).expect("a vector never fails");
+            // ZooKeeper does not verify a snapshot, so a corrupt one must never be sent.
+            jute::write_snapshot(&snapshot.state, false, &mut bytes)
+                .expect("the memory of this process is intact");
             bytes.truncate(bytes.len() - FILE_TRAILER_BYTES);
             bytes.splice(..FILE_HEADER_BYTES, plain(kind::SNAP, snapshot.zxid));
             let mut writer = Writer::after(bytes);

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use service::PeerMsg;
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::Sender;
 use types::{ServerId, Zxid};
 use zab::{Difference, Message, Payload, Proposal, Snapshot};
@@ -54,6 +54,10 @@ pub trait Wire: Clone + Serialize + DeserializeOwned + Send + 'static {
         impl Iterator<Item = Self::Head>,
         impl Iterator<Item = impl Serialize>,
     );
+    /// Describes how a snapshot was corrupted in memory, if it was and the service can tell.
+    fn find_corruption(_: &StateOf<Self>) -> Option<String> {
+        None
+    }
     /// Starts to rebuild a snapshot.
     fn begin(last_zxid: Zxid) -> Self::Builder;
     /// Adds a head to a snapshot.
@@ -174,6 +178,14 @@ pub(crate) fn is_long<M: Wire>(message: &M) -> bool {
     bytes + state.map_or(0, M::Payload::snapshot_weight) > MAX_INLINE_BYTES
 }
 
+/// Sets `corruption` if a message has a corrupt snapshot. Its receiver rejects such a snapshot, but
+/// only the sender can replace it.
+pub(crate) fn verify<M: Wire>(message: &M, corruption: &OnceLock<String>) {
+    if let Some(problem) = content(message).0.and_then(M::find_corruption) {
+        corruption.get_or_init(|| problem);
+    }
+}
+
 /// Returns the snapshot and the transactions of a synchronization message.
 fn content<M: Wire>(message: &M) -> (Option<&StateOf<M>>, &[Logged<M>]) {
     let step = match message.zab() {
@@ -218,20 +230,31 @@ pub(crate) fn outline<M: Wire>(message: &M) -> Option<M> {
     with_content(message.clone(), Some(Default::default()), Vec::new())
 }
 
-/// A job that encodes one transfer on another thread. It has the recipient, a clone of the message
-/// that shares its data with the original, and the channel to the stream.
-pub struct Encoding<M = PeerMsg>(pub(crate) ServerId, pub(crate) M, pub(crate) Sender<Bytes>);
+/// A job that encodes one transfer on another thread.
+pub struct Encoding<M = PeerMsg> {
+    pub(crate) peer: ServerId,
+    /// A clone of the message, which shares its data with the original.
+    pub(crate) message: M,
+    /// The channel to the stream.
+    pub(crate) chunks: Sender<Bytes>,
+    pub(crate) corruption: Arc<OnceLock<String>>,
+}
 
 impl<M: Wire> Encoding<M> {
     /// Returns the recipient.
     pub fn to(&self) -> ServerId {
-        self.0
+        self.peer
     }
 
     /// Encodes the message. Blocks while the stream is full, and ends early if the transfer is
     /// abandoned. Calls `wake` whenever the event loop should run an iteration.
     pub fn run(self, wake: impl Fn()) {
-        let Self(peer, message, chunks) = self;
+        let Self {
+            peer,
+            message,
+            chunks,
+            corruption,
+        } = self;
         let (state, entries) = content(&message);
         let parts = state.map(M::split);
         let last_zxid = parts.as_ref().map_or(Zxid::ZERO, |parts| parts.0);
@@ -251,11 +274,14 @@ impl<M: Wire> Encoding<M> {
             if chunk.len() >= CHUNK_BYTES || matches!(frame, Frame::End) {
                 let full = std::mem::replace(&mut chunk, Vec::with_capacity(CHUNK_BYTES * 9 / 8));
                 if chunks.blocking_send(full.into()).is_err() {
-                    break;
+                    return;
                 }
                 wake();
             }
         }
+        // The transfer ends first, so that the verification does not delay it.
+        drop(chunks);
+        verify(&message, &corruption);
     }
 }
 

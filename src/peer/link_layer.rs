@@ -11,7 +11,7 @@ use crate::transport::{Datagrams, Transport, links::MIN_TIMEOUT_TICKS};
 use parking_lot::{Mutex, MutexGuard};
 use service::PeerMsg;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use types::{ServerId, quorum::ServerSet};
 use zab::{Contact, Payload, PeerSummary, State, Zab};
@@ -46,6 +46,7 @@ pub struct LinkLayer<M: Wire = PeerMsg> {
     /// The encoding jobs that no thread has taken yet.
     to_encode: Vec<Encoding<M>>,
     encoder: Encoder<M>,
+    corruption: Arc<OnceLock<String>>,
 }
 
 impl<M: Wire> LinkLayer<M> {
@@ -59,6 +60,7 @@ impl<M: Wire> LinkLayer<M> {
             undecodable: 0,
             to_encode: Vec::new(),
             encoder: Encoder::new(),
+            corruption: Arc::default(),
         }
     }
 
@@ -83,17 +85,30 @@ impl<M: Wire> LinkLayer<M> {
         if is_long && has_transfer() {
             return; // The actor repeats the message if it is still needed.
         }
+        if !is_long {
+            encoding::verify(message, &self.corruption);
+        }
         match transport.primary(to).map(|it| &mut it.outgoing) {
             Some(outgoing) if is_long => {
                 let (chunks, source) = tokio::sync::mpsc::channel(self.max_encoded_chunks);
                 outgoing.start_transfer(message, source);
-                self.to_encode.push(Encoding(to, message.clone(), chunks));
+                self.to_encode.push(Encoding {
+                    peer: to,
+                    message: message.clone(),
+                    chunks,
+                    corruption: Arc::clone(&self.corruption),
+                });
             }
             outgoing => {
                 let is_queued = outgoing.is_some_and(|it| it.send(message, &mut self.encoder));
                 transport.counters.dropped += u64::from(!is_queued);
             }
         }
+    }
+
+    /// Describes the corruption of this server's memory, if a snapshot that it sent has shown one.
+    pub fn corruption(&self) -> Option<&String> {
+        self.corruption.get()
     }
 
     /// Takes the encoding jobs. Run each one on a thread that may block.

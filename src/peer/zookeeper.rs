@@ -7,14 +7,13 @@ use serde::Serialize;
 use service::{PeerMsg, ZooKeeper};
 use types::Zxid;
 use zab::Message;
-use znode::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder};
+use znode::{ReceivedZnode, SessionId, Tree, TreeBuilder};
 
 impl Wire for PeerMsg {
     type Payload = ZooKeeper;
     /// A session, and its timeout in milliseconds.
     type Head = (SessionId, i32);
-    /// A znode, and its path.
-    type Body = (String, (Data, AclList, Metadata));
+    type Body = ReceivedZnode;
     type Builder = TreeBuilder;
 
     #[inline]
@@ -45,8 +44,12 @@ impl Wire for PeerMsg {
         impl Iterator<Item = impl Serialize>,
     ) {
         let sessions = tree.sessions().iter().map(|(id, timeout)| (*id, *timeout));
-        let nodes = (tree.walk()).map(|(path, it)| (path, (it.data, it.acl, it.numbers)));
-        (tree.last_zxid(), sessions, nodes)
+        (tree.last_zxid(), sessions, tree.znodes_to_send())
+    }
+
+    fn find_corruption(tree: &Tree) -> Option<String> {
+        let corrupt = tree.walk_verified().find_map(Result::err)?;
+        Some(corrupt.to_string())
     }
 
     fn begin(last_zxid: Zxid) -> TreeBuilder {
@@ -57,11 +60,10 @@ impl Wire for PeerMsg {
         tree.session(id, timeout_ms);
     }
 
-    fn add_body(tree: &mut TreeBuilder, (path, (data, acl, numbers)): Self::Body) -> Option<()> {
-        let data = (&data).into();
-        let acl = &acl;
-        tree.node(&path, Node { data, acl, numbers }).ok()?;
-        Some(())
+    fn add_body(tree: &mut TreeBuilder, znode: ReceivedZnode) -> Option<()> {
+        tree.receive(znode)
+            .inspect_err(|error| tracing::error!(%error, "rejected snapshot from peer"))
+            .ok()
     }
 
     fn finish(tree: TreeBuilder) -> Option<Tree> {

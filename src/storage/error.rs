@@ -124,6 +124,9 @@ pub enum StorageError {
         /// The transaction and its two digests.
         mismatch: Mismatch,
     },
+    /// A snapshot was not written, because the state in memory is corrupt.
+    #[error("memory is corrupt: {0}; check the memory of this machine")]
+    CorruptMemory(znode::CorruptZnode),
     /// A snapshot file cannot be decoded.
     #[error("{} is corrupt: {problem}", file.display())]
     Unreadable {
@@ -271,10 +274,13 @@ impl StorageError {
     /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
-        move |source| Self::Io {
-            action,
-            path,
-            source,
+        move |source| match source.downcast() {
+            Ok(znode) => Self::CorruptMemory(znode),
+            Err(source) => Self::Io {
+                action,
+                path,
+                source,
+            },
         }
     }
 }

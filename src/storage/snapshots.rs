@@ -20,7 +20,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use types::Zxid;
 use types::storage::Purge;
@@ -152,6 +152,8 @@ pub(crate) struct Status {
     pub(crate) times: Mutex<Distribution>,
     /// The number of snapshots that could not be written.
     pub(crate) errors: AtomicU64,
+    /// The first corruption that was found in the state in memory.
+    pub(crate) corruption: OnceLock<String>,
 }
 
 impl Status {
@@ -161,7 +163,10 @@ impl Status {
                 let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
                 times.add(took.as_millis() as u64);
             }
-            Err(_) => {
+            Err(error) => {
+                if let StorageError::CorruptMemory(znode) = error {
+                    self.corruption.get_or_init(|| znode.to_string());
+                }
                 self.errors.fetch_add(1, Ordering::Relaxed);
             }
         }

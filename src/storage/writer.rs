@@ -119,6 +119,11 @@ where
         self.snapshots.errors.load(Ordering::Relaxed)
     }
 
+    /// Describes the corruption of this server's memory, if writing a snapshot has shown one.
+    pub fn corruption(&self) -> Option<&String> {
+        self.snapshots.corruption.get()
+    }
+
     /// Queues a save without blocking.
     pub fn save(&self, save: impl Into<Save<P>>) {
         self.save_all(vec![save.into()]);

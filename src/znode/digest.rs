@@ -15,6 +15,11 @@ use super::{Node, pieces};
 /// The version of the digest algorithm, which files store next to each digest.
 pub const VERSION: i32 = 2;
 
+/// The path of a znode whose bytes have changed in memory without a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the znode {0:?} does not match its digest")]
+pub struct CorruptZnode(pub String);
+
 /// Returns the contribution of the znode at `path` to the digest.
 pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
     if path.starts_with("/zookeeper/") {

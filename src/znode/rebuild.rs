@@ -10,7 +10,7 @@ use super::node::Node;
 use super::nodes::Nodes;
 use super::packed::{Packed, Znode};
 use super::page::{Page, PageBuilder, Pages};
-use super::{AclList, SessionId, Tree, path};
+use super::{AclList, CorruptZnode, SessionId, Tree, path};
 use std::cmp::Ordering;
 use thiserror::Error;
 use types::Zxid;
@@ -30,13 +30,16 @@ pub enum BuildError {
     /// There is no znode at `/`.
     #[error("there is no root znode")]
     NoRoot,
+    /// A znode was corrupted in the memory of its sender, or on its way.
+    #[error(transparent)]
+    Corrupt(CorruptZnode),
 }
 
 /// Builds a [`Tree`] from sessions and znodes in any order. The order of [`Tree::walk`] is fastest,
 /// because each znode is then copied only once.
 pub struct TreeBuilder {
     /// The tree under construction, which has everything except the znodes.
-    tree: Tree,
+    pub(super) tree: Tree,
     /// The sibling runs of the last znode and of its ancestors, which may still grow.
     open: Vec<OpenRun>,
     runs: Vec<Run>,

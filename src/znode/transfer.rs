@@ -3,14 +3,51 @@
 //! The format has the last zxid, the sessions and the znodes; the receiver recomputes the rest.
 //! Znodes are streamed, because a list of all of them would be several times larger than the tree.
 //!
+//! Each znode travels with the digest that the sender computed when the znode was last changed. The
+//! receiver computes it from the bytes, so it never installs a znode that was corrupted since.
+//!
 //! Spec: `spec/server/server.md`.
 
-use super::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder};
+use super::{
+    AclList, BuildError, CorruptZnode, Data, Metadata, Node, SessionId, Tree, TreeBuilder,
+};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use types::Zxid;
+
+/// An item of [`Tree::znodes_to_send`], as its receiver decodes it.
+#[derive(Deserialize)]
+pub struct ReceivedZnode(String, (Data, AclList, Metadata), u64);
+
+impl Tree {
+    /// Iterates over all znodes in the form in which they are sent to another server.
+    pub fn znodes_to_send(&self) -> impl Iterator<Item = impl Serialize> {
+        self.walk_packed().map(|(path, znode)| {
+            let node = znode.node();
+            (path, (node.data, node.acl, node.numbers), znode.digest())
+        })
+    }
+}
+
+impl TreeBuilder {
+    /// Adds a znode from another server.
+    ///
+    /// # Errors
+    /// Fails if the path is malformed, or if the znode does not match its digest.
+    pub fn receive(&mut self, znode: ReceivedZnode) -> Result<(), BuildError> {
+        let ReceivedZnode(path, (data, acl, numbers), digest) = znode;
+        let data = (&data).into();
+        let acl = &acl;
+        let expected = self.tree.digest().wrapping_add(digest);
+        self.node(&path, Node { data, acl, numbers })?;
+        if self.tree.digest() != expected {
+            return Err(BuildError::Corrupt(CorruptZnode(path)));
+        }
+        Ok(())
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 struct Parts<N> {
@@ -48,8 +85,8 @@ impl Serialize for Sent<'_> {
         // Count the reachable znodes, because a foreign log may have created an unreachable one.
         let count = self.0.descendants("/").map(|below| below + 1);
         let mut list = serializer.serialize_seq(count)?;
-        for (path, node) in self.0.walk() {
-            list.serialize_element(&(path, (node.data, node.acl, node.numbers)))?;
+        for znode in self.0.znodes_to_send() {
+            list.serialize_element(&znode)?;
         }
         list.end()
     }
@@ -72,14 +109,8 @@ impl<'de> Visitor<'de> for Received {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
-        while let Some((path, (data, acl, numbers))) =
-            list.next_element::<(String, (Data, AclList, Metadata))>()?
-        {
-            let data = (&data).into();
-            let acl = &acl;
-            self.0
-                .node(&path, Node { data, acl, numbers })
-                .map_err(Error::custom)?;
+        while let Some(znode) = list.next_element()? {
+            self.0.receive(znode).map_err(Error::custom)?;
         }
         Ok(self)
     }

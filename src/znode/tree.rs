@@ -9,6 +9,7 @@
 
 use super::acl::{self, AclList};
 use super::data::DataRef;
+use super::digest::{self, CorruptZnode};
 use super::node::Node;
 use super::nodes::Nodes;
 use super::packed::{Packed, Znode};
@@ -205,7 +206,25 @@ impl Tree {
 
     /// Iterates over all znodes with their paths, depth first. Siblings are sorted by name.
     pub fn walk(&self) -> impl Iterator<Item = (String, Node<'_>)> {
-        let root = self.node("/").map(|root| ("/".to_owned(), root));
+        self.walk_packed().map(|(path, znode)| (path, znode.node()))
+    }
+
+    /// Like [`Self::walk`], but also recomputes the digest of each znode from its bytes. Yields an
+    /// error if that differs from the digest that was computed when the znode was last changed.
+    pub fn walk_verified(
+        &self,
+    ) -> impl Iterator<Item = Result<(String, Node<'_>, u64), CorruptZnode>> {
+        self.walk_packed().map(|(path, znode)| {
+            let node = znode.node();
+            if u64::from(digest::of_node(&path, &node)) != znode.digest() {
+                return Err(CorruptZnode(path));
+            }
+            Ok((path, node, znode.digest()))
+        })
+    }
+
+    pub(super) fn walk_packed(&self) -> impl Iterator<Item = (String, Znode<'_>)> {
+        let root = self.nodes.get("/").map(|root| ("/".to_owned(), root));
         // For each ancestor of the current znode: the length of its path and its remaining
         // children.
         let mut above = vec![(0, self.nodes.below("/"))];
@@ -222,7 +241,7 @@ impl Tree {
                 if child.was_parent() {
                     above.push((path.len(), self.nodes.below(&path)));
                 }
-                return Some((path.clone(), child.node()));
+                return Some((path.clone(), child));
             }
         }))
     }

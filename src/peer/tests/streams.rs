@@ -200,3 +200,35 @@ fn batch_is_omitted_only_if_all_of_its_transactions_are_in_transit() {
         [(2, 3), (4, 5), (7, 8), (5, 7), (1, 2), (8, 9)].map(batch)
     );
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn snapshot_that_was_corrupted_in_memory_is_rejected_and_reported() {
+    use std::os::unix::fs::FileExt;
+    // The first snapshot fits in one frame, and the second one is a transfer.
+    for bytes in [10, 50_000] {
+        let Entry { zxid, txn } = entry(1, bytes);
+        let mut state = Tree::default();
+        state.apply(zxid, &txn);
+        let address = state.node("/1").unwrap().data.as_ptr() as u64;
+        let snapshot = Arc::new(Snapshot { zxid, state });
+        let entries = Vec::new();
+        let message = PeerMsg::Zab(Message::Sync(zab::SyncStep {
+            epoch: Epoch(1),
+            step: Difference::Snap { snapshot, entries },
+            lineage: Lineage::default(),
+        }));
+        let mut net = Net::empty().connect();
+        let memory = std::fs::File::options()
+            .write(true)
+            .open("/proc/self/mem")
+            .unwrap();
+        for (byte, is_corrupt) in [(7, false), (6, true)] {
+            memory.write_all_at(&[byte], address).unwrap();
+            transfer(&mut net, &message);
+            net.run(200);
+            assert_eq!(net.messages(2).is_empty(), is_corrupt);
+            assert_eq!(net.host(1).corruption().is_some(), is_corrupt);
+        }
+    }
+}
