@@ -330,8 +330,8 @@ impl Disk {
         self.remove(&rest)
     }
 
-    /// Cuts a file after `tail`, which it already contains at `offset`, and makes it durable without
-    /// allocating space. The bytes before `offset` must be durable.
+    /// Cuts a file after `tail`, which it already contains at `offset`, and makes it durable
+    /// without allocating space. The bytes before `offset` must be durable.
     ///
     /// The tail is written again. After a failed flush, it may exist only in pages that are no
     /// longer marked dirty, and another flush alone would skip those.

@@ -85,7 +85,8 @@ pub enum StorageError {
          healthy, run `keepright reset-data {}` so that this server resynchronizes from the \
          leader. As a last resort, remove {}; this discards the missing transactions even if they \
          were acknowledged",
-        data_dir.display(), Vec::from_iter(records.iter().map(|path| path.to_string_lossy())).join(" and ")
+        data_dir.display(),
+        Vec::from_iter(records.iter().map(|path| path.to_string_lossy())).join(" and ")
     )]
     MissingTail {
         /// The configured `dataDir`.

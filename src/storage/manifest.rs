@@ -1,8 +1,8 @@
 //! The manifest of a backup, which records the state that the archive must reproduce.
 //!
-//! Checksums show that each file is intact, but not that the files are complete and belong together.
-//! The manifest is one checksummed line with a zxid and the digest of the tree at that zxid, both in
-//! hexadecimal.
+//! Checksums show that each file is intact, but not that the files are complete and belong
+//! together. The manifest is one checksummed line with a zxid and the digest of the tree at that
+//! zxid, both in hexadecimal.
 //!
 //! Spec: `spec/server/server.md`.
 

@@ -1,7 +1,7 @@
 //! Removes the snapshots and logs that newer snapshots have made obsolete.
 //!
 //! A purge keeps at least the three newest snapshots, and every log that the oldest retained
-//! snapshot needs. It first reads the newest snapshot back, so it never removes the last intact one.
+//! snapshot needs. It first reads the newest snapshot back, and never removes the last intact one.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
 

@@ -434,10 +434,13 @@ fn read_logs<P: Payload, C: Codec<P>>(
                 read.scan.end
             )),
             Tail::Corrupt(problem) => {
-                let intact = entries.last().map_or(base, |entry| entry.zxid.max(base));
-let mut problem = format!("{problem}. The history is intact up to zxid {:#x}", intact.0);
-if intact < logs.durable { problem += &format!(", and was durable up to zxid {:#x}", logs.durable.0); }
-return Err(StorageError::corrupt(path, read.scan.end, problem));
+                let Zxid(intact) = entries.last().map_or(base, |entry| entry.zxid.max(base));
+                let Zxid(durable) = logs.durable;
+                let mut text = format!("{problem}. The history is intact up to zxid {intact:#x}");
+                if intact < durable {
+                    text += &format!(", and was durable up to zxid {durable:#x}");
+                }
+                return Err(StorageError::corrupt(path, read.scan.end, text));
             }
         }
         if let Some(apply) = codec.applier() {

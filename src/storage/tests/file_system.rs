@@ -5,8 +5,8 @@
 //!
 //! * Unflushed data may survive in part, and any of its sectors may keep its old content.
 //! * A directory entry is durable only after its directory is flushed.
-//! * After a failed flush, later flushes report success but have no effect, because the pages are no
-//!   longer marked dirty. That lasts until each affected sector is written again or is cut off.
+//! * After a failed flush, later flushes report success but have no effect, because the pages are
+//!   no longer marked dirty. That lasts until each affected sector is written again or is cut off.
 //!
 //! Tests sample one outcome of a power loss, and the model checker enumerates the outcomes.
 //!

@@ -38,7 +38,7 @@ impl Memory {
         (result, MEMORY.take().expect("calls are not nested"))
     }
 
-    /// Limits the capacity for the rest of the current [`Self::run`], so that `free_bytes` are free.
+    /// Limits the capacity for the rest of this [`Self::run`], so that `free_bytes` are free.
     pub fn fill(free_bytes: usize) {
         with(|memory| memory.capacity = Some(memory.files.used_bytes() + free_bytes));
     }
