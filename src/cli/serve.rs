@@ -2,7 +2,10 @@
 
 use crate::log;
 use config::{Config, ConfigFile, Environment};
+use server::RunError;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::process::Command;
 use tracing_subscriber::EnvFilter;
 
 pub const HELP: &str = "\
@@ -65,12 +68,18 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         Some(path) => ConfigFile::new(path, &options.define),
         None => environment.config_file(&options.define),
     };
-    Ok(server::run(
-        config,
-        file,
-        options.journal.as_deref(),
-        on_hangup,
-    )?)
+    let result = server::run(config, file, options.journal.as_deref(), on_hangup);
+    // systemd has been notified that the server is stopping, so it must start the next process.
+    if matches!(result, Err(RunError::CorruptMemory(_)))
+        && std::env::var_os("NOTIFY_SOCKET").is_none()
+        && let Ok(program) = std::env::current_exe()
+    {
+        let error = Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .exec();
+        tracing::error!(%error, "failed to restart");
+    }
+    Ok(result?)
 }
 
 /// Sets and returns the log level. `logLevel` takes precedence over `RUST_LOG` and the default.

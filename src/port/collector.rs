@@ -11,24 +11,6 @@ use metrics::{Distribution, Metrics, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
 
-/// ZooKeeper counters that are always zero in keepright. They are exported so that existing alerts
-/// find them.
-///
-/// keepright has no `snapshot` or `restore` command and no TCP between servers. Learners do not
-/// revalidate sessions with the leader, requests are not dropped at random or after a delay, and a
-/// server never keeps running after an unrecoverable error.
-const NEVER_COUNTED: [&str; 8] = [
-    "restore_error_count",
-    "restore_rate_limited_count",
-    "revalidate_count",
-    "snapshot_error_count",
-    "snapshot_rate_limited_count",
-    "throttled_ops",
-    "tls_handshake_exceeded",
-    "unrecoverable_error_count",
-];
-const NEVER_TIMED: [&str; 2] = ["restore_time", "socket_closing_time"];
-
 /// Returns all metrics, in a stable order.
 pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
     let mut metrics = Metrics::default();
@@ -42,12 +24,6 @@ pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
         add_leader(&mut metrics, port, status);
     }
     add_extensions(&mut metrics, port, status);
-    for name in NEVER_COUNTED {
-        metrics.counter(name, 0);
-    }
-    for name in NEVER_TIMED {
-        metrics.summary(name, &Distribution::default());
-    }
     metrics
 }
 
@@ -99,7 +75,6 @@ fn add_connections(out: &mut Metrics, port: &ClientPort) {
     out.counter("connection_revalidate_count", stats.renewed);
     out.counter("connection_rejected", stats.rejected);
     out.counter("connection_drop_count", stats.throttled);
-    out.add("connection_drop_probability", Value::Decimal(0.0));
     out.summary("connection_token_deficit", &stats.deficit);
     out.counter("sessionless_connections_expired", stats.timed_out);
     out.gauge("auth_failed_count", stats.auth_failures);
@@ -157,6 +132,7 @@ fn add_protocol(out: &mut Metrics, status: &Status) {
 fn add_storage(out: &mut Metrics, status: &Status) {
     out.summary("fsynctime", &status.flushes);
     out.summary("snapshottime", &status.snapshots);
+    out.counter("snapshot_error_count", status.snapshot_errors);
     let loading = status.start.loading;
     // ZooKeeper reports each measurement of the startup as a summary of one sample.
     for (name, sample) in [

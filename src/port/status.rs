@@ -33,6 +33,8 @@ pub struct Status {
     pub slow_flushes: u64,
     /// The durations of snapshots, in milliseconds.
     pub snapshots: Distribution,
+    /// The number of snapshots that could not be written.
+    pub snapshot_errors: u64,
     /// The duration of startup.
     pub start: StartupTimes,
     /// The expiry of this server's peer certificate, in seconds since the Unix epoch.

@@ -38,10 +38,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use storage::{LogWriter, Save, StorageError};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use traces::{Traces, WriteTracer};
 use types::{Epoch, ServerId, Zxid};
@@ -52,6 +53,8 @@ use znode::acl::Schemes;
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The longest time for which a leader that is stopping waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which a server looks whether a background thread has found corrupt memory.
+const CORRUPTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +86,10 @@ pub enum RunError {
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),
+    /// The data in memory was corrupt. The server has stopped cleanly, and a new process can reload
+    /// the data from its files.
+    #[error("memory is corrupt: {0}; restart the server, and check the memory of this machine")]
+    CorruptMemory(String),
     /// The operating system could not provide a thread, a signal handler or random bytes.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
@@ -99,7 +106,8 @@ pub enum RunError {
 ///
 /// # Errors
 ///
-/// Returns an error if the data directory, a socket or a key is unusable, or if the disk fails.
+/// Returns an error if the data directory, a socket or a key is unusable, or if the disk or the
+/// memory fails.
 pub fn run(
     mut config: Config,
     file: ConfigFile,
@@ -134,18 +142,73 @@ async fn serve(
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
     let queue = (sender.clone(), events);
+    let max_wait = config.tick_time * config.init_limit;
+    let mut corruption = pin!(wait_for_corruption(&sender, max_wait));
+    // The result to return after a stop that was requested.
+    let mut outcome = None;
     let mut running = start(config, examined, None, journal, traces, queue).await?;
     spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
     loop {
         tokio::select! {
-            ended = running.join() => return ended,
+            ended = running.join() => return ended.and(outcome.unwrap_or(Ok(()))),
+            problem = &mut corruption, if outcome.is_none() => {
+                outcome = Some(Err(RunError::CorruptMemory(problem)));
+                drop(sender.send(Control::Stop));
+            }
             action = signals.next() => match action {
-                SignalAction::Stop => drop(sender.send(Control::Stop)),
+                SignalAction::Stop => {
+                    outcome = Some(Ok(()));
+                    drop(sender.send(Control::Stop));
+                }
                 SignalAction::Report => drop(sender.send(Control::Report)),
                 SignalAction::Reload => on_hangup(),
             },
         }
     }
+}
+
+/// Waits until the server must restart because its memory is corrupt, and describes the corruption.
+///
+/// While another voter is down, as during a rolling restart, a restart could cost the quorum. The
+/// server then waits up to `max_wait` for that voter. It writes no corrupt snapshot meanwhile, and no
+/// peer accepts one.
+async fn wait_for_corruption(
+    controls: &mpsc::UnboundedSender<Control>,
+    max_wait: Duration,
+) -> String {
+    let mut found_at = None;
+    loop {
+        tokio::time::sleep(CORRUPTION_INTERVAL).await;
+        let (reply, response) = oneshot::channel();
+        // A failure means that the event loop has ended, which the caller observes.
+        let _ = controls.send(Control::Call(Box::new(|server| {
+            let written = server.app.io.log.corruption();
+            if let Some(problem) = written.or(server.context.link_layer.corruption()) {
+                let _ = reply.send((problem.clone(), covers_for_a_missing_voter(server)));
+            }
+            ControlFlow::Continue(())
+        })));
+        let Ok((problem, is_needed)) = response.await else {
+            continue;
+        };
+        let found_at = found_at.get_or_insert_with(|| {
+            tracing::error!(problem, "memory is corrupt; the server will restart");
+            Instant::now()
+        });
+        if !is_needed || found_at.elapsed() >= max_wait {
+            return problem;
+        }
+    }
+}
+
+/// Returns whether the quorum depends on this server only because other voters are unreachable.
+fn covers_for_a_missing_voter(server: &Server) -> bool {
+    let replica = server.app.replica();
+    let state = server.state().zab();
+    let config = replica.zab().voter_config(state);
+    let mut others = config.voters();
+    others.remove(replica.config().sid);
+    config.is_quorum(&others) && !state.links().is_some_and(|links| config.is_quorum(&links))
 }
 
 /// A server whose event loop runs on the current `LocalSet`.
@@ -582,6 +645,7 @@ fn status(server: &Server) -> Status {
     Status {
         flushes: server.app.io.flushes.times.clone(),
         slow_flushes: server.app.io.flushes.slow,
+        snapshot_errors: server.app.io.log.snapshot_errors(),
         start: server.app.io.start,
         valid_until: transport.identity.valid_until,
         snapshots: server.app.io.log.snapshot_times(),

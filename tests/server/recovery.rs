@@ -141,3 +141,71 @@ fn a_backup_of_snapshots_without_logs_needs_the_log_directory() {
     assert!(code == 1 && error.contains("no transaction log"), "{error}");
     assert_eq!(run(&["backup", dir, &file, "--log-dir", logs], "").2, 0);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_server_with_corrupt_memory_restarts_from_its_files() {
+    use std::os::unix::fs::FileExt;
+    let value = [b"1000 is the balance".as_slice(), &[b'.'; 2000]].concat();
+    let is_correct = |client: &mut Client| match client.ask(&get("/balance")).result {
+        Ok(Response::Data(data, _)) => data[..] == value[..],
+        other => panic!("{other:?}"),
+    };
+    let mut server = Server::start("snapCount=20\ntickTime=2000\n");
+    let mut client = server.client();
+    assert!(client.ask(&create("/balance", &value)).result.is_ok());
+    let process = format!("/proc/{}", server.process.id());
+    let memory = fs::File::options()
+        .read(true)
+        .write(true)
+        .open(format!("{process}/mem"))
+        .unwrap();
+    let maps = fs::read_to_string(format!("{process}/maps")).unwrap();
+    // Each block is shorter than the value, so that one of them lies completely inside each copy.
+    const BLOCK: [u8; 512] = [b'.'; 512];
+    let mut bytes = vec![0; 1 << 20];
+    for line in maps.lines().filter(|line| line.contains(" rw")) {
+        let mut bounds = line
+            .split(['-', ' '])
+            .map(|it| u64::from_str_radix(it, 16).unwrap());
+        let range = bounds.next().unwrap()..bounds.next().unwrap();
+        // An allocator may reserve far more than it uses.
+        for start in range.step_by(bytes.len()).take(256) {
+            let length = memory.read_at(&mut bytes, start).unwrap_or(0);
+            let blocks = (start..)
+                .step_by(BLOCK.len())
+                .zip(bytes[..length].chunks(BLOCK.len()));
+            for (address, _) in blocks.filter(|(_, block)| *block == BLOCK) {
+                memory.write_all_at(b"/", address).unwrap();
+            }
+        }
+    }
+    let mut client = server.client();
+    assert!(!is_correct(&mut client));
+    // The responses are not read, because the restart closes the connection.
+    (0..20).for_each(|number| client.send(&create(&format!("/{number}"), b"")));
+    server.wait_until(|server| server.log().matches("starting server").count() == 2);
+    assert!(is_correct(&mut server.client()));
+}
+
+#[test]
+fn failed_snapshots_are_counted() {
+    let mut server = Server::start("snapCount=10\n");
+    let mut client = server.client();
+    let is_zero = |server: &Server| server.word("mntr").contains("snapshot_error_count\t0");
+    assert!(is_zero(&server));
+    for counter in 1..40 {
+        let name = format!("version-2/snapshot.1{counter:08x}.tmp");
+        // A snapshot that is being written may already have this name.
+        let _ = fs::create_dir(server.dir.path().join(name));
+    }
+    for number in 0..12 {
+        assert!(
+            client
+                .ask(&create(&format!("/{number}"), b""))
+                .result
+                .is_ok()
+        );
+    }
+    server.wait_until(|server| !is_zero(server));
+}
