@@ -51,20 +51,6 @@ fn report_lists_the_differences_from_a_real_server() {
 }
 
 #[test]
-fn a_sample_is_not_reported_as_exhaustive() {
-    for (case, is_sampled) in [("walk_roles", true), ("closing", false)] {
-        let (text, code) = check(&format!("run replica --case {case}"));
-        assert_eq!(code, Some(0), "{text}");
-        assert_eq!(text.contains("  sampled"), is_sampled, "{text}");
-        assert_eq!(
-            last_line(&text).contains("random samples"),
-            is_sampled,
-            "{text}"
-        );
-    }
-}
-
-#[test]
 fn the_default_report_has_one_row_per_model() {
     let (text, _) = check("--max-states 100");
     let (list, _) = check("list --json");

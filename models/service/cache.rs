@@ -4,6 +4,7 @@
 //! computes each step of a part once. Nearly every transition then consists of a few lookups.
 
 use search::intern::{Images, Interned, Interner};
+use search::memo::Key;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
@@ -63,4 +64,15 @@ impl<T> Default for Store<T> {
 #[inline]
 pub fn key(kind: u8, argument: impl Into<u64>) -> u64 {
     argument.into().rotate_left(4) ^ u64::from(kind)
+}
+
+/// Packs at most six numbers of interned values into a key, without loss.
+pub fn pack(numbers: impl IntoIterator<Item = u32>) -> Key {
+    let all = numbers.into_iter();
+    let bits = if all.size_hint().0 > 4 { 21 } else { 32 };
+    let packed = all.map(u128::from).fold(0, |all, number| {
+        assert!(number >> bits == 0, "too many values for a {bits}-bit key");
+        all << bits | number
+    });
+    ((packed >> 64) as u64, packed as u64)
 }

@@ -4,13 +4,15 @@
 //! them after reconnecting. It treats a lost connection as an unknown outcome. It compares every
 //! response and every watch event with the sequential specification.
 //!
-//! Spec: `spec/service/service.md`.
+//! Spec: `spec/verification/service-model.md`.
 
 use super::committed::{CommittedHistory, CommittedTxn};
 use super::explain::{describe_change, describe_op, describe_result, name};
+use super::monitor::Violations;
 use super::record::{RequestLog, Ret, data, slot};
-use super::script::{Feature, Op, Scenario, Script, Sessions, WatchKind, privileged_id};
-use super::state::{Client, Connection, Position, Violations, Waiting};
+use super::scenario::{Layer, Scenario};
+use super::script::{Feature, Op, Script, Sessions, WatchKind, privileged_id};
+use super::state::{Client, Connection, Position, Waiting};
 use jute::{
     ConnectRequest, ConnectResponse, EventType, Reply, Request, Response, SetWatches, WatchEvent,
 };
@@ -28,6 +30,10 @@ const SET_WATCHES: i32 = -8;
 /// The xid of an authentication request.
 const AUTH: i32 = -4;
 
+/// The xid of a ping that is not part of a script.
+pub const PING: i32 = -2;
+/// The xid of the requests that create the initial znodes.
+pub const SETUP: i32 = 0;
 /// The first actor id for connections. Lower ids belong to servers.
 const CONNECTIONS: usize = 1 << 8;
 
@@ -75,6 +81,21 @@ fn authentication() -> ClientInput {
 }
 
 impl Client {
+    /// Returns whether the client has a message from its server that it has not received yet.
+    #[inline]
+    pub fn has_unread(&self) -> bool {
+        self.connection
+            .as_ref()
+            .is_some_and(|it| !it.unread.is_empty())
+    }
+
+    /// Returns the client's connection if it is open and no request is waiting on it.
+    pub fn idle_connection(&self) -> Option<&Connection> {
+        self.connection
+            .as_ref()
+            .filter(|it| it.opened && it.waiting.is_empty())
+    }
+
     /// Opens a connection to `server` for the client with the index `number`. Returns the inputs
     /// that the client sends on it: the handshake, its credentials and its watches.
     pub fn connect(
@@ -154,9 +175,8 @@ impl Client {
         })
     }
 
-    /// Sends the next operation of `ops` for the client with the index `client`. `behind` is the
-    /// field of [`Waiting::Op`].
-    pub fn send(&mut self, client: usize, ops: &[Op], behind: bool) -> ClientInput {
+    /// Sends the next operation of `ops` for the client with the index `client`.
+    pub fn send(&mut self, client: usize, ops: &[Op]) -> ClientInput {
         let number = self.sent;
         self.sent += 1;
         let (waiting, input) = match ops[usize::from(number)] {
@@ -164,10 +184,7 @@ impl Client {
             op => {
                 let xid = xid(number);
                 let request = op.request(data(client, number));
-                (
-                    Waiting::Op { number, behind },
-                    ClientInput::Request { xid, request },
-                )
+                (Waiting::Op(number), ClientInput::Request { xid, request })
             }
         };
         if let Some(connection) = &mut self.connection {
@@ -198,6 +215,7 @@ impl<'a> Receiver<'a> {
     pub fn receive(&mut self, output: &ClientOutput) {
         match output {
             ClientOutput::Connected(response) => self.on_connected(response),
+            ClientOutput::Reply { reply, .. } if [PING, SETUP].contains(&reply.xid) => {}
             ClientOutput::Reply { reply, .. } => self.on_reply(reply),
             ClientOutput::LongRead(read) => self.on_reply(&read.respond()),
             ClientOutput::Event(event) if event.zxid == NO_ZXID => self.on_missed_event(event),
@@ -220,7 +238,8 @@ impl<'a> Receiver<'a> {
         }
         let granted = response.timeout_ms;
         let correct = self.scenario.timeout_ms(self.number, self.client.connects);
-        if granted == 0 || self.scenario.has_ticks && granted != correct {
+        let is_specified = self.scenario.has_ticks && self.scenario.layer == Layer::Oracle;
+        if granted == 0 || is_specified && granted != correct {
             let how = format!("gets a session timeout of {granted} ms instead of {correct} ms");
             self.violate("handshakes_checked", how);
         }
@@ -278,7 +297,7 @@ impl<'a> Receiver<'a> {
         self.client
             .notified
             .take_if(|(notified, _)| *notified <= zxid);
-        if let Waiting::Op { number, .. } = waiting {
+        if let Waiting::Op(number) = waiting {
             self.client.completed |= 1 << number;
             let op = self.script().ops[usize::from(number)];
             if op.is_read() {
@@ -295,7 +314,7 @@ impl<'a> Receiver<'a> {
         let xid_of = |waiting: &Waiting| match *waiting {
             Waiting::SetWatches => SET_WATCHES,
             Waiting::Auth => AUTH,
-            Waiting::Op { number, .. } => xid(number),
+            Waiting::Op(number) => xid(number),
         };
         let index = connection
             .waiting
@@ -325,7 +344,7 @@ impl<'a> Receiver<'a> {
             let how = "is informed that its session has moved, but it has ended".to_owned();
             self.violate("results_match_reference", how);
         }
-        if let Waiting::Op { number, .. } = waiting {
+        if let Waiting::Op(number) = waiting {
             if let Some(CommittedTxn { zxid, .. }) = self.txn_of(number) {
                 let xid = xid(number);
                 let how = format!(
@@ -373,7 +392,7 @@ impl<'a> Receiver<'a> {
             if zxid < floor {
                 let op = describe_op(&op);
                 let how = format!("sends {op} after {floor} is committed, but reads at {zxid}");
-                self.violate("results_match_reference", how);
+                self.violate("sync_sees_commits", how);
             }
         }
         if zxid < own {

@@ -4,17 +4,18 @@
 //! The specification executes the request that caused a transaction, and not the transaction
 //! itself. A wrong decision of the leader therefore shows as a difference.
 
-use super::client::number_of;
-use super::oracle::Transaction;
+use super::client::{SETUP, number_of};
+use super::log::Transaction;
 use super::record::data;
-use super::script::{Op, Scenario};
+use super::scenario::Scenario;
+use super::script::Op;
 use super::state::Position;
 use jute::{Request, Response};
 use promises::reference::{Caller, Change, ReferenceTree};
 use service::leader::NO_CXID;
 use std::sync::Arc;
 use types::Zxid;
-use znode::{ErrorCode, Lifetime, SessionId, Tree, TxnBody};
+use znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TxnBody};
 
 /// One committed transaction, with the state after it.
 pub struct CommittedTxn {
@@ -24,7 +25,7 @@ pub struct CommittedTxn {
     closes: bool,
     /// Whether the leader rejected the resumption of an unknown session.
     rejects: bool,
-    /// The correct result, if the transaction is for a write that the specification covers.
+    /// The correct result, if the transaction is for a write of a script.
     pub result: Option<Result<Response, ErrorCode>>,
     /// The state of the specification.
     pub reference: ReferenceTree,
@@ -58,10 +59,27 @@ impl CommittedTxn {
         });
         let _ = tree.apply(zxid, txn); // The specification determines the result and the events.
         reference.begin(zxid, txn.time);
-        let result = cause.map(|(caller, request)| reference.write(caller, &request));
-        if result.is_none() {
-            reference.apply_internal(txn.session, &txn.body);
-        }
+        let result = match cause {
+            // `reconfig_validated` and `transfer_as_requested` check these decisions of the leader.
+            Some((caller, Request::Reconfig(_) | Request::MoveLeader { .. })) => {
+                reference.apply_internal(txn.session, &txn.body);
+                Some(match txn.body {
+                    TxnBody::Error(error) => error.map_or(Ok(Response::Empty), Err),
+                    _ => reference.read(caller, &Op::Get(CONFIG, false).request(0), &mut [].into()),
+                })
+            }
+            Some((caller, request)) => Some(reference.write(caller, &request)),
+            None => {
+                // The specification takes the initial znodes from transactions without a session.
+                let session = if txn.cxid == SETUP {
+                    SessionId::default()
+                } else {
+                    txn.session
+                };
+                reference.apply_internal(session, &txn.body);
+                None
+            }
+        };
         Self {
             zxid,
             session: txn.session,
@@ -80,9 +98,9 @@ impl CommittedTxn {
 /// The write of a script that has caused a transaction.
 #[derive(Clone, Copy, Hash)]
 pub struct Cause {
-    op: Op,
+    pub op: Op,
     data: u8,
-    caller: Caller,
+    pub caller: Caller,
 }
 
 impl Cause {
@@ -94,8 +112,7 @@ impl Cause {
             .iter()
             .position(|own| *own == session && own.0 != 0)?;
         let op = *scenario.clients[client].ops.get(usize::from(number))?;
-        let is_specified = !op.is_read() && !matches!(op, Op::Reconfigure(_) | Op::MoveLeader(_));
-        is_specified.then(|| Self {
+        (!op.is_read()).then(|| Self {
             op,
             data: data(client, number),
             caller: scenario.caller(client, number, session),

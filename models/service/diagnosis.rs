@@ -6,14 +6,17 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
+use super::Model;
+use super::client::number_of;
 use super::explain::{describe_entry, describe_op, name};
+use super::log::{Transaction, is_handshake};
+use super::monitor::handshakes;
 use super::record::{Request, Ret, deletion, of_slot, slot};
 use super::script::Op;
+use super::server::{Node, Server};
 use super::state::World;
-use super::{Model, handshakes};
-use std::collections::BTreeMap;
 use types::{ServerId, Zxid};
-use znode::{SessionId, Tree};
+use znode::{SessionId, Tree, Txn};
 
 /// A server, its last applied zxid and its tree.
 pub type At = (ServerId, Zxid, &'static Tree);
@@ -205,11 +208,40 @@ pub fn tree_matches_reference(model: &Model, world: &World) -> Option<String> {
     {
         return Some(format!("after a server applies {zxid}, {difference}"));
     }
-    let differs = |(_, zxid, tree): &At| history.at(*zxid).is_some_and(|txn| txn.tree != **tree);
-    let (id, zxid, _) = trees(world).find(differs)?;
-    Some(format!(
-        "the tree of server {id} is not the result of the transactions up to {zxid}"
-    ))
+    world.servers.iter().find_map(|server| {
+        let id = server.id;
+        let service = server.service()?;
+        let all = [
+            ("tree", (service.applied(), service.tree())),
+            ("snapshot", snapshot(server)),
+        ];
+        for (what, (zxid, tree)) in all {
+            if zxid != Zxid::ZERO && history.at(zxid).is_none_or(|txn| txn.tree != *tree) {
+                return Some(format!(
+                    "the {what} of server {id} is not the result of the transactions up to {zxid}"
+                ));
+            }
+        }
+        let zxid = service.mismatch()?.zxid;
+        Some(format!(
+            "server {id} has the correct tree, but reports a digest mismatch at {zxid}"
+        ))
+    })
+}
+
+/// Returns the zxid and the tree of a server's latest snapshot.
+pub fn snapshot(server: &Server) -> (Zxid, &Tree) {
+    let history = match &server.node {
+        Node::Oracle(node) => &node.copy.history,
+        Node::Zab(node) => {
+            &node
+                .state
+                .as_ref()
+                .map_or(&node.disk, |it| it.zab().storage())
+                .history
+        }
+    };
+    (history.snapshot().zxid, &history.snapshot().state)
 }
 
 pub fn handshakes_checked(model: &Model, world: &World) -> Option<String> {
@@ -223,9 +255,10 @@ pub fn handshakes_checked(model: &Model, world: &World) -> Option<String> {
 }
 
 pub fn sequence_unique(_: &Model, world: &World) -> Option<String> {
-    let mut created = BTreeMap::new();
     sequential_names(world).find_map(|(slot, path)| {
-        let other = created.insert(path, slot)?;
+        let other = sequential_names(world)
+            .find(|it| it.0 < slot && it.1 == path)?
+            .0;
         let one = describe_slot(other);
         let two = describe_slot(slot);
         Some(format!(
@@ -237,10 +270,9 @@ pub fn sequence_unique(_: &Model, world: &World) -> Option<String> {
 /// Checks that at most one write succeeds for each expected version of a znode. No scenario
 /// recreates a znode whose version it checks.
 pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
-    let mut succeeded = BTreeMap::new();
-    let mut all = conditional(model, world).filter(|(.., ret)| !matches!(ret, Ret::Error(_)));
-    all.find_map(|(slot, (path, version), _)| {
-        let other = succeeded.insert((path, version), slot)?;
+    let all = || conditional(model, world).filter(|(.., ret)| !matches!(ret, Ret::Error(_)));
+    all().find_map(|(slot, (path, version), _)| {
+        let other = all().find(|it| it.0 < slot && it.1 == (path, version))?.0;
         let one = describe_slot(other);
         let two = describe_slot(slot);
         Some(format!(
@@ -286,10 +318,40 @@ pub fn same_tree(_: &Model, world: &World) -> Option<String> {
     ))
 }
 
-pub fn requests_complete(model: &Model, world: &World) -> Option<String> {
-    model.find_stuck_request(world)
+/// Checks that no learner has more forwarded writes in flight than its window allows.
+pub fn forwarding_bounded(model: &Model, world: &World) -> Option<String> {
+    world.ids().find_map(|id| {
+        let (_, first, end) = world.service(id)?.forwarded_in_flight()?;
+        let count = end - first;
+        let window = model.actor(id, 1).config.forwarding.window_writes;
+        (count > window).then(|| {
+            format!("server {id} has {count} writes in flight, but its window is {window}")
+        })
+    })
 }
 
-pub fn no_session_leaks(model: &Model, world: &World) -> Option<String> {
-    model.find_leaked_state(world)
+/// Checks that a proposal is for no request behind closeSession, and that a server cannot mistake
+/// it for the transaction of another handshake.
+pub fn find_invalid(world: &World, entry: &Transaction) -> Option<(&'static str, String)> {
+    let zxid = entry.zxid;
+    let Txn { session, cxid, .. } = &*entry.txn;
+    if is_handshake(&entry.txn) {
+        let mut all = world.log.committed.iter().chain(&world.log.in_flight);
+        let other = all
+            .find(|it| (it.txn.session, it.txn.cxid) == (*session, *cxid))?
+            .zxid;
+        let how = format!("the handshakes {other} and {zxid} of {session} have the same cxid");
+        return Some(("handshakes_checked", how));
+    }
+    let client = world.clients.iter().position(|it| it.session == *session)?;
+    let earlier = world.scenario.clients[client]
+        .ops
+        .get(..number_of(*cxid)?.into())?;
+    earlier.contains(&Op::Close).then(|| {
+        let how = format!(
+            "{zxid} is a request that {} sent after closeSession",
+            name(client)
+        );
+        ("requests_in_order", how)
+    })
 }

@@ -1,9 +1,11 @@
-//! Draws a trace of the service model as a sequence diagram, with a lane for each server and
-//! client.
+//! Draws a trace as a sequence diagram, with a lane for each server and client.
 
-use super::explain::{describe_message, describe_op, describe_output, name};
+use super::bounds::Fault;
+use super::explain::{describe_message, describe_op, describe_output, name, position};
 use super::oracle::BelievedRole;
-use super::state::{Client, Server, World};
+use super::server::Server;
+use super::state::{Client, World};
+use super::steps::Input;
 use super::{Action, Model};
 use explore::display::messages::{Messages, short};
 use explore::display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark};
@@ -13,9 +15,17 @@ use types::ServerId;
 /// Returns the diagram of a trace.
 pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
     let servers = (1..=model.bounds.servers).map(|id| format!("server {id}"));
-    let clients = (0..model.bounds.clients()).map(name);
+    let clients = (0..model.bounds.scenario.clients.len()).map(name);
     let lanes = servers.chain(clients).collect();
     let mut messages = Messages::default();
+    // A timely message can be sent several times, so its key includes the number of its deliveries.
+    let mut delivered = Vec::new();
+    let key = |delivered: &[usize], address| {
+        (
+            address,
+            delivered.iter().filter(|it| **it == address).count(),
+        )
+    };
     let mut diagram = trace::diagram(model, path, lanes, |row, world, taken| {
         let number = row.number as usize;
         let servers = world.ids().map(|id| of_server(world.server(id).get()));
@@ -24,15 +34,20 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
         if let Some((before, &action)) = taken {
             row.marks.extend(mark(before, action));
             row.arrow = match action {
-                Action::Deliver(envelope) => messages.arrive(&envelope.address()),
+                Action::Deliver(envelope) => messages.arrive(&key(&delivered, envelope.address())),
+                Action::Timely(_, Input::Peer(envelope)) => {
+                    let arrow = messages.arrive(&key(&delivered, envelope.address()));
+                    delivered.push(envelope.address());
+                    arrow
+                }
                 action => arrow(before, action, number),
             };
         }
-        for envelope in &world.network {
+        for envelope in world.messages() {
             let from = lane(envelope.src);
             let to = lane(envelope.dst);
             let label = || describe_message(&envelope.message);
-            messages.record_in_flight(envelope.address(), number, from, to, label);
+            messages.record_in_flight(key(&delivered, envelope.address()), number, from, to, label);
         }
     });
     diagram.undelivered = messages.undelivered(&[], "");
@@ -48,6 +63,7 @@ fn arrow(world: &World, action: Action, row: usize) -> Option<Arrow> {
     let lane_of = |client| world.servers.len() + client;
     let (from, to, label) = match action {
         Action::Connect { client, server } => (lane_of(client), lane(server), "connect".to_owned()),
+        Action::Ping { client, server } => (lane_of(client), lane(server), "ping".to_owned()),
         Action::Send { client, server, op } => {
             (lane_of(client), lane(server), short(&describe_op(op)))
         }
@@ -74,8 +90,10 @@ fn arrow(world: &World, action: Action, row: usize) -> Option<Arrow> {
 fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
     let lane_of = |client| world.servers.len() + client;
     Some(match action {
-        Action::Start { .. } => return None,
-        Action::Connect { client, .. }
+        Action::Start { .. } | Action::Heal => return None,
+        Action::Local(server, _, Some(Fault::Timeout)) => (lane(server), Mark::Timeout),
+        Action::Ping { client, .. }
+        | Action::Connect { client, .. }
         | Action::Send { client, .. }
         | Action::Receive { client, .. } => (lane_of(client), Mark::Step),
         Action::Disconnect { client, .. } | Action::DetectCrash(client) => {
@@ -94,18 +112,21 @@ fn mark(world: &World, action: Action) -> Option<(usize, Mark)> {
         | Action::InstallSnapshot(server)
         | Action::Restart(server)
         | Action::Confirm(server)
-        | Action::Retransmit(server) => (lane(server), Mark::Step),
+        | Action::Timely(server, _)
+        | Action::Local(server, ..) => (lane(server), Mark::Step),
         Action::LoseLeader(server) | Action::Tick(server) => (lane(server), Mark::Timeout),
-        Action::Crash(server) => (lane(server), Mark::Fault),
+        Action::Crash(server) | Action::Isolate(server) => (lane(server), Mark::Fault),
     })
 }
 
 fn of_server(server: &Server) -> LaneState {
-    let epoch = server.copy.epoch;
-    let applied = server.copy.committed;
-    let (kind, label) = match server.copy.role {
-        _ if server.service.is_none() => (LaneRole::Down, "down".to_owned()),
+    let (role, epoch, applied) = position(server);
+    let (kind, label) = match role {
+        _ if server.service().is_none() => (LaneRole::Down, "down".to_owned()),
         BelievedRole::Looking => (LaneRole::Idle, "LOOKING".to_owned()),
+        _ if server.service().is_some_and(|it| !it.is_serving()) => {
+            (LaneRole::Idle, "not serving".to_owned())
+        }
         BelievedRole::Following(_) => (LaneRole::Follows, format!("epoch {epoch}, at {applied}")),
         BelievedRole::Leading => (LaneRole::Leads, format!("LEADS {epoch}, at {applied}")),
     };

@@ -1,9 +1,12 @@
-//! Describes the states and actions of the service model in English.
+//! Describes the states and actions of the model in English.
 
-use super::oracle::{BelievedRole, Log, Transaction};
-use super::script::{Access, Op, Scenario, Sessions};
-use super::state::{Client, Envelope, Server, Waiting, World};
-use super::steps::Action;
+use super::log::{Log, Transaction};
+use super::oracle::BelievedRole;
+use super::scenario::Scenario;
+use super::script::{Access, Op, Sessions};
+use super::server::{Node, Server};
+use super::state::{Client, Waiting, World};
+use super::steps::{Action, Envelope, Input};
 use explore::checked::StateLine;
 use jute::{CreateMode, EventType, MultiResult, Request, Response};
 use search::intern::Interned;
@@ -11,7 +14,8 @@ use service::requests::classify::Write;
 use service::watches::NO_ZXID;
 use service::{ClientOutput, PeerMsg};
 use std::fmt::{self, Write as _};
-use types::ServerId;
+use types::{Epoch, Zxid};
+use zab::Role;
 use znode::{Acl, ErrorCode};
 
 impl fmt::Debug for Action {
@@ -53,7 +57,7 @@ impl fmt::Debug for Action {
                 "the server receives late input from the old connection of {}",
                 name(*client)
             ),
-            Self::Deliver(envelope) => {
+            Self::Deliver(envelope) | Self::Timely(_, Input::Peer(envelope)) => {
                 let Envelope { src, dst, message } = envelope.get();
                 let message = describe_message(message);
                 write!(f, "server {dst} receives {message} from server {src}")
@@ -75,7 +79,15 @@ impl fmt::Debug for Action {
             Self::Expire(client) => write!(f, "the session of {} times out", name(*client)),
             Self::Sweep => write!(f, "time passes, and the leader sweeps for unused znodes"),
             Self::Confirm(server) => write!(f, "server {server} obtains a read index"),
-            Self::Retransmit(server) => write!(f, "server {server} retransmits forwarded writes"),
+            Self::Timely(server, input) | Self::Local(server, input, _) => {
+                let input = input
+                    .to_runtime()
+                    .expect("the oracle's inputs have their own actions");
+                f.write_str(&input.describe(*server))
+            }
+            Self::Ping { client, server } => write!(f, "{} pings server {server}", name(*client)),
+            Self::Isolate(server) => write!(f, "a partition isolates server {server}"),
+            Self::Heal => f.write_str("the partition heals"),
         }
     }
 }
@@ -295,22 +307,70 @@ fn describe_entries<'a>(entries: impl IntoIterator<Item = &'a Interned<Transacti
     all.join(", ")
 }
 
-fn server_line(id: ServerId, server: &Server) -> String {
-    let copy = &server.copy;
-    let role = match copy.role {
-        _ if server.service.is_none() => "down".to_owned(),
+/// Returns the role of a server, its epoch and its last applied zxid.
+pub fn position(server: &Server) -> (BelievedRole, Epoch, Zxid) {
+    match &server.node {
+        Node::Oracle(node) => (node.copy.role, node.copy.epoch, node.copy.committed),
+        Node::Zab(node) => {
+            let Some(state) = &node.state else {
+                return (BelievedRole::Looking, node.disk.current_epoch, Zxid::ZERO);
+            };
+            let role = match state.zab().role() {
+                Role::Looking(_) => BelievedRole::Looking,
+                Role::Following(follower) => BelievedRole::Following(follower.leader),
+                Role::Leading(_) => BelievedRole::Leading,
+            };
+            (
+                role,
+                state.zab().storage().current_epoch,
+                state.service().applied(),
+            )
+        }
+    }
+}
+
+fn server_line(world: &World, server: &Server) -> String {
+    let id = server.id;
+    let (role, epoch, applied) = position(server);
+    let role = match role {
+        _ if server.service().is_none() => "down".to_owned(),
         BelievedRole::Looking => "LOOKING".to_owned(),
         BelievedRole::Following(leader) => format!("FOLLOWING {leader}"),
         BelievedRole::Leading => "LEADING".to_owned(),
     };
-    let znodes = server.service.iter().flat_map(|s| s.tree().walk());
+    let znodes = server.service().into_iter().flat_map(|s| s.tree().walk());
     let is_scripted = |path: &String| !path.starts_with("/zookeeper") && path != "/";
     let paths: Vec<_> = znodes.map(|(path, _)| path).filter(is_scripted).collect();
-    let epoch = copy.epoch;
-    let committed = copy.committed;
+
     let paths = paths.join(" ");
     let paths = if paths.is_empty() { "-" } else { &paths };
-    format!("s{id} {role} in epoch {epoch}; applied {committed}: {paths}")
+    let mut line = format!("s{id} {role} in epoch {epoch}; applied {applied}: {paths}");
+    let Node::Zab(node) = &server.node else {
+        return line;
+    };
+    let on_disk = node.disk.history.last_zxid();
+    let _ = write!(line, "; on disk {on_disk}");
+    let Some(state) = &node.state else {
+        return line;
+    };
+    let zab = state.zab();
+    let service = state.service();
+    let last = zab.storage().history.last_zxid();
+    let snapshot = zab.storage().history.snapshot().zxid;
+    let notes = [
+        (last != on_disk).then(|| format!("log to {last}")),
+        (snapshot.0 > 0).then(|| format!("snapshot {snapshot}")),
+        (service.stream()).map(|stream| format!("serves, stream {}", stream.period)),
+        service.is_holding().then(|| "holds connections".to_owned()),
+        service.is_read_only().then(|| "read-only".to_owned()),
+        (service.unaccepted() > 0).then(|| format!("outbox {}", service.unaccepted())),
+        zab.yields.then(|| "yields".to_owned()),
+        (world.isolated == Some(id)).then(|| "isolated".to_owned()),
+    ];
+    for note in notes.into_iter().flatten() {
+        let _ = write!(line, "; {note}");
+    }
+    line
 }
 
 pub fn client_line(number: usize, client: &Client) -> String {
@@ -329,7 +389,7 @@ pub fn client_line(number: usize, client: &Client) -> String {
                 let _ = match waiting {
                     Waiting::SetWatches => write!(line, ", waits for setWatches"),
                     Waiting::Auth => write!(line, ", waits for its authentication"),
-                    Waiting::Op { number, .. } => write!(line, ", waits for {}", number + 1),
+                    Waiting::Op(number) => write!(line, ", waits for {}", number + 1),
                 };
             }
             for output in &connection.unread {
@@ -348,7 +408,7 @@ pub fn client_line(number: usize, client: &Client) -> String {
 impl fmt::Debug for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for id in self.ids() {
-            writeln!(f, "{}", server_line(id, self.server(id).get()))?;
+            writeln!(f, "{}", server_line(self, self.server(id).get()))?;
         }
         for (number, client) in self.clients.iter().enumerate() {
             writeln!(f, "{}", client_line(number, client.get()))?;
@@ -356,15 +416,10 @@ impl fmt::Debug for World {
         let log = self.log.get();
         writeln!(f, "committed: {}", describe_entries(&log.committed))?;
         writeln!(f, "proposed: {}", describe_entries(&log.in_flight))?;
-        for envelope in &self.network {
-            writeln!(f, "  {}", describe_envelope(envelope))?;
+        for envelope in self.messages() {
+            writeln!(f, "  {}", describe_envelope(&envelope))?;
         }
-        let budget = &self.budget;
-        write!(
-            f,
-            "left: {} elections, {} crashes, {} reconnects, {} expirations",
-            budget.elections, budget.crashes, budget.reconnects, budget.expirations
-        )
+        write!(f, "left: {}", self.budget)
     }
 }
 
@@ -372,7 +427,7 @@ impl fmt::Debug for World {
 /// marked.
 pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
     let servers = world.ids().map(|id| StateLine {
-        text: server_line(id, world.server(id).get()),
+        text: server_line(world, world.server(id).get()),
         changed: before.is_some_and(|before| before.server(id) != world.server(id)),
     });
     let clients = world.clients.iter().enumerate();
@@ -401,12 +456,14 @@ fn log_line(log: &Log) -> String {
     line
 }
 
-/// Describes the datagrams that a step has added to the network.
+/// Describes the messages that a step has added to the network.
 pub fn sent(before: &World, after: &World) -> Vec<String> {
-    let added = after.network.iter().filter(|e| !before.network.contains(e));
-    let mut added: Vec<_> = added.map(|envelope| envelope.get()).collect();
-    added.sort_by_key(|envelope| (envelope.src, envelope.dst));
-    added.into_iter().map(describe_envelope).collect()
+    let added = after
+        .messages()
+        .filter(|new| before.messages().all(|old| old != *new));
+    let mut all = Vec::from_iter(added.map(|it| describe_envelope(&it)));
+    all.sort();
+    all
 }
 
 fn describe_envelope(Envelope { src, dst, message }: &Envelope) -> String {

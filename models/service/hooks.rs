@@ -1,40 +1,36 @@
 //! The deliberate bugs that the checker injects into the service.
 //!
-//! Each mutant changes one decision, through the hooks that the service declares.
+//! Each mutant changes one decision. Some use the hooks that the service declares. The others
+//! change the configuration, an input or an output of a server, so that it behaves as if the
+//! decision were wrong. The monitor sees the original configuration and input.
 //!
 //! Spec: `spec/invariants.toml`.
 
-use super::script::TICKED_TIMEOUTS_MS;
+use crate::scenario::TICKED_TIMEOUTS_MS;
+use crate::steps::Output;
 use jute::Request;
 use service::hooks::{Condition, Hooks, watches_mut};
 use service::leader::{LeaderState, NO_CXID};
-use service::requests::classify::{Disposition, Read, Submission, Write};
-use service::requests::forward::Forward;
+use service::replica::read_index::{RoundId, RoundStep};
+use service::replica::{State, Timer};
+use service::requests::classify::{Disposition, Write};
 use service::watches::{WatchKind, Watches};
-use service::{Env, PeerMsg, Service};
+use service::{ClientInput, ClientOutput, Env, Input, PeerMsg, Service};
 use stateright::actor::Id;
-use std::sync::{Arc, LazyLock};
-use types::persistent::OrdMap;
+use std::sync::Arc;
+use std::time::Duration;
 use types::{ServerId, Zxid};
 use znode::{
-    Applied, AuthId, ErrorCode, Identities, Node, Outcome, SessionId, Tree, TreeEvent,
-    TreeEventKind, Txn, TxnBody, acl,
+    Applied, ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, acl,
 };
 
 /// A deliberate bug in the service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
 pub enum Mutant {
-    /// The production code, without any change.
-    #[default]
-    Unmodified,
     /// The client's server responds to a write when it forwards it, before it is committed.
     ReplyWhenForwarded,
     /// A read is served immediately, ahead of the connection's pending writes.
     ReadOvertakesWrite,
-    /// The leader accepts forwarded writes in arrival order and ignores their sequence numbers.
-    ForwardsUnnumbered,
-    /// The leader accepts streams that began before its leadership.
-    StaleStreamAccepted,
     /// The leader accepts writes from a connection whose session has moved to another one.
     StaleConnectionAccepted,
     /// The leader accepts writes from a closed session.
@@ -43,60 +39,34 @@ pub enum Mutant {
     ResumeWithoutSync,
     /// Handshake cxids repeat after a restart, so an old transaction can complete a new handshake.
     ConnectCxidReused,
-    /// A restarted server reuses its previous incarnation id.
-    IncarnationRepeats,
-    /// A completed handshake leaves the session without a connection.
-    ResumeUnbindsSession,
-    /// Forwarded writes are never retransmitted.
-    NoForwardRetransmit,
     /// The watches of a closed connection are not removed.
     WatchesLeaked,
-    /// A new leader does not track the timeouts of existing sessions.
-    OldSessionsUntracked,
     /// The response to a write is sent before its watch events.
     ReplyBeforeEvents,
     /// A one-time watch stays after it fires.
     WatchKept,
     /// A persistent watch is removed when it fires.
     PersistentFiresOnce,
-    /// setWatches ignores persistent watches.
-    PersistentNotRestored,
-    /// setWatches assumes that the client has seen the server's latest zxid.
-    SetWatchesFromNow,
     /// Installing a snapshot leaves the client connections open.
     RestoreKeepsConnections,
     /// A sequence number counts the current children instead of all children ever created.
     SequenceCountsChildren,
     /// The leader validates writes against the committed tree and ignores its own proposals.
     ValidateAgainstCommitted,
-    /// The leader looks for unused znodes in the committed tree and ignores its own proposals.
-    CleanupAgainstCommitted,
-    /// The leader deletes a container that never had a child.
-    NewContainerDeleted,
     /// A failed multi keeps the operations before the one that failed.
     PartialMulti,
     /// A local session creates ephemerals without becoming global.
     LocalOwnsEphemerals,
-    /// Installing a snapshot does not advance the last applied zxid.
-    RestoreKeepsZxid,
     /// Watch events are sent without checking the read permission.
     WatchIgnoresAcl,
     /// A server responds to a sync without contacting the leader.
     SyncIsLocal,
-    /// setWatches assumes that the client has seen nothing.
-    SetWatchesFromZero,
-    /// setWatches sets a watch on a deleted znode instead of reporting the deletion.
-    MissedDeletionUnreported,
     /// A write with an unknown outcome gets an error that means "no effect".
     InDoubtWriteFails,
     /// A server does not apply its own clients' writes to its tree.
     OriginSkipsWrite,
     /// removeRecursive checks the parent's ACL, but no ACL inside the subtree.
     RemovalIgnoresAcl,
-    /// removeRecursive deletes the leaves found so far when it exceeds its limit.
-    PartialRemoval,
-    /// A learner does not report the requests and pings of its clients to the leader.
-    TouchNotSent,
     /// A new leader does not track the timeouts of the existing sessions.
     NewLeaderDropsDeadlines,
     /// A new leader counts the time before its election against the existing sessions.
@@ -107,26 +77,179 @@ pub enum Mutant {
     FailedMultiFires,
     /// The watch of a listing with data ignores changes to the data of the children.
     ChildDataUnwatched,
+    /// Session ids lack the bit that distinguishes them from the owners of TTL znodes.
+    SessionIdLooksLikeTtl,
+    /// The leader lets a connection reattach although it has missed transactions of its session.
+    ReattachUnchecked,
+
+    /// The production code, without any change. Only the mutants above this one use hooks.
+    Unmodified,
+
+    /// A restarted server reuses its previous incarnation id.
+    IncarnationRepeats,
+    /// Forwarded writes are never retransmitted.
+    NoForwardRetransmit,
+    /// setWatches ignores persistent watches.
+    PersistentNotRestored,
+    /// setWatches assumes that the client has seen the server's latest zxid.
+    SetWatchesFromNow,
+    /// setWatches assumes that the client has seen nothing.
+    SetWatchesFromZero,
+    /// setWatches sets a watch on a deleted znode instead of reporting the deletion.
+    MissedDeletionUnreported,
+    /// A learner does not report the requests and pings of its clients to the leader.
+    TouchNotSent,
     /// An Accepted for an earlier stream counts for the current stream.
     StaleAcceptedCounts,
     /// A StreamRejected for an earlier stream ends the current stream.
     StaleRejectionCounts,
-    /// A client can resume a session without its password.
-    PasswordIgnored,
-    /// Session ids lack the bit that distinguishes them from the owners of TTL znodes.
-    SessionIdLooksLikeTtl,
     /// A local session that is upgraded gets the shortest timeout.
     UpgradeLosesTimeout,
-    /// The leader lets a connection reattach although it has missed transactions of its session.
-    ReattachUnchecked,
-    /// A connection that has reattached sends its writes in reverse order.
-    ResentInReverse,
-    /// A server without a leader never closes its connections.
-    HoldUnlimited,
-    /// A server sends to its clients after their leases have ended.
-    LeaseIgnored,
-    /// A leader grants a renewal without the confirmation of a quorum.
-    RenewalUnconfirmed,
+    /// A replica counts one save too many as durable.
+    SavesReportedEarly,
+    /// An Ack counts for all proposals of the leader.
+    AckCoversAll,
+    /// A replica does not cancel a timer of Zab.
+    ZabTimersDropped,
+    /// A learner keeps serving however long it lags.
+    LagUnlimited,
+    /// A server forgets connections without closing them.
+    CloseNotSent,
+    /// A server closes its connections at each election.
+    ConnectionsNotHeld,
+    /// A server takes no snapshots.
+    SnapshotsNeverDue,
+    /// A leader completes its own syncs without a quorum.
+    StaleLeaderConfirms,
+    /// The read index of an earlier round completes a later sync.
+    OldIndexAccepted,
+    /// A learner forwards writes beyond its window.
+    WindowIgnored,
+    /// A leader ignores the activity that its learners report.
+    TouchIgnored,
+    /// A lease starts when its grant arrives, and not when it was requested.
+    LeaseStartsAtGrant,
+    /// A reconfiguration ignores its expected version.
+    ReconfigVersionIgnored,
+    /// A leadership transfer ignores the requested successor.
+    SuccessorIgnored,
+}
+
+impl Mutant {
+    /// Returns the hooks that inject this mutant, if it uses any.
+    pub fn hooks(self) -> Option<&'static dyn Hooks> {
+        let case = crate::mutants::ALL
+            .iter()
+            .find(|case| case.mutant == self)?;
+        (self < Self::Unmodified).then_some(&case.mutant)
+    }
+
+    /// Changes the configuration with which a replica runs.
+    pub(crate) fn configure(self, service: &mut service::Config, zab: &mut zab::Config) {
+        match self {
+            Self::LagUnlimited => zab.peer_timeout = Duration::from_secs(1000),
+            Self::SnapshotsNeverDue => service.snap_count = 100_000,
+            Self::WindowIgnored => service.forwarding = Default::default(),
+            Self::ConnectionsNotHeld => service.hold_connections = false,
+            _ => service.hooks = self.hooks(),
+        }
+    }
+
+    /// Changes an input before `service` receives it.
+    pub(crate) fn change_input(self, input: &mut Input, service: &Service) {
+        match input {
+            Input::Peer(_, message) => self.change_message(message, service),
+            Input::Client(_, ClientInput::Request { request, .. }) => {
+                self.change_request(request, service)
+            }
+            _ => {}
+        }
+    }
+
+    fn change_message(self, message: &mut PeerMsg, service: &Service) {
+        match (self, message) {
+            (Self::StaleAcceptedCounts, PeerMsg::Accepted { stream, .. })
+            | (Self::StaleRejectionCounts, PeerMsg::StreamRejected { stream, .. }) => {
+                *stream = service.stream().unwrap_or(*stream);
+            }
+            (Self::UpgradeLosesTimeout, PeerMsg::Forward(forward)) => {
+                for write in forward.writes.iter_mut().filter(|it| it.cxid == NO_CXID) {
+                    if let Write::CreateSession { timeout_ms } = &mut Arc::make_mut(write).write {
+                        *timeout_ms = TICKED_TIMEOUTS_MS.0;
+                    }
+                }
+            }
+            (Self::OldIndexAccepted, PeerMsg::ReadIndex(round, RoundStep::Index(_))) => {
+                round.number = service.awaited_round().unwrap_or(round.number);
+            }
+            (Self::TouchIgnored, PeerMsg::Touch(touch)) => touch.sessions.clear(),
+            (Self::LeaseStartsAtGrant, PeerMsg::Renewal(renewal, _)) => {
+                renewal.requested_ms = service.now_ms();
+            }
+            _ => {}
+        }
+    }
+
+    fn change_request(self, request: &mut Request, service: &Service) {
+        match (self, request) {
+            (Self::SetWatchesFromNow, Request::SetWatches(it)) => {
+                it.relative_zxid = service.applied()
+            }
+            (Self::SetWatchesFromZero, Request::SetWatches(it)) => it.relative_zxid = Zxid::ZERO,
+            (Self::PersistentNotRestored, Request::SetWatches(it)) => {
+                it.persistent.clear();
+                it.recursive.clear();
+            }
+            (Self::MissedDeletionUnreported, Request::SetWatches(it)) => {
+                // Treat the watch as if the client were waiting for the znode's creation.
+                let is_deleted = |path: &mut String| !service.tree().contains(path);
+                it.exists.extend(it.data.extract_if(.., is_deleted));
+            }
+            (Self::ReconfigVersionIgnored, Request::Reconfig(it)) => it.version = -1,
+            (Self::SuccessorIgnored, Request::MoveLeader { to }) => *to = None,
+            _ => {}
+        }
+    }
+
+    /// Changes an input before the replica `id` receives it in `state`.
+    pub(crate) fn change_replica_input(self, input: &mut Input, id: ServerId, state: &State) {
+        match (self, input) {
+            (Self::StaleLeaderConfirms, input @ Input::Timeout(_)) if state.zab().is_leading() => {
+                let service = state.service();
+                if let (Some(number), Some(stream)) = (service.awaited_round(), service.stream()) {
+                    let round = RoundId {
+                        origin: id,
+                        incarnation: stream.incarnation,
+                        number,
+                    };
+                    *input = Input::Peer(
+                        id,
+                        PeerMsg::ReadIndex(round, RoundStep::Index(service.applied())),
+                    );
+                }
+            }
+            (Self::SavesReportedEarly, Input::Saved(count)) => *count += 1,
+            (Self::AckCoversAll, Input::Peer(_, PeerMsg::Zab(zab::Message::Ack(ack)))) => {
+                ack.zxid = state.zab().storage().history.last_zxid();
+            }
+            (_, input) => self.change_input(input, state.service()),
+        }
+    }
+
+    /// Returns whether a server gives this command.
+    pub(crate) fn keeps(self, output: &Output) -> bool {
+        !matches!(
+            (self, output),
+            (
+                Self::ZabTimersDropped,
+                Output::CancelTimer(Timer::Zab(zab::Timer::Abandon))
+            ) | (
+                Self::NoForwardRetransmit,
+                Output::SetTimer(Timer::Retransmit, _)
+            ) | (Self::TouchNotSent, Output::Peer(_, PeerMsg::Touch(_)))
+                | (Self::CloseNotSent, Output::Client(_, ClientOutput::Close))
+        )
+    }
 }
 
 impl Hooks for Mutant {
@@ -137,16 +260,9 @@ impl Hooks for Mutant {
             | (Self::StaleConnectionAccepted, Condition::ConnectionOwnsSession)
             | (Self::LocalOwnsEphemerals, Condition::MayOwnEphemerals)
             | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
-            | (Self::PasswordIgnored, Condition::PasswordIsValid)
-            | (Self::ReattachUnchecked, Condition::SessionIsUnchanged)
-            | (Self::LeaseIgnored, Condition::LeaseIsValid)
-            | (Self::RenewalUnconfirmed, Condition::LeaderIsConfirmed)
-            | (Self::NewContainerDeleted, Condition::ContainerWasUsed) => true,
+            | (Self::ReattachUnchecked, Condition::SessionIsUnchanged) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
-            | (Self::NoForwardRetransmit, Condition::OutboxIsEmpty)
-            | (Self::StaleStreamAccepted, Condition::StreamIsStale)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
-            | (Self::HoldUnlimited, Condition::HoldHasEnded)
             | (Self::ChildDataUnwatched, Condition::ContentsAreWatched)
             | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
             _ => value,
@@ -175,37 +291,8 @@ impl Hooks for Mutant {
         }
     }
 
-    fn session_bound(&self, sessions: &mut OrdMap<SessionId, Id>, session: SessionId) {
-        if *self == Self::ResumeUnbindsSession {
-            sessions.remove(&session);
-        }
-    }
-
     fn before_removing_watches(&self) -> Option<()> {
         (*self == Self::WatchesLeaked).then_some(())
-    }
-
-    fn before_touch(&self, service: &Service) -> Option<()> {
-        let is_learner = service.forwarded_in_flight().is_some();
-        (*self == Self::TouchNotSent && is_learner).then_some(())
-    }
-
-    fn peer_received(&self, mut message: PeerMsg, service: &Service) -> PeerMsg {
-        match (self, &mut message) {
-            (Self::StaleAcceptedCounts, PeerMsg::Accepted { stream, .. })
-            | (Self::StaleRejectionCounts, PeerMsg::StreamRejected { stream, .. }) => {
-                *stream = service.stream().unwrap_or(*stream);
-            }
-            (Self::UpgradeLosesTimeout, PeerMsg::Forward(forward)) => {
-                for write in forward.writes.iter_mut().filter(|it| it.cxid == NO_CXID) {
-                    if let Write::CreateSession { timeout_ms } = &mut Arc::make_mut(write).write {
-                        *timeout_ms = TICKED_TIMEOUTS_MS.0;
-                    }
-                }
-            }
-            _ => {}
-        }
-        message
     }
 
     fn classified(&self, disposition: Disposition) -> Disposition {
@@ -215,70 +302,15 @@ impl Hooks for Mutant {
         }
     }
 
-    fn before_read(&self, mut read: Read, service: &Service) -> Read {
-        if let Read::Request(Request::SetWatches(watches)) = &mut read {
-            match self {
-                Self::SetWatchesFromNow => watches.relative_zxid = service.applied(),
-                Self::SetWatchesFromZero => watches.relative_zxid = Zxid::ZERO,
-                Self::PersistentNotRestored => {
-                    watches.persistent.clear();
-                    watches.recursive.clear();
-                }
-                Self::MissedDeletionUnreported => {
-                    // Treat the watch as if the client were waiting for the znode's creation.
-                    let is_deleted = |path: &mut String| !service.tree().contains(path);
-                    let deleted = watches.data.extract_if(.., is_deleted);
-                    watches.exists.extend(deleted);
-                }
-                _ => {}
-            }
-        }
-        read
-    }
-
-    fn read_identities<'a>(&self, auth: &'a Identities, read: &Read) -> &'a Identities {
-        static SUPERUSER: LazyLock<Identities> = LazyLock::new(|| [AuthId::superuser()].into());
-        match (self, read) {
-            (Self::WatchIgnoresAcl, Read::Request(Request::SetWatches(_))) => &SUPERUSER,
-            _ => auth,
-        }
-    }
-
     fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32) {
         if *self == Self::ReplyWhenForwarded {
             service.reply_to_write(env, id, cxid, Ok(Outcome::Deleted));
         }
     }
 
-    fn writes_resent(&self, mut writes: Vec<Arc<Submission>>) -> Vec<Arc<Submission>> {
-        if *self == Self::ResentInReverse {
-            writes.reverse();
-        }
-        writes
-    }
-
-    fn forward_received(
-        &self,
-        leader: &mut LeaderState,
-        origin: ServerId,
-        message: &Forward,
-    ) -> Option<PeerMsg> {
-        (*self == Self::ForwardsUnnumbered).then(|| {
-            for write in &message.writes {
-                leader.submit(origin, message.stream.incarnation, write.clone());
-            }
-            let stream = message.stream;
-            let through = message.first;
-            PeerMsg::Accepted { stream, through }
-        })
-    }
-
     fn leader_started(&self, leader: &mut LeaderState) {
-        if *self == Self::NewLeaderDropsDeadlines {
-            leader.expiry = Default::default();
-        }
         match self {
-            Self::OldSessionsUntracked => leader.expiry = Default::default(),
+            Self::NewLeaderDropsDeadlines => leader.expiry = Default::default(),
             // The election has taken two session ticks.
             Self::NewLeaderKeepsDeadlines => (0..2).for_each(|_| drop(leader.expiry.tick())),
             _ => {}
@@ -301,30 +333,6 @@ impl Hooks for Mutant {
 
     fn multi_failed(&self, prepared: &[TxnBody]) -> Option<TxnBody> {
         (*self == Self::PartialMulti).then(|| TxnBody::Multi(prepared.to_vec()))
-    }
-
-    fn removal_too_large(
-        &self,
-        tree: &Tree,
-        paths: &[String],
-    ) -> Option<Result<TxnBody, ErrorCode>> {
-        (*self == Self::PartialRemoval).then(|| {
-            let is_leaf = |path: &&String| tree.node(path).is_some_and(|n| n.num_children == 0);
-            let leaves = paths.iter().rev().filter(is_leaf).cloned();
-            let deletions = leaves.map(|path| TxnBody::Delete { path });
-            let path = "/".to_owned();
-            let version = -1;
-            let end = TxnBody::Check { path, version };
-            Ok(TxnBody::Multi(deletions.chain([end]).collect()))
-        })
-    }
-
-    fn cleanup_tree<'a>(&self, proposed: &'a Tree, committed: &'a Tree) -> &'a Tree {
-        if *self == Self::CleanupAgainstCommitted {
-            committed
-        } else {
-            proposed
-        }
     }
 
     fn before_apply(
@@ -382,14 +390,6 @@ impl Hooks for Mutant {
     fn watch_fired(&self, watches: &mut Watches, path: &str, id: Id) {
         if *self == Self::PersistentFiresOnce {
             watches.remove(WatchKind::Persistent, path, id);
-        }
-    }
-
-    fn restored_zxid(&self, zxid: Zxid, previous: Zxid) -> Zxid {
-        if *self == Self::RestoreKeepsZxid {
-            previous
-        } else {
-            zxid
         }
     }
 

@@ -1,16 +1,40 @@
-//! The service model: scripted clients that run against the production code for sessions, watches
-//! and requests.
+//! A model of the service: scripted clients that run against the production code for sessions,
+//! watches and requests.
 //!
-//! An oracle replaces Zab. It provides only the guarantees that the protocol models verify, which
-//! keeps the state space small. Clients can disconnect, servers can crash, leaders can change, and
-//! messages between servers can be lost, duplicated and reordered.
+//! The service runs on one of two replication layers. The [`oracle`] provides only the guarantees
+//! that the protocol models verify, which keeps the state space small. A [`replica`] has the real
+//! Zab with its elections. `check` calls the two forms `service` and `replica`.
 //!
-//! The [`replica`] model runs the same clients against the service on top of the real Zab.
+//! | module | contents |
+//! | --- | --- |
+//! | [`script`], [`scenario`], [`bounds`] | the clients, the ensemble and the budgets of a search |
+//! | `state`, `server`, `log` | the state of the model |
+//! | `steps`, `actions`, `successors`, `transition` | its transitions |
+//! | `client`, `committed`, `record`, `diagnosis` | the checks of responses, trees and the log |
+//! | `monitor` | the rules for single steps of a server |
+//! | `convergence` | the fault-free run that starts in every state |
+//! | `invariants`, [`mutants`] | the list of invariants, and the bugs that they must detect |
 //!
-//! Spec: `spec/service/service.md`.
+//! The tests of this crate are in `tests/models`.
+//!
+//! Spec: `spec/verification/service-model.md`.
+
+/// Returns a list of the results of an expression for each combination of values.
+macro_rules! product {
+    ($($name:pat in $values:expr),+ => $result:expr) => {{
+        let mut all = Vec::new();
+        product!(@ all, $result; $($name in $values),+);
+        all
+    }};
+    (@ $all:ident, $result:expr;) => { $all.push($result) };
+    (@ $all:ident, $result:expr; $name:pat in $values:expr $(, $names:pat in $lists:expr)*) => {
+        for $name in $values {
+            product!(@ $all, $result; $($names in $lists),*);
+        }
+    };
+}
 
 mod actions;
-mod alone;
 pub mod bounds;
 mod cache;
 mod client;
@@ -20,141 +44,58 @@ mod definition;
 mod diagnosis;
 mod diagram;
 mod explain;
-mod handshakes;
 mod hooks;
-pub mod invariants;
+mod invariants;
+mod log;
 mod model;
 mod monitor;
 pub mod mutants;
-mod oracle;
+pub mod oracle;
 mod record;
 pub mod replica;
+pub mod scenario;
 pub mod script;
-pub mod scripted;
-mod startup;
+mod server;
 mod state;
 mod steps;
 mod successors;
-mod sweeps;
-#[cfg(test)]
-mod tests;
-mod timeouts;
 mod transition;
 
+pub use client::ADDRESS;
+pub use committed::deletes_unused;
+pub use definition::entries;
+pub use hooks::Mutant;
+pub use server::Server;
+pub use state::World;
+pub use steps::{Action, Output};
+
 use bounds::Bounds;
-use bounds::Fault::{Crash, Election, Expiration, Reconnect, Snapshot, Sweep};
 use cache::{Cached, Store};
 use committed::{Cause, CommittedHistory};
-pub use definition::entry;
-pub use hooks::Mutant;
-use invariants::Invariant;
-use oracle::{Log, Transaction};
+use log::{Log, LogCache, Transaction};
 use record::RequestLog;
-use script::{ExpiringKind, Op, Scenario};
+use scenario::{Layer, Scenario};
+use script::Op;
 use search::intern::{fingerprint, mix};
 use search::memo::Memo;
+use server::ServerCache;
 use service::ClientOutput;
-use service::sessions::secret;
 use smallvec::SmallVec;
-use state::Clock;
 use state::{
-    Budget, Client, ClientCache, Envelope, LogCache, Message, RecordCache, Server, ServerCache,
-    SharedClient, SharedRecord, World,
+    Client, ClientCache, Clock, Inbox, InboxCache, RecordCache, SharedClient, SharedRecord,
 };
-use std::sync::{Arc, OnceLock};
-pub use steps::Action;
-use steps::Input;
-use types::{Epoch, ServerId, Zxid};
-use zab::Entry;
-use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
+use std::sync::OnceLock;
+use steps::Envelope;
+use verification::invariants::Record;
 
-/// The name of the model on the command line.
-pub const NAME: &str = "service";
-
-/// The recorded configurations of the model.
-pub const BOUNDS: &[Bounds] = &[
-    Bounds::of("registers", &[Election]),
-    Bounds::of("registers", &[Crash]),
-    Bounds::of("conditional", &[Election, Crash]),
-    Bounds::of("conditional", &[Reconnect]),
-    Bounds::of("moves", &[Election, Reconnect]),
-    Bounds::of("moves", &[Crash, Reconnect, Expiration]),
-    Bounds::of("watches", &[Reconnect, Snapshot]),
-    Bounds::of("ephemerals", &[Election, Expiration]),
-    Bounds::of("ephemerals", &[Reconnect, Expiration]),
-    Bounds::of("ephemerals", &[Election, Reconnect]).on(2),
-    Bounds::of("locks", &[Reconnect]),
-    Bounds::of("locks", &[Expiration]),
-    Bounds::of("sequential", &[Election]),
-    Bounds::of("multis", &[Election]),
-    Bounds::of("containers", &[Election, Sweep]).on(2),
-    Bounds::of("ttl", &[Election, Sweep, Sweep]).on(2),
-    Bounds::of("locals", &[Reconnect]).on(2),
-    Bounds::of("upgrades", &[Election]),
-    Bounds::of("upgrades", &[Reconnect]).on(2),
-    Bounds::of("upgrades", &[Expiration]),
-    Bounds::of("opening", &[Crash, Reconnect]).on(2),
-    Bounds::of("handshakes", &[Election]).on(2),
-    Bounds::of("handshakes", &[Crash]).on(2),
-    Bounds::of("streams", &[Election, Election]),
-    Bounds::of("streams", &[Reconnect]).on(2),
-    Bounds::of("streams", &[Election, Reconnect])
-        .on(2)
-        .sending(1),
-    Bounds::of("streams", &[Crash, Reconnect]).on(2).sending(1),
-    Bounds::of("windows", &[Election]).on(2),
-    Bounds::of("writes", &[]).on(1),
-    Bounds::of("reads", &[]).on(1),
-    Bounds::of("arguments", &[]).on(1),
-    Bounds::of("batches", &[]).on(1),
-    Bounds::of("pairs", &[Election]).on(2),
-    Bounds::of("pairs", &[Reconnect]).on(2),
-    Bounds::of("options", &[]).on(2),
-    Bounds::of("logins", &[Reconnect]).on(2),
-    Bounds::of("races", &[Election, Expiration]).on(2),
-    Bounds::of("watchers", &[]).on(2),
-    Bounds::of("watchers", &[Reconnect]).on(1),
-    Bounds::of("failovers", &[Election, Reconnect]).on(2),
-    Bounds::of("failovers", &[Crash, Reconnect]).on(2),
-    Bounds::of("failovers", &[Reconnect, Snapshot]).on(2),
-    Bounds::of("overlaps", &[]).on(1),
-    Bounds::of("overlaps", &[Reconnect]).on(1),
-    Bounds::of("neighbors", &[]).on(1),
-    Bounds::of("timeouts", &[]).on(2),
-    Bounds::of("renewals", &[Election]).on(2),
-    Bounds::of("renewals", &[Reconnect]).on(2),
-    Bounds::of("duties", &[Sweep]).on(2),
-    Bounds::of("crowds", &[]).on(2),
-    Bounds::of("superuser", &[]).on(1),
-    Bounds::of("closings", &[]).on(2),
-    Bounds::of("sizes", &[]).on(1),
-    Bounds::of("skips", &[Snapshot]).on(2),
-    Bounds::of("holds", &[Election, Snapshot]).on(2),
-    Bounds::of("holds", &[Election, Reconnect]).on(2),
-    Bounds::of("holds", &[Expiration, Snapshot, Snapshot]).on(2),
-    Bounds::of("detours", &[Snapshot]).on(2),
-    Bounds::of("detours", &[Election]).on(2),
-];
-
-/// Returns the model of the unmodified service, with all invariants and witnesses.
-pub fn unmodified(bounds: Bounds) -> Model {
-    let ids: Vec<_> = invariants::ALL.iter().map(|each| each.id).collect();
-    Model::new(bounds, Mutant::Unmodified, &ids, true)
-}
-
-/// Returns the model of the unmodified service, with only the invariants about fault-free suffixes.
-pub fn converging(bounds: Bounds) -> Model {
-    Model::new(bounds, Mutant::Unmodified, &convergence::IDS, true)
-}
-
-/// The service model for one set of bounds.
+/// The model for one set of bounds.
 pub struct Model {
     /// The scenario and the budgets.
     pub bounds: Bounds,
     /// The bug that is injected, if any.
     pub mutant: Mutant,
     /// The invariants that the model checks.
-    checked: Vec<&'static Invariant>,
+    checked: Vec<&'static invariants::Invariant>,
     witnesses: bool,
     masks: model::Masks,
     /// A state without servers and clients, whose ghost state is empty.
@@ -166,7 +107,9 @@ pub struct Model {
     clocks: Store<Clock>,
     entries: Store<Transaction>,
     envelopes: Store<Envelope>,
-    messages: Store<Message>,
+    inboxes: Store<Cached<Inbox, InboxCache>>,
+    protocols: Store<Record<u8>>,
+    inputs: Store<service::Input>,
     outputs: Store<ClientOutput>,
     /// The servers and the log before any client connects, by the parts of a scenario that they
     /// depend on.
@@ -176,24 +119,23 @@ pub struct Model {
     /// The history after one more transaction, which variants with equal requests share.
     extensions: Memo<&'static CommittedHistory>,
     verdicts: Memo<u64>,
-    suffix_results: Memo<bool>,
+    outcomes: Memo<convergence::Outcome>,
+    zab: replica::Cache,
 }
 
-/// The time that passes before each sweep.
-const SWEEP_MS: u32 = 300;
-/// The TTL of the scenarios' TTL znodes.
-const TTL_MS: i64 = 400;
-
-/// The leader in the initial state.
-const FIRST_LEADER: ServerId = ServerId(1);
-
-/// The maximum number of steps that open one initial session. A bug could make them endless.
-const MAX_OPENING_STEPS: usize = 64;
-
 impl Model {
-    /// Creates a model that checks the invariants `ids` with `mutant` injected. If `witnesses` is
-    /// set, it also searches for their witnesses.
-    pub fn new(bounds: Bounds, mutant: Mutant, ids: &[&'static str], witnesses: bool) -> Self {
+    /// Creates the model of the unmodified service, with all invariants and witnesses.
+    pub fn unmodified(bounds: Bounds) -> Self {
+        let ids = Vec::from_iter(invariants::ALL.iter().map(|each| each.id));
+        Self::new(bounds, Mutant::Unmodified, &ids)
+    }
+
+    /// Creates a model that checks the invariants `ids` with `mutant` injected. Without a
+    /// mutant, it also searches for their witnesses.
+    pub fn new(bounds: Bounds, mutant: Mutant, ids: &[&'static str]) -> Self {
+        let witnesses = mutant == Mutant::Unmodified;
+        let inboxes = Store::default();
+        let protocols = Store::default();
         let logs = Store::default();
         let records = Store::default();
         let clocks = Store::default();
@@ -202,15 +144,18 @@ impl Model {
             variant: 0,
             servers: SmallVec::new(),
             log: logs.share(Log::default()),
-            network: SmallVec::new(),
+            protocol: protocols.intern(Record::default()),
+            inboxes: SmallVec::from_elem(inboxes.share(Inbox::new()), bounds.servers.into()),
+            timely: Vec::new(),
+            isolated: None,
+            is_fault_free: false,
             clients: SmallVec::new(),
-            record: records.share(RequestLog::new(bounds.clients())),
+            record: records.share(RequestLog::new(bounds.scenario.clients.len())),
             clock: clocks.intern(Clock::default()),
-            budget: Budget::of(&bounds),
+            budget: bounds.budget,
         };
-        let checked = invariants::ALL
-            .iter()
-            .filter(|invariant| ids.contains(&invariant.id));
+        let checked =
+            invariants::of(bounds.scenario.layer).filter(|invariant| ids.contains(&invariant.id));
         let checked: Vec<_> = checked.collect();
         Self {
             bounds,
@@ -226,14 +171,17 @@ impl Model {
             clocks,
             entries: Store::default(),
             envelopes: Store::default(),
-            messages: Store::default(),
+            inboxes,
+            protocols,
+            inputs: Store::default(),
             outputs: Store::default(),
             ensembles: Memo::default(),
             receipts: Memo::default(),
             histories: Memo::default(),
             extensions: Memo::default(),
             verdicts: Memo::default(),
-            suffix_results: Memo::default(),
+            outcomes: Memo::default(),
+            zab: replica::Cache::default(),
         }
     }
 
@@ -244,118 +192,29 @@ impl Model {
         &ops[..ops.len().min(usize::from(self.bounds.operations))]
     }
 
-    /// Builds the initial state. Server 1 leads, the scenario's znodes exist, and each client that
-    /// has an initial server has an open session there. The mutant is injected afterwards.
+    fn checks(&self, id: &str) -> bool {
+        self.checked.iter().any(|invariant| invariant.id == id)
+    }
+
     fn initial_state(&self, variant: u16, scenario: &'static Scenario) -> World {
-        let key = (
-            fingerprint(&(scenario.znodes, scenario.expiring)),
-            fingerprint(&scenario.settings()),
-        );
-        let ensemble = self
-            .ensembles
-            .get(key, || Box::leak(Box::new(self.ensemble(scenario))));
         let client = self.clients.share(Client::default());
-        let mut world = World {
+        let world = World {
             scenario,
             variant,
             clients: SmallVec::from_elem(client, scenario.clients.len()),
-            ..ensemble.clone()
-        };
-        for (client, script) in scenario
-            .clients
-            .iter()
-            .enumerate()
-            .filter(|(_, script)| script.server > 0)
-        {
-            let server = ServerId(u64::from(script.server.min(self.bounds.servers)));
-            let opening = self.act(&world, Action::Connect { client, server });
-            let steps = std::iter::successors(Some(opening), |world| self.quiet_step(world));
-            world = steps.take(MAX_OPENING_STEPS).last().unwrap_or(world);
-        }
-        if self.mutant != Mutant::Unmodified {
-            for server in &mut world.servers {
-                *server = self.servers.share(Server {
-                    is_mutated: true,
-                    ..server.value.clone()
-                });
-            }
-        }
-        world
-    }
-
-    /// Returns a state without clients, in which all servers have applied the initial log.
-    fn ensemble(&self, scenario: &Scenario) -> World {
-        let create = |(path, lifetime): (&str, Lifetime)| TxnBody::Create {
-            path: path.into(),
-            data: Data::from(vec![0]),
-            acl: acl::open_unsafe(),
-            lifetime,
-            parent_cversion: -1,
-        };
-        let ttl = Ttl::new(TTL_MS).expect("the TTL is in range");
-        let lifetime = |kind: ExpiringKind| match kind {
-            ExpiringKind::Container => Lifetime::Container,
-            ExpiringKind::Ttl => Lifetime::Ttl(ttl),
-        };
-        let ids = (1..=self.bounds.servers).map(|id| ServerId(id.into()));
-        let servers = ids.map(|id| self.servers.share(Server::new(id, scenario.settings())));
-        let mut world = World {
-            servers: servers.collect(),
             ..self.blank.clone()
         };
-        let znodes = scenario.znodes.iter();
-        let expiring = scenario.expiring.iter();
-        let znodes = znodes.map(|path| (*path, Lifetime::Persistent));
-        let expiring = expiring.map(|(path, kind)| (*path, lifetime(*kind)));
-        let secret = secret::creation(
-            &Tree::default(),
-            &self.config(&world.server(FIRST_LEADER)).entropy,
-        );
-        let bodies = secret.into_iter().chain(znodes.chain(expiring).map(create));
-        let entries = (1..).zip(bodies).map(|(counter, body)| Entry {
-            zxid: Zxid::new(Epoch(1), counter),
-            txn: Arc::new(Txn {
-                session: SessionId::default(),
-                cxid: 0,
-                time: 0,
-                body,
-                digest: None,
-            }),
-        });
-        let mut log = Log {
-            committed: entries.map(|entry| self.entries.intern(entry)).collect(),
-            epoch: Epoch(2),
-            leader: Some(FIRST_LEADER),
-            ..Log::default()
-        };
-        log.initial = log.last();
-        let log = self.logs.share(log);
-        world.log = log;
-        for id in world.ids() {
-            let input = if id == FIRST_LEADER {
-                Input::Leads(log)
-            } else {
-                Input::Follows(log)
-            };
-            self.input(&mut world, id, input);
+        match scenario.layer {
+            Layer::Oracle => self.start_oracle(world),
+            Layer::Zab => self.start_zab(world),
         }
-        world
     }
 
-    /// Takes the first enabled step that delivers a message or commits a transaction, if any.
-    fn quiet_step(&self, world: &World) -> Option<World> {
-        use Action::{Commit, Deliver, LearnCommit, Receive};
-        let mut all = Vec::new();
-        self.enabled(world, &mut all);
-        all.retain(|action| {
-            matches!(
-                action,
-                Deliver(_) | Commit(_) | LearnCommit { .. } | Receive { .. }
-            )
-        });
-        all.into_iter()
-            .map(|action| self.act(world, action))
-            .find(|next| next != world)
+    /// Returns the state after an enabled action.
+    fn successor(&self, world: &World, action: Action) -> World {
+        let mut next = world.clone();
+        self.act(&mut next, action);
+        next
     }
 
     /// Returns the committed transactions, replayed on the sequential specification.

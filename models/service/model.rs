@@ -1,14 +1,15 @@
-//! Evaluates the invariants of the service model, and implements the checker's traits for it.
+//! Evaluates the invariants of the model, and implements the checker's traits for it.
 
 use super::invariants::{Footprint, Invariant};
 use super::state::{World, chain};
-use super::{Action, Model, NAME, convergence, diagram, explain, hash_of_sessions, mutants};
-use explore::checked::StateLine;
-use explore::checked::{Checked, ModelInfo, ids};
+use super::steps::Input;
+use super::{Action, Model, convergence, diagnosis, diagram, explain, hash_of_sessions, mutants};
+use explore::checked::{Checked, ModelInfo, StateLine};
+use explore::display::style::wrapped;
 use explore::display::svg::Diagram;
 use explore::exploration::Exploration;
 use explore::properties::{self, IndexedProperties};
-use search::engine::Expand;
+use search::engine::{self, Expand, Successor};
 use search::intern::{fingerprint, mix};
 use serde_json::{Value, json};
 use stateright::Property;
@@ -18,9 +19,9 @@ use stateright::Property;
 #[derive(Clone, Copy, Default)]
 pub struct Masks {
     /// The properties with each footprint.
-    by_footprint: [u64; 4],
-    /// The invariants that are evaluated at the end of a fault-free suffix.
-    of_suffix: u64,
+    by_footprint: [u64; 6],
+    /// The invariants that are evaluated at the end of a fault-free run.
+    of_convergence: u64,
 }
 
 impl Masks {
@@ -29,7 +30,7 @@ impl Masks {
         for (index, invariant) in checked.iter().enumerate() {
             let witness = u64::from(witnesses) << (checked.len() + index);
             masks.by_footprint[invariant.footprint as usize] |= 1 << index | witness;
-            masks.of_suffix |= u64::from(convergence::IDS.contains(&invariant.id)) << index;
+            masks.of_convergence |= u64::from(convergence::IDS.contains(&invariant.id)) << index;
         }
         masks
     }
@@ -41,10 +42,16 @@ impl Model {
     fn discover(&self, world: &World, open: u64) -> u64 {
         let Masks {
             by_footprint,
-            of_suffix,
+            of_convergence,
         } = self.masks;
         let mut found = 0;
-        for footprint in [Footprint::Record, Footprint::Clients, Footprint::Trees] {
+        for footprint in [
+            Footprint::Record,
+            Footprint::Clients,
+            Footprint::Log,
+            Footprint::Trees,
+            Footprint::Servers,
+        ] {
             let mask = by_footprint[footprint as usize];
             if open & mask != 0 {
                 let key = (
@@ -55,8 +62,8 @@ impl Model {
             }
         }
         let mut uncached = open & by_footprint[Footprint::World as usize];
-        if uncached & of_suffix != 0 && self.converges(world) {
-            uncached &= !of_suffix;
+        if uncached & of_convergence != 0 && self.converge(world).is_none() {
+            uncached &= !of_convergence;
         }
         for (id, _) in &world.record.violations {
             let index = self
@@ -66,6 +73,39 @@ impl Model {
             found |= index.map_or(0, |index| 1 << index);
         }
         (found | self.evaluate(world, uncached)) & open
+    }
+
+    /// Returns an invariant other than those of convergence that a state of a fault-free run
+    /// violates, with a description.
+    pub(crate) fn find_violation(&self, world: &World) -> Option<(&'static str, String)> {
+        if world.has_failed() {
+            return world.record.violations.first().cloned();
+        }
+        let safety = ((1 << self.checked.len()) - 1) & !self.masks.of_convergence;
+        let invariant = self
+            .checked
+            .get(self.discover(world, safety).trailing_zeros() as usize)?;
+        Some((invariant.id, (invariant.violation)(self, world)?))
+    }
+
+    /// Calls `found` with each successor of `world`. A transition consists of one action and the
+    /// timely inputs that follow from it. `visit` receives the state after each of its steps.
+    fn transitions(
+        &self,
+        world: &World,
+        visit: &mut dyn FnMut(&World),
+        found: &mut dyn FnMut(World),
+    ) {
+        let mut actions = Vec::with_capacity(32);
+        stateright::Model::actions(self, world, &mut actions);
+        for action in actions {
+            let mut next = self.successor(world, action);
+            if next != *world {
+                visit(&next);
+                self.drain(&mut next, visit);
+                found(next);
+            }
+        }
     }
 
     fn evaluate(&self, world: &World, mut properties: u64) -> u64 {
@@ -89,15 +129,24 @@ fn hash_of(footprint: Footprint, world: &World) -> u64 {
     match footprint {
         Footprint::Record => world.record.fingerprint(),
         Footprint::Clients => chain(log, &world.clients),
+        Footprint::Log => log ^ hash_of_sessions(world),
+        Footprint::Servers => world.hash_of_servers() ^ hash_of_sessions(world),
         Footprint::Trees => {
             world
                 .servers
                 .iter()
                 .fold(log ^ hash_of_sessions(world), |hash, server| {
                     let trees = server.cache.trees.get_or_init(|| {
-                        fingerprint(&server.service.as_ref().map(|service| {
+                        fingerprint(&server.service().map(|service| {
                             let local: Vec<_> = service.local_sessions().ids().collect();
-                            (service.applied(), service.tree(), local)
+                            let snapshot = diagnosis::snapshot(server);
+                            (
+                                service.applied(),
+                                service.tree(),
+                                local,
+                                snapshot,
+                                service.mismatch(),
+                            )
                         }))
                     });
                     mix(hash ^ trees, 1)
@@ -134,18 +183,41 @@ impl stateright::Model for Model {
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
-        let next = self.act(world, action);
+        let next = self.successor(world, action);
         (next != *world).then_some(next)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let checked = self.checked.iter().map(|it| ids(it.id, it.witness_id));
+        let checked = self.checked.iter().map(|it| it.ids());
         properties::all(checked.enumerate(), self.witnesses)
     }
 }
 
 impl Expand for Model {
     type Memory = ();
+
+    fn successors(&self, (): &(), states: &[World], found: &mut Vec<Successor<World>>) {
+        for (parent, world) in states.iter().enumerate() {
+            self.transitions(world, &mut |_| {}, &mut |state| {
+                if state != *world {
+                    let hash = engine::fingerprint(&state);
+                    found.push(Successor {
+                        hash,
+                        parent,
+                        state,
+                    });
+                }
+            });
+        }
+    }
+
+    fn step_sequences(&self, world: &World) -> Option<Vec<Vec<World>>> {
+        let steps = std::cell::RefCell::new(Vec::new());
+        let mut all = Vec::new();
+        let mut visit = |world: &World| steps.borrow_mut().push(world.clone());
+        self.transitions(world, &mut visit, &mut |_| all.push(steps.take()));
+        Some(all)
+    }
 
     fn discovered(
         &self,
@@ -168,13 +240,15 @@ impl From<Model> for Box<dyn Exploration> {
 
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
-        let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
-            .with_invariants(self.checked.iter().map(|it| ids(it.id, it.witness_id)));
-        // A mutant can have several rows, which all have the same name.
-        match mutants::ALL.iter().find(|case| case.mutant == self.mutant) {
-            Some(case) => about.with_optional_mutant(Some(case.name)),
-            None => about,
-        }
+        // A mutant can have several cases, which all have the same name.
+        let case = mutants::ALL.iter().find(|case| case.mutant == self.mutant);
+        ModelInfo::unmodified(
+            self.bounds.scenario.layer.name(),
+            self.bounds.to_string(),
+            self.bounds.flags(),
+        )
+        .with_invariants(self.checked.iter().map(|it| it.ids()))
+        .with_optional_mutant(case.map(|case| case.name))
     }
 
     fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {
@@ -195,8 +269,7 @@ impl Checked for Model {
         _: Option<(&World, &Action)>,
         world: &World,
     ) -> Option<String> {
-        let invariant = super::invariants::ALL
-            .iter()
+        let invariant = super::invariants::of(world.scenario.layer)
             .find(|invariant| invariant.id == property)?;
         (invariant.violation)(self, world).or_else(|| world.record.violation(property).cloned())
     }
@@ -204,45 +277,33 @@ impl Checked for Model {
     fn diagram(&self, path: &[(World, Option<Action>)]) -> Diagram {
         diagram::of_path(self, path)
     }
+
+    fn epilogue(&self, last: &World, id: &str) -> String {
+        let Some(failure) = convergence::IDS
+            .contains(&id)
+            .then(|| self.converge(last))
+            .flatten()
+        else {
+            return String::new();
+        };
+        let lines = explain::lines(None, &failure.world).into_iter();
+        let lines = String::from_iter(lines.map(|line| wrapped("    ", 7, &line.text) + "\n"));
+        format!(
+            "\nThe fault-free run loses the messages in flight, and ends in this state:\n{lines}"
+        )
+    }
 }
 
-/// Encodes an action for a trace file. The content of client messages is omitted, because the state
-/// determines it.
+/// Encodes an action for a trace file. Its description identifies it, except that two messages or
+/// two dropped connections can have the same description.
 fn saved(action: &Action) -> Value {
     match action {
-        Action::Start { variant, .. } => json!({ "start": { "variant": variant } }),
-        Action::Connect { client, server } => {
-            json!({ "connect": { "client": client + 1, "server": server } })
+        Action::Start { variant, .. } => json!(format!("variant {variant} starts")),
+        Action::DeliverLate { index, .. } => json!(format!("{action:?} ({index})")),
+        Action::Deliver(envelope) | Action::Timely(_, Input::Peer(envelope)) => {
+            let message = format!("{:?}", envelope.message);
+            json!({ "deliver": { "from": envelope.src, "to": envelope.dst, "message": message } })
         }
-        Action::Send { client, .. } => json!({ "send": { "client": client + 1 } }),
-        Action::Receive { client, .. } => json!({ "receive": { "client": client + 1 } }),
-        Action::Disconnect { client, late } => {
-            json!({ "disconnect": { "client": client + 1, "late": late } })
-        }
-        Action::DetectCrash(client) => json!({ "detect_crash": { "client": client + 1 } }),
-        Action::DeliverLate { client, index } => {
-            json!({ "deliver_late": { "client": client + 1, "connection": index } })
-        }
-        Action::Deliver(envelope) => {
-            let src = envelope.src;
-            let dst = envelope.dst;
-            let message = &envelope.message;
-            json!({ "deliver": { "from": src, "to": dst, "message": message } })
-        }
-        Action::Commit(zxid) => json!({ "commit": { "zxid": zxid } }),
-        Action::LearnCommit { server, zxid } => {
-            json!({ "learn_commit": { "server": server, "zxid": zxid } })
-        }
-        Action::Elect { server, kept } => json!({ "elect": { "server": server, "kept": kept } }),
-        Action::Follow(server) => json!({ "follow": { "server": server } }),
-        Action::LoseLeader(server) => json!({ "lose_leader": { "server": server } }),
-        Action::InstallSnapshot(server) => json!({ "install_snapshot": { "server": server } }),
-        Action::Crash(server) => json!({ "crash": { "server": server } }),
-        Action::Restart(server) => json!({ "restart": { "server": server } }),
-        Action::Expire(client) => json!({ "expire": { "client": client + 1 } }),
-        Action::Tick(server) => json!({ "tick": { "server": server } }),
-        Action::Sweep => json!("sweep"),
-        Action::Confirm(server) => json!({ "confirm": { "server": server } }),
-        Action::Retransmit(server) => json!({ "retransmit": { "server": server } }),
+        _ => json!(format!("{action:?}")),
     }
 }

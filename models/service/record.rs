@@ -5,7 +5,8 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use super::script::{Access, Op, Scenario};
+use super::scenario::Scenario;
+use super::script::{Access, Op};
 use jute::{MultiResult, Response};
 use promises::reference::{Caller, ReferenceTree};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};

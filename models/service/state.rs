@@ -1,105 +1,243 @@
-//! The state of the service model: servers, the replicated log, clients, the network, budgets and
-//! the request log.
+//! The state of the model: servers, the replicated log, the network, clients, budgets and the
+//! request log.
 
-use super::bounds::Bounds;
-use super::cache::Cached;
-use super::oracle::{BelievedRole, Copy, Log, Transaction};
-use super::record::RequestLog;
-use super::script::{Scenario, Settings};
+use crate::bounds::Budget;
+use crate::cache::Cached;
+use crate::log::SharedLog;
+use crate::oracle::BelievedRole;
+use crate::record::RequestLog;
+use crate::scenario::Scenario;
+use crate::server::SharedServer;
+use crate::steps::{Envelope, Input};
 use jute::EventType;
 use promises::reference::Watch;
-use search::intern::{Interned, mix};
+use search::intern::{Interned, fingerprint, mix};
+use search::memo::Key;
 use search::row::Row;
-use service::{ClientInput, ClientOutput, PeerMsg, Service};
+use service::replica::State;
+use service::{ClientInput, ClientOutput, Service};
 use smallvec::SmallVec;
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
-use std::sync::OnceLock;
 use types::{ServerId, Zxid};
+use verification::invariants::Record;
 use znode::SessionId;
 
-pub type SharedServer = Interned<Cached<Server, ServerCache>>;
+/// The unreliable messages to one server, sorted by [`Interned::order`].
+pub type Inbox = Vec<Interned<Envelope>>;
+pub type SharedInbox = Interned<Cached<Inbox, InboxCache>>;
 pub type SharedClient = Interned<Cached<Client, ClientCache>>;
-pub type SharedLog = Interned<Cached<Log, LogCache>>;
 pub type SharedRecord = Interned<Cached<RequestLog, RecordCache>>;
 
-/// The results that depend on only one state of a server.
-#[derive(Default)]
-pub struct ServerCache {
-    pub steps: Row<&'static LocalStep>,
-    /// The hash of the last applied zxid, the tree and the local sessions.
-    pub trees: OnceLock<u64>,
-    /// A description of a handshake that the server handles incorrectly.
-    pub handshake_error: OnceLock<Option<String>>,
-    /// The duties that the server would neglect if it led from this state on.
-    pub neglected: OnceLock<Violations>,
+/// A state of the whole model. Its parts are interned, so its hash is computed from theirs.
+pub struct World {
+    /// The scenario, or the variant of a family that has been chosen.
+    pub scenario: &'static Scenario,
+    /// The number of that variant, starting at 1. It is 0 while none is chosen.
+    pub variant: u16,
+    /// The servers, ordered by id.
+    pub servers: SmallVec<[SharedServer; 3]>,
+    /// The replicated log.
+    pub log: SharedLog,
+    /// The history variables of Zab's invariants. They stay empty on the oracle.
+    pub protocol: Interned<Record<u8>>,
+    /// The unreliable messages to each server. Delivery does not remove a message, which models
+    /// duplication. A message that is never delivered is lost.
+    pub inboxes: SmallVec<[SharedInbox; 3]>,
+    /// The timely inputs, oldest first. They are all handled before anything else happens.
+    pub timely: Vec<(ServerId, Input)>,
+    /// The server that a partition separates from all others.
+    pub isolated: Option<ServerId>,
+    /// Whether this state is part of a fault-free run, in which all messages are timely.
+    pub is_fault_free: bool,
+    /// The clients, in the order of the scenario.
+    pub clients: SmallVec<[SharedClient; 2]>,
+    /// The ghost log of requests and results.
+    pub record: SharedRecord,
+    /// The state of session ticks.
+    pub clock: Interned<Clock>,
+    /// The remaining budgets.
+    pub budget: Budget,
 }
+
+/// Copies the lists as a whole, which is faster than the derived implementation.
+impl Clone for World {
+    fn clone(&self) -> Self {
+        Self {
+            servers: SmallVec::from_slice(&self.servers),
+            inboxes: SmallVec::from_slice(&self.inboxes),
+            timely: self.timely.clone(),
+            clients: SmallVec::from_slice(&self.clients),
+            ..*self
+        }
+    }
+}
+
+/// Compares `variant` in place of `scenario`.
+impl PartialEq for World {
+    fn eq(&self, other: &Self) -> bool {
+        let rest = |world: &Self| {
+            (
+                world.log,
+                world.record,
+                world.clock,
+                world.budget,
+                world.variant,
+                world.protocol,
+                world.isolated,
+            )
+        };
+        self.servers == other.servers
+            && self.clients == other.clients
+            && self.inboxes == other.inboxes
+            && self.timely == other.timely
+            && rest(self) == rest(other)
+    }
+}
+
+impl Hash for World {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key().hash(state);
+    }
+}
+
+/// Extends `hash` by the hashes of `parts`.
+#[inline]
+pub fn chain<T>(mut hash: u64, parts: &[Interned<T>]) -> u64 {
+    for part in parts {
+        hash = mix(hash ^ part.fingerprint(), 1);
+    }
+    hash
+}
+
+/// Returns the position of a server in the lists of a [`World`].
+#[inline]
+pub fn index(id: ServerId) -> usize {
+    id.0 as usize - 1
+}
+
+impl World {
+    /// Returns a 128-bit hash of the state.
+    pub(crate) fn key(&self) -> Key {
+        let rest = (
+            self.variant,
+            self.budget,
+            self.isolated,
+            self.record,
+            self.clock,
+            &self.timely,
+        );
+        (
+            chain(self.hash_of_servers(), &self.inboxes),
+            chain(fingerprint(&rest), &self.clients),
+        )
+    }
+
+    /// Returns a hash of the servers, the log and Zab's history variables.
+    pub fn hash_of_servers(&self) -> u64 {
+        let log = mix(self.log.fingerprint(), 1);
+        chain(chain(log, &[self.protocol]), &self.servers)
+    }
+
+    /// Returns whether a step has violated an invariant.
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.record.violations.is_empty()
+    }
+
+    /// Returns the messages between servers that are in flight.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = Interned<Envelope>> {
+        let timely = self.timely.iter().filter_map(|(_, input)| match input {
+            Input::Peer(envelope) => Some(envelope),
+            _ => None,
+        });
+        self.inboxes
+            .iter()
+            .flat_map(|inbox| &inbox.value)
+            .chain(timely)
+            .copied()
+    }
+
+    /// Returns whether a partition separates two servers.
+    pub(crate) fn is_separated(&self, one: ServerId, other: ServerId) -> bool {
+        self.isolated.is_some_and(|id| id == one || id == other)
+    }
+
+    /// On Zab, returns the replica of the server `id`, unless it is down or not part of the model.
+    pub(crate) fn replica(&self, id: ServerId) -> Option<&'static State> {
+        self.servers.get(index(id))?.get().replica().state.as_ref()
+    }
+
+    /// On Zab, returns the id and the replica of each running server.
+    pub fn replicas(&self) -> impl Iterator<Item = (ServerId, &'static State)> {
+        self.ids().filter_map(|id| Some((id, self.replica(id)?)))
+    }
+
+    /// Returns the service of each running server.
+    pub(crate) fn services(&self) -> impl Iterator<Item = &'static Service> {
+        self.ids().filter_map(|id| self.service(id))
+    }
+
+    /// Returns whether the server is the leader of the oracle's latest epoch.
+    #[inline]
+    pub fn leads(&self, id: ServerId) -> bool {
+        self.log.leader == Some(id) && self.server(id).copy().role == BelievedRole::Leading
+    }
+
+    /// Returns the server to which `session` is local.
+    pub fn host(&self, session: SessionId) -> Option<ServerId> {
+        let hosts = |service: &Service| service.local_sessions().contains(session);
+        self.ids().find(|id| self.service(*id).is_some_and(hosts))
+    }
+
+    /// Returns the state of the server `id`.
+    #[inline]
+    pub fn server(&self, id: ServerId) -> SharedServer {
+        self.servers[index(id)]
+    }
+
+    /// Returns the service of the server `id`, or `None` while the server is down.
+    #[inline]
+    pub fn service(&self, id: ServerId) -> Option<&'static Service> {
+        self.server(id).get().service()
+    }
+
+    /// Returns the sessions that are open in the tree of the server `id`.
+    pub fn sessions(&self, id: ServerId) -> impl Iterator<Item = SessionId> + use<> {
+        let tree = self.service(id).map(Service::tree);
+        tree.into_iter()
+            .flat_map(|tree| tree.sessions().keys())
+            .copied()
+    }
+
+    /// Returns the ghost state of each client.
+    pub fn ghosts(&self) -> impl Iterator<Item = &Ghost> {
+        self.clients.iter().map(|client| &client.ghost)
+    }
+
+    /// Returns the ids of all servers.
+    #[inline]
+    pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
+        (1..self.servers.len() as u8 + 1).map(|id| ServerId(id.into()))
+    }
+}
+
+/// The successors of an inbox.
+#[derive(Default)]
+pub struct InboxCache(pub Row<SharedInbox>);
 
 /// The steps of a client.
 #[derive(Default)]
 pub struct ClientCache(pub Row<&'static ClientStep>);
 
-/// The successors of a log.
-#[derive(Default)]
-pub struct LogCache(pub Row<SharedLog>);
-
 /// The successors of a request log, by the slot of the request that is sent.
 #[derive(Default)]
 pub struct RecordCache(pub Row<SharedRecord>);
 
-/// The result of one step of a server.
-pub struct LocalStep {
-    pub after: SharedServer,
-    pub to_clients: Vec<(Id, Interned<ClientOutput>)>,
-    pub sent: Vec<Interned<Envelope>>,
-    pub proposed: Vec<Interned<Transaction>>,
-    /// The rules of [`super::monitor`] that the step breaks.
-    pub violations: Violations,
-}
-
 /// The result of one step of a client.
 pub struct ClientStep {
     pub after: SharedClient,
-    pub sent: Vec<(ServerId, Interned<Message>)>,
-}
-
-/// An input from the client connection `id`.
-#[derive(PartialEq, Eq, Hash)]
-pub struct Message {
-    pub id: Id,
-    pub input: ClientInput,
-}
-
-/// One server.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Server {
-    pub id: ServerId,
-    pub(super) settings: Settings,
-    /// Whether the server runs the mutant. The initial state is built without it.
-    pub is_mutated: bool,
-    /// The server's copy of the replicated log.
-    pub copy: Copy,
-    /// The production service, or `None` while the server is down.
-    pub service: Option<Service>,
-    /// The id of the server's process, which changes at each start.
-    pub incarnation: u64,
-    /// Whether the retransmission timer for forwarded writes is set.
-    pub retransmit_timer: bool,
-    /// The connections for which a snapshot may have hidden the outcome of a write. Only the
-    /// invariants read it.
-    pub gaps: Vec<Id>,
-}
-
-/// A datagram between the services of two servers.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Envelope {
-    /// The sender.
-    pub src: ServerId,
-    /// The recipient.
-    pub dst: ServerId,
-    /// The content.
-    pub message: PeerMsg,
+    pub sent: Vec<(ServerId, Input)>,
 }
 
 /// A request that has no response yet.
@@ -109,13 +247,8 @@ pub enum Waiting {
     SetWatches,
     /// An authentication request.
     Auth,
-    /// An operation of the script.
-    Op {
-        /// The index of the operation in the script.
-        number: u8,
-        /// Whether an earlier request was still pending when this one was sent.
-        behind: bool,
-    },
+    /// The operation of the script with this index.
+    Op(u8),
 }
 
 /// A client's current connection.
@@ -203,183 +336,6 @@ pub struct Ghost {
     pub change_hidden: bool,
 }
 
-/// The remaining part of each budget in [`Bounds`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Budget {
-    pub elections: u8,
-    pub crashes: u8,
-    pub reconnects: u8,
-    pub expirations: u8,
-    pub snapshots: u8,
-    pub sweeps: u8,
-}
-
-/// A state of the whole model. Its parts are interned, so its hash is computed from theirs.
-pub struct World {
-    /// The scenario, or the variant of a family that has been chosen.
-    pub scenario: &'static Scenario,
-    /// The number of that variant, starting at 1. It is 0 while none is chosen.
-    pub variant: u16,
-    /// The servers, ordered by id.
-    pub servers: SmallVec<[SharedServer; 3]>,
-    /// The replicated log.
-    pub log: SharedLog,
-    /// The datagrams between servers, sorted by hash. Delivery does not remove a datagram, which
-    /// models duplication.
-    pub network: SmallVec<[Interned<Envelope>; 6]>,
-    /// The clients, in the order of the scenario.
-    pub clients: SmallVec<[SharedClient; 2]>,
-    /// The ghost log of requests and results.
-    pub record: SharedRecord,
-    /// The state of session ticks.
-    pub clock: Interned<Clock>,
-    /// The remaining budgets.
-    pub budget: Budget,
-}
-
-/// Copies the lists as a whole, which is faster than the derived implementation.
-impl Clone for World {
-    fn clone(&self) -> Self {
-        Self {
-            servers: SmallVec::from_slice(&self.servers),
-            network: SmallVec::from_slice(&self.network),
-            clients: SmallVec::from_slice(&self.clients),
-            ..*self
-        }
-    }
-}
-
-/// Compares `variant` in place of `scenario`.
-impl PartialEq for World {
-    fn eq(&self, other: &Self) -> bool {
-        let rest = |world: &Self| {
-            (
-                world.log,
-                world.record,
-                world.clock,
-                world.budget,
-                world.variant,
-            )
-        };
-        self.servers == other.servers
-            && self.clients == other.clients
-            && self.network == other.network
-            && rest(self) == rest(other)
-    }
-}
-
-impl Hash for World {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let ghost = mix(self.record.fingerprint(), self.clock.fingerprint());
-        state.write_u64(mix(self.hash_of_servers(), ghost));
-        state.write_u64(self.hash_of_clients());
-    }
-}
-
-/// Extends `hash` by the hashes of `parts`.
-#[inline]
-pub fn chain<T>(mut hash: u64, parts: &[Interned<T>]) -> u64 {
-    for part in parts {
-        hash = mix(hash ^ part.fingerprint(), 1);
-    }
-    hash
-}
-
-impl World {
-    /// Returns a hash of the servers, the log and the network.
-    pub fn hash_of_servers(&self) -> u64 {
-        chain(
-            chain(mix(self.log.fingerprint(), 1), &self.servers),
-            &self.network,
-        )
-    }
-
-    /// Returns a hash of the clients, the variant and the budgets.
-    pub fn hash_of_clients(&self) -> u64 {
-        let [low, high] = self.variant.to_le_bytes();
-        let left = self.budget;
-        let bytes = [
-            low,
-            high,
-            left.elections,
-            left.crashes,
-            left.reconnects,
-            left.expirations,
-            left.snapshots,
-            left.sweeps,
-        ];
-        chain(mix(u64::from_le_bytes(bytes), 1), &self.clients)
-    }
-
-    /// Returns whether the server is the leader of the latest epoch.
-    #[inline]
-    pub fn leads(&self, id: ServerId) -> bool {
-        self.log.leader == Some(id) && self.server(id).copy.role == BelievedRole::Leading
-    }
-
-    /// Returns the server to which `session` is local.
-    pub fn host(&self, session: SessionId) -> Option<ServerId> {
-        let hosts = |service: &Service| service.local_sessions().contains(session);
-        self.ids().find(|id| self.service(*id).is_some_and(hosts))
-    }
-
-    /// Returns the state of the server `id`.
-    #[inline]
-    pub fn server(&self, id: ServerId) -> SharedServer {
-        self.servers[id.0 as usize - 1]
-    }
-
-    /// Returns the service of the server `id`, or `None` while the server is down.
-    #[inline]
-    pub fn service(&self, id: ServerId) -> Option<&'static Service> {
-        self.server(id).get().service.as_ref()
-    }
-
-    /// Returns the sessions that are open in the tree of the server `id`.
-    pub fn sessions(&self, id: ServerId) -> impl Iterator<Item = SessionId> + use<> {
-        let tree = self.service(id).map(Service::tree);
-        tree.into_iter()
-            .flat_map(|tree| tree.sessions().keys())
-            .copied()
-    }
-
-    /// Returns the ghost state of each client.
-    pub fn ghosts(&self) -> impl Iterator<Item = &Ghost> {
-        self.clients.iter().map(|client| &client.ghost)
-    }
-
-    /// Returns the ids of all servers.
-    #[inline]
-    pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (1..self.servers.len() as u8 + 1).map(|id| ServerId(id.into()))
-    }
-
-    /// Adds a datagram to the network, unless it is already there.
-    pub fn send(&mut self, envelope: Interned<Envelope>) {
-        let network = &self.network;
-        if let Err(index) = network.binary_search_by_key(&envelope.order(), |e| e.order()) {
-            self.network.insert(index, envelope);
-        }
-    }
-}
-
-impl Budget {
-    /// Returns the initial budgets for `bounds`.
-    pub fn of(bounds: &Bounds) -> Self {
-        Self {
-            elections: bounds.elections,
-            crashes: bounds.crashes,
-            reconnects: bounds.reconnects,
-            expirations: bounds.expirations,
-            snapshots: bounds.snapshots,
-            sweeps: bounds.sweeps,
-        }
-    }
-}
-
-/// The id and a description of each invariant that a step has violated.
-pub type Violations = Vec<(&'static str, String)>;
-
 /// The zxid of a transaction, and the index of one of its changes.
 pub type Position = (Zxid, usize);
 
@@ -387,19 +343,34 @@ pub type Position = (Zxid, usize);
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Clock {
     /// The index of the server that ticks next.
-    pub(super) turn: usize,
-    /// The timers of the sessions that are checked.
+    pub(crate) turn: usize,
+    /// On the oracle, the timers of the sessions that are checked.
     pub timers: Vec<Timer>,
+    /// On Zab, the real time.
+    pub time: Time,
 }
 
 /// Measures how long a client has been inactive.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Timer {
-    pub(super) client: usize,
+    pub(crate) client: usize,
     /// The server that received the client's last request.
-    pub(super) server: ServerId,
+    pub(crate) server: ServerId,
     /// The number of ticks of that server since then.
     pub idle: i32,
     /// Whether the client has been inactive for longer than its timeout since its last handshake.
     pub has_lapsed: bool,
+}
+
+/// The real time. Each field stops counting at the largest value that matters.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Time {
+    /// The time on all clocks, in milliseconds.
+    pub(crate) now: u8,
+    /// The time since the client's last request.
+    pub(crate) idle: u8,
+    /// The time since the client's last response.
+    pub(crate) silent: u8,
+    /// Whether a partition has occurred.
+    pub(crate) had_partition: bool,
 }

@@ -1,15 +1,21 @@
-//! The steps of the service model, and the inputs that they give to a server.
+//! The steps of the model, and the inputs that they give to a server.
 
-use super::cache::key;
-use super::oracle::Transaction;
-use super::script::{Op, Scenario};
-use super::state::{Envelope, Message, SharedLog};
-use search::intern::Interned;
-use service::ClientOutput;
+use crate::bounds::Fault;
+use crate::cache::key;
+use crate::log::{SharedLog, Transaction};
+use crate::scenario::Scenario;
+use crate::script::Op;
+use search::intern::{Interned, fingerprint};
+use service::replica::Timer;
+use service::{ClientOutput, PeerMsg, ZooKeeper};
+use stateright::actor::Id;
+use std::ops::Range;
+use std::time::Duration;
 use types::{ServerId, Zxid};
+use zab::Storage;
 use znode::SessionId;
 
-/// A step of the service model. Clients are identified by their index in the scenario.
+/// A step of the model. Clients are identified by their index in the scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
@@ -40,9 +46,26 @@ pub enum Action {
     /// A server receives the next late request on the dropped connection `index` of `client`. If no
     /// request is left, the server learns that the connection is closed.
     DeliverLate { client: usize, index: usize },
-    /// A datagram is delivered. It stays in the network and can be delivered again, unless it is
-    /// a Touch.
+    /// `client` sends a ping that is not part of its script, and `server` receives it.
+    Ping { client: usize, server: ServerId },
+    /// An unreliable message is delivered. It stays in the network and can be delivered again.
     Deliver(Interned<Envelope>),
+    /// A server handles the oldest timely input.
+    Timely(ServerId, Input),
+    /// A timer of a server fires, or its runtime reports a fact. That can use up one fault.
+    Local(ServerId, Input, Option<Fault>),
+    /// A server crashes.
+    Crash(ServerId),
+    /// A crashed server restarts.
+    Restart(ServerId),
+    /// A partition isolates a server. Timely messages to and from it are lost.
+    Isolate(ServerId),
+    /// The partition ends.
+    Heal,
+    /// In a scenario with ticks, time passes until the next session tick of this server.
+    Tick(ServerId),
+
+    // The remaining actions are those of the oracle.
     /// The leader commits its oldest proposal.
     Commit(Zxid),
     /// `server` learns that the next transaction, `zxid`, is committed.
@@ -56,27 +79,30 @@ pub enum Action {
     LoseLeader(ServerId),
     /// A follower installs a snapshot instead of the transactions that it lacks.
     InstallSnapshot(ServerId),
-    /// A server crashes.
-    Crash(ServerId),
-    /// A crashed server restarts.
-    Restart(ServerId),
+
     /// The session of a client times out.
     Expire(usize),
-    /// One session tick passes on a server.
-    Tick(ServerId),
+
     /// Time passes, and the leader sweeps for unused container and TTL znodes.
     Sweep,
     /// A server obtains the read index for its syncs, which is the last committed transaction.
     Confirm(ServerId),
-    /// A server retransmits its forwarded writes.
-    Retransmit(ServerId),
 }
 
 /// An input to one server.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Input {
-    Client(Interned<Message>),
+    /// An input from a client, or a report of the runtime.
+    Runtime(Interned<service::Input>),
     Peer(Interned<Envelope>),
+    Timeout(Timer),
+    Crashes,
+    /// The server starts at this time, in milliseconds.
+    Starts(u32),
+    /// The clock advances to this time, in milliseconds.
+    Clock(u32),
+
+    // The remaining inputs are those of the oracle.
     /// The next transaction is committed. A leader already has it in its history.
     Committed(Interned<Transaction>),
     /// The server becomes the leader. The log holds the epoch's initial history, which is
@@ -88,31 +114,39 @@ pub enum Input {
     Looks,
     /// The server installs a snapshot of the committed transactions.
     InstallsSnapshot(SharedLog),
-    Crashes,
-    /// The server starts at this time, in milliseconds.
-    Starts(u32),
+
     /// On the leader, this session times out while the other sessions stay active.
     SessionTimeout(SessionId),
     /// This local session times out.
     LocalSessionTimeout(SessionId),
-    /// One session tick passes.
-    SessionTick,
+
     /// The leader sweeps for unused znodes at this time, in milliseconds.
     Sweeps(u32),
-    /// The clock advances to this time, in milliseconds.
-    Clock(u32),
-    /// The retransmission timer fires.
-    Retransmits,
+
     /// The server obtains this read index for the round that its syncs wait for.
     ReadIndex(Zxid),
 }
 
 impl Input {
+    /// Returns the input of a real server that this one stands for, if it is the same on both
+    /// layers.
+    pub(crate) fn to_runtime(self) -> Option<service::Input> {
+        match self {
+            Self::Runtime(input) => Some(input.get().clone()),
+            Self::Peer(envelope) => {
+                Some(service::Input::Peer(envelope.src, envelope.message.clone()))
+            }
+            Self::Timeout(timer) => Some(service::Input::Timeout(timer)),
+            Self::SessionTimeout(_) => Some(service::Input::Timeout(Timer::Session)),
+            _ => None,
+        }
+    }
+
     /// Returns the cache key. A session id has 60 bits, because server ids are below 16.
     #[inline]
-    pub(super) fn key(self) -> u64 {
+    pub(crate) fn key(self) -> u64 {
         match self {
-            Self::Client(message) => key(0, message.number()),
+            Self::Runtime(input) => key(0, input.number()),
             Self::Peer(envelope) => key(1, envelope.number()),
             Self::Committed(entry) => key(2, entry.number()),
             Self::Leads(log) => key(3, log.number()),
@@ -123,11 +157,37 @@ impl Input {
             Self::Starts(now_ms) => key(8, now_ms),
             Self::SessionTimeout(session) => key(9, session.0.cast_unsigned()),
             Self::LocalSessionTimeout(session) => key(10, session.0.cast_unsigned()),
-            Self::SessionTick => 11,
+            Self::Timeout(timer) => key(11, fingerprint(&timer) >> 4),
             Self::Sweeps(now_ms) => key(12, now_ms),
             Self::Clock(now_ms) => key(13, now_ms),
-            Self::Retransmits => 14,
-            Self::ReadIndex(index) => key(15, index.0),
+
+            Self::ReadIndex(index) => key(14, index.0),
         }
     }
+}
+
+/// A command of a server to its runtime.
+#[derive(Debug, PartialEq)]
+pub enum Output {
+    /// Sends a message to a server.
+    Peer(ServerId, PeerMsg),
+    /// Sends a message to a client.
+    Client(Id, ClientOutput),
+    /// Starts a timer.
+    SetTimer(Timer, Range<Duration>),
+    /// Stops a timer.
+    CancelTimer(Timer),
+    /// Requests a save.
+    Save(Storage<ZooKeeper>),
+}
+
+/// A message between two servers.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Envelope {
+    /// The sender.
+    pub src: ServerId,
+    /// The recipient.
+    pub dst: ServerId,
+    /// The content.
+    pub message: PeerMsg,
 }

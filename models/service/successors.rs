@@ -1,32 +1,31 @@
-//! Computes the successor state for each action of the service model.
+//! Computes the successor state for each action.
 //!
-//! Spec: `spec/service/service.md`.
+//! Spec: `spec/verification/service-model.md`.
 
-use super::cache::key;
-use super::client::{Receiver, is_logged, is_sync};
-use super::committed::deletes_unused;
-use super::explain::name;
-use super::oracle::{Log, Transaction};
-use super::record::{deletion, expiry, slot};
-use super::script::Op;
-use super::state::{
-    Client, ClientStep, Connection, Envelope, Ghost, Late, Message, SharedClient, SharedRecord,
-    World,
-};
-use super::steps::Input;
-use super::transition::FIRST_INCARNATION;
-use super::{Action, Model, SWEEP_MS};
+use crate::bounds::Fault;
+use crate::cache::key;
+use crate::client::{PING, Receiver, is_logged, is_sync};
+use crate::log::is_expiry;
+use crate::record::{expiry, slot};
+use crate::scenario::{Layer, kinds};
+use crate::state::{ClientStep, Clock, Ghost, Late, SharedClient, SharedRecord, World, index};
+use crate::steps::{Envelope, Input};
+use crate::{Action, Model, diagnosis};
+use jute::Request;
 use search::intern::Interned;
-use service::leader::NO_CXID;
 use service::{ClientInput, ClientOutput, PeerMsg};
-use types::{Epoch, ServerId, Zxid};
-use znode::{SessionId, TxnBody};
+use stateright::actor::Id;
+use types::{ServerId, Zxid};
+
+/// The number of timely inputs in a row after which the servers count as never coming to rest.
+const MAX_TIMELY_INPUTS: usize = 1000;
 
 /// A step that changes only one client.
 #[derive(Clone, Copy)]
-pub(super) enum ClientAction {
+pub(crate) enum ClientAction {
     Connect(ServerId),
     Send,
+    Ping,
     /// The client sends this number of requests and drops its connection.
     Disconnect(u8),
     /// The next input of the dropped connection with this index leaves the network.
@@ -41,23 +40,29 @@ pub(super) enum ClientAction {
     ClearGhost,
 }
 
-/// A step that changes only the log.
-#[derive(Clone, Copy)]
-enum LogAction {
-    Propose(Interned<Transaction>),
-    Commit,
-    Elect(ServerId, usize),
-    LoseLeader,
-}
-
 impl Model {
-    /// Returns the state after an enabled action.
-    pub(super) fn act(&self, world: &World, action: Action) -> World {
-        let mut next = world.clone();
-        let world = &mut next;
-        self.spend(world, &action);
+    /// Performs an enabled action, charges it to its budget, and reduces the resulting state.
+    pub(crate) fn act(&self, world: &mut World, action: Action) {
+        if let Some(fault) = cost(world, action) {
+            world.budget.spend(fault);
+            if !matches!(action, Action::Connect { .. } | Action::Elect { .. }) {
+                // These faults discard unreported activity or skip ticks, so no timeout is certain.
+                self.change_clock(world, &|clock| clock.timers.clear());
+            }
+        }
+        self.perform(world, action);
+        match world.scenario.layer {
+            _ if self.bounds.unreduced => {}
+            Layer::Oracle => self.reduce_on_oracle(world),
+            Layer::Zab => self.drop_obsolete(world),
+        }
+    }
+
+    pub(crate) fn perform(&self, world: &mut World, action: Action) {
+        let is_oracle = world.scenario.layer == Layer::Oracle;
+
         match action {
-            Action::Start { variant, scenario } => return self.initial_state(variant, scenario),
+            Action::Start { variant, scenario } => *world = self.initial_state(variant, scenario),
             Action::Connect { client, server } => self.connect(world, client, server),
             Action::Send { client, .. } => self.send(world, client),
             Action::Receive { client, .. } => self.receive(world, client),
@@ -69,10 +74,21 @@ impl Model {
             Action::DeliverLate { client, index } => {
                 self.change(world, client, ClientAction::DeliverLate(index as u8));
             }
+            Action::Ping { client, .. } => self.change(world, client, ClientAction::Ping),
+            Action::Timely(server, input) => {
+                world.timely.remove(0);
+                self.input(world, server, input);
+            }
+            Action::Local(server, input, _) => self.input(world, server, input),
+            Action::Isolate(server) => {
+                world.isolated = Some(server);
+                self.change_clock(world, &|clock| clock.time.had_partition = true);
+            }
+            Action::Heal => world.isolated = None,
             Action::Deliver(envelope) => {
-                if let PeerMsg::Touch(_) = envelope.message {
-                    // Duplicates could extend a session forever.
-                    world.network.retain(|other| *other != envelope);
+                if is_oracle && matches!(envelope.message, PeerMsg::Touch(_)) {
+                    // Without leases, duplicates could extend a session forever.
+                    self.remove_message(world, envelope);
                 }
                 self.input(world, envelope.dst, Input::Peer(envelope));
             }
@@ -87,107 +103,152 @@ impl Model {
                 self.input(world, server, Input::InstallsSnapshot(world.log))
             }
             Action::Crash(server) => self.crash(world, server),
-            Action::Restart(server) => self.restart(world, server),
+            Action::Restart(server) => self.input(world, server, Input::Starts(self.now_ms(world))),
             Action::Expire(client) => self.expire(world, client),
-            Action::Tick(server) => self.tick(world, server),
+            Action::Tick(server) if is_oracle => self.tick(world, server),
+            Action::Tick(server) => self.pass_time(world, server),
             Action::Sweep => self.sweep(world),
             Action::Confirm(server) => {
                 self.input(world, server, Input::ReadIndex(world.log.last()))
             }
-            Action::Retransmit(server) => self.input(world, server, Input::Retransmits),
-        }
-        self.settle(world);
-        next
-    }
-
-    fn spend(&self, world: &mut World, action: &Action) {
-        let budget = &mut world.budget;
-        let left = match *action {
-            Action::Connect { client, .. } if world.clients[client].connects > 0 => {
-                &mut budget.reconnects
-            }
-            Action::Elect { .. } if world.log.leader.is_some() => &mut budget.elections,
-            Action::LoseLeader(_) => &mut budget.elections,
-            Action::Crash(_) => &mut budget.crashes,
-            Action::Expire(_) => &mut budget.expirations,
-            Action::InstallSnapshot(_) => &mut budget.snapshots,
-            Action::Sweep => &mut budget.sweeps,
-            _ => return,
-        };
-        *left -= 1;
-        if !matches!(action, Action::Connect { .. } | Action::Elect { .. }) {
-            // These faults discard unreported activity or skip ticks, so no timeout is guaranteed.
-            self.change_clock(world, &|clock| clock.timers.clear());
         }
     }
 
-    /// Reduces a state to the representative of all states that clients cannot distinguish from it.
-    fn settle(&self, world: &mut World) {
-        if self.bounds.unreduced {
-            return;
-        }
-        for client in 0..world.clients.len() {
-            // A client that cannot reconnect receives the same messages whenever it reads them.
-            // Reading them immediately puts the strongest real-time constraints on later requests.
-            while has_unread(&world.clients[client]) && !self.may_return(world, client) {
-                self.receive(world, client);
+    /// Handles timely inputs until none is left or an invariant is violated. Calls `visit` with the
+    /// state after each one.
+    pub(crate) fn drain(&self, world: &mut World, visit: &mut dyn FnMut(&World)) {
+        for _ in 0..MAX_TIMELY_INPUTS {
+            let Some(&(server, input)) = world.timely.first().filter(|_| !world.has_failed())
+            else {
+                return;
+            };
+            if world.is_fault_free {
+                self.perform(world, Action::Timely(server, input));
+            } else {
+                self.act(world, Action::Timely(server, input));
             }
+            visit(world);
         }
-        for index in (0..world.network.len()).rev() {
-            if self.is_obsolete(world, world.network[index]) {
-                world.network.remove(index);
-            }
+        // The search continues from here, and the fault-free run from this state fails.
+        if world.is_fault_free {
+            let how = format!("the servers exchange {MAX_TIMELY_INPUTS} messages without a pause");
+            self.violate(world, "requests_complete", how);
         }
     }
 
-    /// Returns whether a datagram can be dropped, because it can never have an effect again.
-    ///
-    /// The server that forwards a stream of writes (its origin) tracks the stream only while it
-    /// serves under the same leader. A later leader rejects the stream, and the origin ignores that
-    /// rejection. A Forward therefore matters only while a leader would accept it, or while its
-    /// origin would react to a rejection.
-    ///
-    /// This argument assumes that the handlers ignore the messages of earlier streams. The
-    /// scenarios with `streams` test that assumption, so they keep all those messages.
-    fn is_obsolete(&self, world: &World, envelope: Interned<Envelope>) -> bool {
-        let Envelope { src, dst, message } = envelope.get();
-        let awaits = |origin: ServerId, leader: ServerId, stream| {
-            let service = world.service(origin);
-            service.is_some_and(|s| s.stream() == Some(stream) && s.leader(origin) == Some(leader))
-        };
-        match message {
-            PeerMsg::Forward(_) | PeerMsg::Accepted { .. } | PeerMsg::StreamRejected { .. }
-                if world.scenario.streams =>
+    /// Passes an input to a server and applies its effects to the log, the clients and the network.
+    pub(crate) fn input(&self, world: &mut World, id: ServerId, input: Input) {
+        let layer = world.scenario.layer;
+        let step = self.step(world.server(id), input);
+        let effects = &step.effects;
+        world.servers[index(id)] = step.after;
+        for (invariant, how) in &effects.violations {
+            self.violate(world, invariant, how.clone());
+        }
+        // The oracle discards the proposals of a superseded leader.
+        for entry in &effects.proposed {
+            if layer == Layer::Zab || world.leads(id) {
+                if let Some((invariant, how)) = diagnosis::find_invalid(world, entry) {
+                    self.violate(world, invariant, how);
+                }
+                let owner = world
+                    .clients
+                    .iter()
+                    .position(|it| it.session == entry.txn.session);
+                if let Some(client) = owner.filter(|_| is_expiry(entry)) {
+                    self.record_sent(world, expiry(client));
+                }
+            }
+        }
+        match layer {
+            Layer::Oracle => self.observe_oracle(world, input, step),
+            Layer::Zab => self.observe_zab(world, step),
+        }
+        for (connection, output) in &effects.to_clients {
+            for client in 0..world.clients.len() {
+                let own = world.clients[client].connection.as_ref();
+                if own.is_some_and(|own| (own.server, own.id) == (id, *connection)) {
+                    self.change(world, client, ClientAction::Queue(*output));
+                    // Only the oracle explores responses that a client has not read yet.
+                    if layer == Layer::Zab {
+                        self.receive(world, client);
+                    }
+                }
+            }
+        }
+        if layer == Layer::Zab && world.scenario.has_ticks && !world.is_fault_free {
+            self.check_lease(world, input, effects);
+        }
+        for &(to, sent) in &effects.sent {
+            self.route(world, id, to, sent);
+        }
+    }
+
+    fn route(&self, world: &mut World, from: ServerId, to: ServerId, input: Input) {
+        let scenario = world.scenario;
+        match input {
+            _ if world.is_fault_free => {}
+            Input::Peer(envelope) if scenario.is_unreliable(from, to, &envelope.message) => {
+                return self.add_message(world, envelope);
+            }
+            Input::Peer(_) if world.is_separated(from, to) => return,
+            // A stale vote could fire `Timer::Abandon` any number of times. The budget of timeouts
+            // stands for that timer, because both have the same effect.
+            Input::Timeout(_) if scenario.unreliable & kinds::ELECTION != 0 => return,
+            _ => {}
+        }
+        world.timely.push((to, input));
+    }
+
+    /// Adds an unreliable message to the network, unless it is already there.
+    fn add_message(&self, world: &mut World, envelope: Interned<Envelope>) {
+        // In real time, each renewal is different, so only the latest message stays.
+        let keeps_latest = world.scenario.layer == Layer::Zab && world.scenario.has_ticks;
+        let inbox = &mut world.inboxes[index(envelope.dst)];
+        *inbox = inbox.cache.0.get(key(0, envelope.number()), || {
+            let mut all = if keeps_latest {
+                Vec::new()
+            } else {
+                inbox.value.clone()
+            };
+            // A notice has no effect other than to start `Timer::Abandon`.
+            if !matches!(envelope.message, PeerMsg::Zab(zab::Message::Notice(_)))
+                && let Err(position) = all.binary_search_by_key(&envelope.order(), |it| it.order())
             {
-                false
+                all.insert(position, envelope);
             }
-            PeerMsg::Forward(forward) => {
-                !awaits(*src, *dst, forward.stream) && self.is_ignored(world, envelope)
-            }
-            PeerMsg::StreamRejected { stream, .. } => !awaits(*dst, *src, *stream),
-            // Without the acknowledgement, the write is only retransmitted, which adds no new
-            // state.
-            PeerMsg::Accepted { .. } => true,
-            // Only a tick of a learner sends a Touch, and only scenarios with ticks have one.
-            PeerMsg::Touch(_) => false,
-            // Digests differ only in mutants. The oracle chooses the next leader.
-            PeerMsg::DigestMismatch { .. }
-            | PeerMsg::LeaderAddress { .. }
-            | PeerMsg::DeclineLeadership { .. }
-            | PeerMsg::ReadIndex(..)
-            | PeerMsg::Renewal(..)
-            | PeerMsg::Zab(_) => true,
-        }
+            self.inboxes.share(all)
+        });
     }
 
-    /// Returns whether delivering a datagram now would leave the current leader unchanged.
-    pub(super) fn is_ignored(&self, world: &World, envelope: Interned<Envelope>) -> bool {
-        let server = world.server(envelope.dst);
-        !world.leads(envelope.dst) || self.step(server, Input::Peer(envelope)).after == server
+    pub(crate) fn remove_message(&self, world: &mut World, envelope: Interned<Envelope>) {
+        let inbox = &mut world.inboxes[index(envelope.dst)];
+        *inbox = inbox.cache.0.get(key(1, envelope.number()), || {
+            let others = inbox.iter().copied().filter(|other| *other != envelope);
+            self.inboxes.share(others.collect())
+        });
+    }
+
+    /// Interns an input from the client connection `id`.
+    pub(crate) fn client_input(&self, id: Id, input: ClientInput) -> Input {
+        self.runtime_input(service::Input::Client(usize::from(id) as u64, input))
+    }
+
+    pub(crate) fn runtime_input(&self, input: service::Input) -> Input {
+        Input::Runtime(self.inputs.intern(input))
+    }
+
+    /// Changes the clock, in a scenario with ticks.
+    pub(crate) fn change_clock(&self, world: &mut World, change: &dyn Fn(&mut Clock)) {
+        if world.scenario.has_ticks {
+            let mut clock = world.clock.get().clone();
+            change(&mut clock);
+            world.clock = self.clocks.intern(clock);
+        }
     }
 
     /// Takes a step of a client, and passes the inputs that it sends to their server.
-    pub(super) fn change(&self, world: &mut World, client: usize, action: ClientAction) {
+    pub(crate) fn change(&self, world: &mut World, client: usize, action: ClientAction) {
         // Only the steps that read the script depend on the variant and on the client's index.
         let of_script = |argument: u8| {
             u64::from(world.variant) << 16 | (client as u64) << 8 | u64::from(argument)
@@ -202,12 +263,13 @@ impl Model {
             ClientAction::Sever(server) => key(6, server.0),
             ClientAction::ClearGhost => key(7, 0_u8),
             ClientAction::Expect(zxid) => key(8, zxid.0),
+            ClientAction::Ping => key(9, 0_u8),
         };
         let compute = || &*Box::leak(Box::new(self.client_step(world, client, action)));
         let step = world.clients[client].get().cache.0.get(key, compute);
         world.clients[client] = step.after;
-        for &(server, message) in &step.sent {
-            self.input(world, server, Input::Client(message));
+        for &(server, input) in &step.sent {
+            self.input(world, server, input);
         }
     }
 
@@ -218,14 +280,13 @@ impl Model {
         let mut late_end = None;
         match action {
             ClientAction::Connect(server) => inputs = client.connect(index, script, server),
-            ClientAction::Send => {
-                let behind = client.connection.iter().any(|c| !c.waiting.is_empty());
-                inputs.push(client.send(index, script.ops, behind));
-            }
+            ClientAction::Send => inputs.push(client.send(index, script.ops)),
+            ClientAction::Ping => inputs.push(ClientInput::Request {
+                xid: PING,
+                request: Request::Ping,
+            }),
             ClientAction::Disconnect(late) => {
-                let requests = (0..late)
-                    .map(|_| client.send(index, script.ops, false))
-                    .collect();
+                let requests = (0..late).map(|_| client.send(index, script.ops)).collect();
                 if let Some(connection) = client.connection.take().filter(|c| !c.severed) {
                     let id = connection.id;
                     let server = connection.server;
@@ -263,40 +324,15 @@ impl Model {
             ClientAction::ClearGhost => (client.ghost, client.floors) = (Ghost::default(), vec![]),
         }
         let end = late_end.or(client.connection.as_ref().map(|c| (c.server, c.id)));
-        let address =
-            |input| end.map(|(server, id)| (server, self.messages.intern(Message { id, input })));
+        let address = |input| end.map(|(server, id)| (server, self.client_input(id, input)));
         ClientStep {
             sent: inputs.into_iter().filter_map(address).collect(),
             after: self.clients.share(client),
         }
     }
 
-    fn change_log(&self, world: &mut World, action: LogAction) {
-        let key = match action {
-            LogAction::Propose(entry) => key(0, entry.number()),
-            LogAction::Commit => key(1, 0_u8),
-            LogAction::Elect(server, kept) => key(2, (kept as u64) << 8 | server.0),
-            LogAction::LoseLeader => key(3, 0_u8),
-        };
-        let before = world.log.get();
-        world.log = before.cache.0.get(key, || {
-            let mut log: Log = before.value.clone();
-            match action {
-                LogAction::Propose(entry) => log.in_flight.push(entry),
-                LogAction::Commit => log.committed.push(log.in_flight.remove(0)),
-                LogAction::Elect(server, kept) => {
-                    log.committed.extend(log.in_flight.drain(..).take(kept));
-                    log.epoch = Epoch(log.epoch.0 + 1);
-                    (log.leader, log.initial) = (Some(server), log.last());
-                }
-                LogAction::LoseLeader => log.leader = None,
-            }
-            self.logs.share(log)
-        });
-    }
-
     /// Records that the request in `slot` has been sent.
-    fn record_sent(&self, world: &mut World, slot: usize) {
+    pub(crate) fn record_sent(&self, world: &mut World, slot: usize) {
         let before = world.record.get();
         world.record = before.cache.0.get(slot as u64, || {
             let mut record = before.value.clone();
@@ -317,7 +353,7 @@ impl Model {
     }
 
     /// Records that this step violates an invariant, if the model checks it.
-    pub(super) fn violate(&self, world: &mut World, invariant: &'static str, how: String) {
+    pub(crate) fn violate(&self, world: &mut World, invariant: &'static str, how: String) {
         world.record = self.with_violation(world.record, invariant, how);
     }
 
@@ -327,8 +363,7 @@ impl Model {
         invariant: &'static str,
         how: String,
     ) -> SharedRecord {
-        let is_checked = self.checked.iter().any(|checked| checked.id == invariant);
-        if !is_checked || record.violation(invariant).is_some() {
+        if !self.checks(invariant) || record.violation(invariant).is_some() {
             return record;
         }
         let mut record = record.value.clone();
@@ -336,74 +371,12 @@ impl Model {
         self.records.share(record)
     }
 
-    /// Passes an input to a server and applies its outputs to the world.
-    pub(super) fn input(&self, world: &mut World, id: ServerId, input: Input) {
-        let step = self.step(world.server(id), input);
-        if let Input::Peer(envelope) = input
-            && matches!(envelope.message, PeerMsg::StreamRejected { .. })
-            && step.after != world.server(id)
-            && !is_valid_rejection(world, envelope)
-        {
-            let how = format!("server {id} ends its serving period, although its stream is valid");
-            self.violate(world, "connection_stays_open", how);
-        }
-        self.check_step(world, id, step);
-        for (connection, output) in &step.to_clients {
-            for client in 0..world.clients.len() {
-                let own = world.clients[client].connection.as_ref();
-                if own.is_none_or(|own| (own.server, own.id) != (id, *connection)) {
-                    continue;
-                }
-                if matches!(output.get(), ClientOutput::Close)
-                    && !may_close(world, id, input, client)
-                {
-                    let how = format!(
-                        "server {id} closes the connection of {} without a reason",
-                        name(client)
-                    );
-                    self.violate(world, "connection_stays_open", how);
-                }
-                self.change(world, client, ClientAction::Queue(*output));
-            }
-        }
-        world.servers[id.0 as usize - 1] = step.after;
-        for envelope in &step.sent {
-            world.send(*envelope);
-        }
-        for entry in &step.proposed {
-            if world.leads(id) {
-                self.change_log(world, LogAction::Propose(*entry));
-            }
-        }
-    }
-
-    /// Commits the leader's oldest proposal and notifies the leader.
-    pub(super) fn commit(&self, world: &mut World) {
-        if let (Some(leader), Some(&entry)) = (world.log.leader, world.log.in_flight.first()) {
-            self.change_log(world, LogAction::Commit);
-            self.input(world, leader, Input::Committed(entry));
-        }
-    }
-
-    /// Notifies a server of the next commit. Returns whether there was one.
-    pub(super) fn notify_commit(&self, world: &mut World, server: ServerId) -> bool {
-        let next = self.next_commit(world, server);
-        if let Some(entry) = next {
-            self.input(world, server, Input::Committed(entry));
-        }
-        next.is_some()
-    }
-
-    pub(super) fn restart(&self, world: &mut World, server: ServerId) {
-        self.input(world, server, Input::Starts(self.now_ms(world)));
-    }
-
-    pub(super) fn connect(&self, world: &mut World, client: usize, server: ServerId) {
+    pub(crate) fn connect(&self, world: &mut World, client: usize, server: ServerId) {
         self.set_timer(world, client, None);
         self.change(world, client, ClientAction::Connect(server));
     }
 
-    pub(super) fn send(&self, world: &mut World, client: usize) {
+    pub(crate) fn send(&self, world: &mut World, client: usize) {
         self.record_requests(world, client, 1);
         let op = self.ops(world, client)[usize::from(world.clients[client].sent)];
         if is_sync(world.scenario, op) {
@@ -413,7 +386,7 @@ impl Model {
         self.change(world, client, ClientAction::Send);
     }
 
-    pub(super) fn receive(&self, world: &mut World, client: usize) {
+    pub(crate) fn receive(&self, world: &mut World, client: usize) {
         let before = world.clients[client];
         let history = self.history(world);
         // The id of the connection determines the client's index.
@@ -446,128 +419,31 @@ impl Model {
         }
     }
 
-    pub(super) fn elect(&self, world: &mut World, server: ServerId, kept: usize) {
-        self.change_log(world, LogAction::Elect(server, kept));
-        self.reset_timers(world, None); // A new leader gives each session its full timeout.
-        self.input(world, server, Input::Leads(world.log));
-    }
-
     fn crash(&self, world: &mut World, server: ServerId) {
         self.input(world, server, Input::Crashes);
-        if world.log.leader == Some(server) {
-            self.change_log(world, LogAction::LoseLeader);
-        }
+
         for client in 0..world.clients.len() {
             self.change(world, client, ClientAction::Sever(server));
-        }
-    }
-
-    fn expire(&self, world: &mut World, client: usize) {
-        let session = world.clients[client].session;
-        if let Some(server) = world.host(session) {
-            self.input(world, server, Input::LocalSessionTimeout(session));
-        } else if let Some(leader) = world.log.leader {
-            self.input(world, leader, Input::SessionTimeout(session));
-            self.record_expiry(world, client);
-        }
-    }
-
-    /// Records the expiry of a client's session if the leader has proposed it, and returns whether
-    /// it has.
-    pub(super) fn record_expiry(&self, world: &mut World, client: usize) -> bool {
-        let session = world.clients[client].session;
-        let has_expired = world.log.in_flight.iter().any(|entry| {
-            let closes = matches!(entry.txn.body, TxnBody::CloseSession { .. });
-            entry.txn.session == session && entry.txn.cxid == NO_CXID && closes
-        });
-        if has_expired {
-            self.record_sent(world, expiry(client));
-        }
-        has_expired
-    }
-
-    fn sweep(&self, world: &mut World) {
-        let Some(leader) = world.log.leader else {
-            return;
-        };
-        // The clocks of all servers advance together.
-        let time = self.now_ms(world);
-        for server in world.ids() {
-            let input = if server == leader {
-                Input::Sweeps(time)
-            } else {
-                Input::Clock(time)
-            };
-            self.input(world, server, input);
-        }
-        for (index, (path, _)) in world.scenario.expiring.iter().enumerate() {
-            let mut in_flight = world.log.get().in_flight.iter();
-            if in_flight.any(|entry| deletes_unused(entry) == Some(path)) {
-                self.record_sent(world, deletion(index));
+            let own = world.clients[client].connection.as_ref();
+            if world.scenario.layer == Layer::Zab && own.is_some_and(|it| it.severed) {
+                self.change(world, client, ClientAction::DetectCrash);
             }
         }
     }
-
-    /// Returns the current time. Time advances only with sweeps, so it adds no states.
-    fn now_ms(&self, world: &World) -> u32 {
-        u32::from(self.bounds.sweeps - world.budget.sweeps) * SWEEP_MS
-    }
 }
 
-/// Returns whether `input` gives the server `id` a reason to close the connection of a client.
-fn may_close(world: &World, id: ServerId, input: Input, index: usize) -> bool {
-    let server = world.server(id).get();
-    let client = world.clients[index].get();
-    let Some(service) = &server.service else {
-        return true;
-    };
-    let is_closing =
-        || world.scenario.clients[index].ops[..usize::from(client.sent)].contains(&Op::Close);
-    let is_local = || service.local_sessions().contains(client.session);
-    match input {
-        Input::Client(message) => match message.input {
-            ClientInput::Connect { .. } => client.seen > service.applied(),
-            _ => is_closing(),
-        },
-        Input::Peer(envelope) => is_valid_rejection(world, envelope),
-        // Only handshakes and expirations have negative cxids.
-        Input::Committed(entry) => {
-            let is_own = entry.txn.session == client.session;
-            // The rejection of a reattachment names no session.
-            let is_rejection = entry.txn.session == SessionId::default()
-                && matches!(entry.txn.body, TxnBody::Error(Some(_)));
-            let has_gap = |own: &Connection| server.gaps.contains(&own.id);
-            is_own && (is_closing() || entry.txn.cxid < 0 && !is_local())
-                || (is_own || is_rejection) && client.connection.as_ref().is_some_and(has_gap)
-        }
-        Input::SessionTimeout(_) | Input::LocalSessionTimeout(_) | Input::SessionTick => is_local(),
-        Input::Leads(_)
-        | Input::Follows(_)
-        | Input::Looks
-        | Input::InstallsSnapshot(_)
-        | Input::Crashes => true,
-        Input::Starts(_)
-        | Input::Sweeps(_)
-        | Input::Clock(_)
-        | Input::Retransmits
-        | Input::ReadIndex(_) => false,
-    }
-}
-
-/// Returns whether a datagram rejects the current stream of its recipient for a valid reason.
-///
-/// A leader rejects a stream that began before its epoch. After a restart of the origin, it can
-/// also mistake a stream of the previous incarnation for a newer one.
-fn is_valid_rejection(world: &World, envelope: Interned<Envelope>) -> bool {
-    let origin = world.server(envelope.dst).get();
-    let current = origin.service.as_ref().and_then(|service| service.stream());
-    matches!(envelope.message, PeerMsg::StreamRejected { stream, .. } if Some(stream) == current)
-        && (origin.copy.epoch < world.log.epoch || origin.incarnation != FIRST_INCARNATION)
-}
-
-/// Returns whether the client has a message from its server that it has not received yet.
-#[inline]
-pub(super) fn has_unread(client: &Client) -> bool {
-    let connection = client.connection.as_ref();
-    connection.is_some_and(|connection| !connection.unread.is_empty())
+/// Returns the kind of fault that an action uses up, if any.
+pub fn cost(world: &World, action: Action) -> Option<Fault> {
+    Some(match action {
+        Action::Connect { client, .. } if world.clients[client].connects > 0 => Fault::Reconnect,
+        Action::Elect { .. } if world.log.leader.is_some() => Fault::Election,
+        Action::LoseLeader(_) => Fault::Election,
+        Action::Crash(_) => Fault::Crash,
+        Action::Isolate(_) => Fault::Partition,
+        Action::Expire(_) => Fault::Expiration,
+        Action::InstallSnapshot(_) => Fault::Snapshot,
+        Action::Sweep => Fault::Sweep,
+        Action::Local(.., fault) => fault?,
+        _ => return None,
+    })
 }

@@ -59,8 +59,6 @@ pub use state::Service;
 pub use stats::Stats;
 
 use crate::clock::Time;
-#[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::OutboxIsEmpty;
 use crate::leader::LeaderState;
 use crate::message::{RenewalId, Touch};
 use crate::reconfig::EnsembleStatus;
@@ -231,7 +229,6 @@ impl Service {
 
     /// Replaces the tree with a later snapshot and ends the serving period.
     pub fn restore(&mut self, env: &mut Env, tree: Tree, applied: Zxid) {
-        mutant!(env.config.hooks, applied = restored_zxid(self.applied));
         let old = std::mem::replace(&mut self.tree, tree);
         let seen = std::mem::replace(&mut self.applied, applied);
         self.last_transactions = LastTransactions::after(applied);
@@ -257,8 +254,7 @@ impl Service {
         let config = env.config;
         mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
         leading.waiting.on_committed(self.applied);
-        let txn =
-            leading.next_proposal(env, zxid, ensemble, &self.tree, &self.clock, &self.moves)?;
+        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves)?;
         self.announce_transfer(env, zxid);
         Some(txn)
     }
@@ -290,9 +286,7 @@ impl Service {
                 leading.submit(env.config.sid, env.config.incarnation, submission);
             }
             ServingRole::Learner { leader, outbox } => {
-                let is_first = outbox.is_empty();
-                mutant!(env.config.hooks, is_first = condition(OutboxIsEmpty));
-                if is_first {
+                if outbox.is_empty() {
                     env.out.push(Effect::SetRetransmitTimer);
                 }
                 if let Some(message) = outbox.push(submission) {
@@ -305,11 +299,10 @@ impl Service {
 
     /// Handles a message from the service on another server. Zab's messages are ignored.
     pub fn on_peer(&mut self, env: &mut Env, from: ServerId, message: PeerMsg) {
-        mutant!(env.config.hooks, message = peer_received(self));
         match &mut self.role {
             ServingRole::Leader(leading) => match message {
                 PeerMsg::Forward(message) => {
-                    let response = leading.on_forward(env.config, from, message);
+                    let response = leading.on_forward(from, message);
                     env.send_to_peer(from, response);
                 }
                 PeerMsg::DigestMismatch { zxid } => leading.on_digest_mismatch(from, zxid),
@@ -394,7 +387,7 @@ impl Service {
     /// On the leader, queues the deletion of unused container and TTL znodes.
     pub fn sweep(&mut self, config: &Config) {
         if let ServingRole::Leader(leading) = &mut self.role {
-            leading.sweep(config, &self.clock, &self.tree);
+            leading.sweep(config, &self.clock);
         }
     }
 
@@ -413,7 +406,7 @@ impl Service {
         self.hold = None;
         let touched = std::mem::take(&mut self.touched);
         match &mut self.role {
-            ServingRole::Leader(leading) => leading.on_tick(env.config, &self.clock, &self.tree),
+            ServingRole::Leader(leading) => leading.on_tick(env.config, &self.clock),
             &mut ServingRole::Learner { leader, .. } => {
                 for touch in self.touches(env.config, &Vec::from_iter(touched)) {
                     env.send_to_peer(leader, PeerMsg::Touch(touch));

@@ -5,4 +5,4 @@
 
 mod protocols;
 mod replica;
-mod replica_model;
+mod service;

@@ -105,8 +105,6 @@ pub struct ModelInfo {
     pub mutant: Option<String>,
     /// The invariants that the model checks.
     pub invariants: Vec<InvariantIds>,
-    /// Whether the model checks random samples, so that even a finished search is not exhaustive.
-    pub is_sampled: bool,
 }
 
 impl ModelInfo {
@@ -119,7 +117,6 @@ impl ModelInfo {
             bounds_as_flags,
             mutant: None,
             invariants: Vec::new(),
-            is_sampled: false,
         }
     }
 
@@ -129,11 +126,6 @@ impl ModelInfo {
             invariants: invariants.collect(),
             ..self
         }
-    }
-
-    /// Sets whether the model checks random samples.
-    pub fn with_sampling(self, is_sampled: bool) -> Self {
-        Self { is_sampled, ..self }
     }
 
     /// Sets the mutant, if there is one.

@@ -84,8 +84,6 @@ pub struct Description {
     pub invariants: Vec<InvariantIds>,
     /// The ids of the properties that the model checks only on request.
     pub other_properties: Vec<&'static str>,
-    /// The option that selects one of the scenarios.
-    pub scenario_option: &'static str,
     /// The name and the description of each scenario.
     pub scenarios: Vec<(&'static str, &'static str)>,
 }

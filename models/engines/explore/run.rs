@@ -18,8 +18,6 @@ pub struct Run {
     pub bounds: String,
     /// The invariants that were checked.
     pub invariants: Vec<InvariantIds>,
-    /// Whether the model checks random samples instead of every case within the bounds.
-    pub is_sampled: bool,
     /// The state counts and discoveries of the search.
     pub outcome: Outcome,
     /// The trace to the violation, if there is one.
@@ -40,7 +38,6 @@ impl Run {
             name: info.name,
             bounds: info.bounds,
             invariants: info.invariants,
-            is_sampled: info.is_sampled,
             outcome,
             counterexample: None,
             coverage: model.coverage().map(Coverage::snapshot),

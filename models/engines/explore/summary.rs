@@ -37,7 +37,7 @@ const COLLISION_WARNING_THRESHOLD: f64 = 1e-4;
 pub fn line(run: &Run) -> String {
     let outcome = &run.outcome;
     let result = match outcome.end {
-        End::Complete => result_label(run).to_owned(),
+        End::Complete => end_label(run.outcome.end).to_owned(),
         End::Violation => format!("{} is VIOLATED", violated_invariant(run)),
         End::Stopped => "stopped early".to_owned(),
         End::OutOfMemory => "stopped at the memory limit (--max-memory)".to_owned(),
@@ -77,15 +77,8 @@ pub fn row(run: &Run) -> [String; 8] {
         outcome.depth.to_string(),
         seconds(outcome.elapsed),
         rate(outcome.distinct, outcome.elapsed),
-        result_label(run).to_owned(),
+        end_label(run.outcome.end).to_owned(),
     ]
-}
-
-fn result_label(run: &Run) -> &'static str {
-    match run.outcome.end {
-        End::Complete if run.is_sampled => "sampled",
-        end => end_label(end),
-    }
 }
 
 /// Returns the table cell that shows how a search ended.
@@ -268,7 +261,7 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
         .filter(|run| run.outcome.end == End::Complete)
         .count();
     let violated = runs.iter().find(|run| run.outcome.end == End::Violation);
-    let (verdict, mut reason) = if let Some(run) = violated {
+    let (verdict, reason) = if let Some(run) = violated {
         let invariant = violated_invariant(run);
         (
             Verdict::Failed,
@@ -301,10 +294,6 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
         );
         (Verdict::Passed, reason)
     };
-    let sampled = runs.iter().filter(|run| run.is_sampled).count();
-    if verdict == Verdict::Passed && sampled > 0 {
-        reason += &format!("; {sampled} of {planned} searches checked only random samples");
-    }
     let distinct: usize = runs.iter().map(|run| run.outcome.distinct).sum();
     let elapsed: Duration = runs.iter().map(|run| run.outcome.elapsed).sum();
     let totals = format!(

@@ -11,7 +11,6 @@ pub mod lossy_cache;
 pub mod memo;
 pub mod memory;
 pub mod row;
-pub mod schedule;
 pub mod visited;
 pub mod watchdog;
 pub mod workers;

@@ -11,8 +11,7 @@ use std::sync::LazyLock;
 pub fn all() -> &'static [Entry] {
     static ALL: LazyLock<Vec<Entry>> = LazyLock::new(|| {
         let mut all = zab_models::entries();
-        all.push(service_models::entry());
-        all.push(service_models::replica::entry());
+        all.extend(service_models::entries());
         all.push(disk::entry());
         all.push(mixed::entry());
         all.extend(protocols::ALL.iter().map(Kind::entry));

@@ -23,8 +23,9 @@ pub fn bugs() -> Vec<simulate::Bug> {
     });
     let of_service = service_models::mutants::ALL
         .iter()
+        .filter(|case| case.mutant.hooks().is_some())
         .map(|case| simulate::Bug {
-            service: service_models::mutants::hooks(case.mutant),
+            service: case.mutant.hooks(),
             ..named(case.name)
         });
     of_protocol.chain(of_service).collect()

@@ -11,7 +11,7 @@ use console::outln;
 use explore::exploration::Exploration;
 use explore::output::OutputOptions;
 use explore::progress::{recorded_states, set_planned_states};
-use service_models::replica;
+use service_models::scenario::Layer;
 use std::path::PathBuf;
 use zab_models::liveness::report::{self, Detail};
 use zab_models::unbounded;
@@ -34,7 +34,7 @@ const QUICK_EXTRAS: &[&str] = &[
     "production (3,1,0,1) link failures 1 batches por",
     "fresh (3,1,0,0) batches por",
     "unbounded 3 servers; in flight: 2",
-    "service renewals (2,0,0,1,0)",
+    "service renewals (2) reconnects 1",
     "disk purging (2,1,1) corruption all",
     "disk zookeeper (2,1,2)",
     "paxos proposers 2, acceptors 3, crashes 1",
@@ -43,13 +43,11 @@ const QUICK_EXTRAS: &[&str] = &[
 
 /// The small scenarios of the service that the quick suite omits, because it has no time left.
 const OMITTED_SERVICE_SCENARIOS: &[&str] = &[
-    "duties",
     "crowds",
     "superuser",
     "closings",
     "sizes",
     "skips",
-    "holds",
     "detours",
 ];
 
@@ -57,12 +55,14 @@ const OMITTED_SERVICE_SCENARIOS: &[&str] = &[
 const QUICK_REPLICA_SCENARIOS: &[&str] = &[
     "bytes",
     "lag",
-    "read_only",
+    "waiting",
+    "closing",
     "snapshot_size",
     "expiry",
     "in_flight",
     "lease",
-    "stopping",
+    "transfer",
+    "watchers",
     "sync",
     "invalid",
 ];
@@ -145,14 +145,14 @@ impl Suite {
 
 fn is_quick(model: &dyn Exploration) -> bool {
     let info = model.model_info();
-    let scenario = info.bounds.split([':', ' ']).next().unwrap_or_default();
-    if info.name == replica::NAME {
+    let scenario = info.bounds.split(' ').next().unwrap_or_default();
+    if info.name == Layer::Zab.name() {
         return QUICK_REPLICA_SCENARIOS.contains(&scenario);
     }
-    if info.name == service_models::NAME && OMITTED_SERVICE_SCENARIOS.contains(&scenario) {
+    if info.name == Layer::Oracle.name() && OMITTED_SERVICE_SCENARIOS.contains(&scenario) {
         return false;
     }
-    let limit = if ["reconfig", unbounded::NAME, service_models::NAME].contains(&info.name) {
+    let limit = if ["reconfig", unbounded::NAME, Layer::Oracle.name()].contains(&info.name) {
         QUICK_MAX_SLOW_STATES
     } else {
         QUICK_MAX_STATES

@@ -36,9 +36,7 @@ impl Recording {
         let info = ModelInfo::unmodified(NAME, format!("seed {}", plan.seed), flags);
         let ids = Setup::draw(plan.seed).ids;
         Self {
-            info: info
-                .with_sampling(true)
-                .with_optional_mutant(subject.bug.name),
+            info: info.with_optional_mutant(subject.bug.name),
             lanes: ids.iter().map(|id| format!("server {id}")).collect(),
             steps: outcome.trace.unwrap_or_default(),
             violation: outcome.violation,

@@ -1,102 +1,86 @@
-//! The replica model: whole servers with scripted clients.
+//! The replication layer of the model `replica`: Zab, with its own election.
 //!
-//! Each server is the production [`service::Replica`], which is the service on top of Zab with its
-//! own election. The model drives it through [`service::Input::run`], as the server's event loop
-//! does. The clients and their sequential specification are those of the service model.
+//! Each server is the production [`Replica`]. The model drives it through [`Input::run`], as the
+//! server's event loop does.
 //!
-//! | module | contents |
-//! | --- | --- |
-//! | [`scenario`], [`catalogue`] | the configurations, their networks and their budgets |
-//! | `state`, `actions` | the state of the model and its transitions |
-//! | `step` | one step of one server |
-//! | `monitor` | the rules that each step of a server must obey |
-//! | `observer` | the committed history and the clients, which check each response |
-//! | `protocol` | Zab's own invariants |
-//! | `time` | real time, for the bound on holding a connection |
-//! | `walk` | samples of long runs |
-//! | `suffix` | the fault-free run that must lead to a working ensemble |
-//! | [`invariants`], [`mutants`] | the list of invariants, and the bugs that they must detect |
-//!
-//! Spec: `spec/verification/replica-model.md`.
+//! Spec: `spec/verification/service-model.md`.
 
 mod actions;
-mod actor;
 pub mod catalogue;
-mod definition;
-mod explain;
-pub mod fixtures;
-pub mod invariants;
-mod model;
-mod monitor;
-pub mod mutants;
-mod observer;
+mod fault_free;
+pub(crate) mod operators;
 mod protocol;
-pub mod scenario;
-mod state;
 mod step;
-mod suffix;
 mod time;
-mod violation;
-mod walk;
 
-pub use actions::Action;
-pub use state::World;
+use crate::steps::Output;
+use search::intern::Interned;
+use service::clock::Time;
+use service::replica::State;
+use service::{Config, Input, Msg, Replica, ZooKeeper};
+use stateright::actor::{Command, Out};
+use types::ServerId;
+use verification::obsolete::Sender;
+use zab::Storage;
 
-pub use definition::entry;
-use mutants::Mutant;
-use scenario::{Bounds, Scenario};
+/// The first reading of the clocks. Only the scenarios with real time have others.
+pub const NOW: Time = Time {
+    stamp_ms: 1000,
+    elapsed_ms: 0,
+};
 
-/// The name of the model on the command line.
-pub const NAME: &str = "replica";
+/// The number of session ticks in syncLimit.
+pub(crate) const SYNC_LIMIT_TICKS: u8 = 3;
 
-/// The replica model for one set of bounds.
-pub struct Model {
-    bounds: Bounds,
-    mutant: Option<Mutant>,
-    /// The invariants that are checked, in the order of their properties.
-    checked: Vec<&'static invariants::Invariant>,
-    /// Whether the search also looks for the witness of each invariant.
-    has_witnesses: bool,
-    steps: step::Cache,
-    network: actions::Cache,
-    observers: observer::Cache,
-    protocol: protocol::Cache,
-    suffixes: suffix::Cache,
-    /// The verdicts with and without the fault-free suffix.
-    verdicts: [search::memo::Memo<model::Verdict>; 2],
+/// The production replica with its disk.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Node {
+    /// The storage that would survive a crash.
+    pub(crate) disk: Storage<ZooKeeper>,
+    /// The saves that are not durable yet, oldest first.
+    unsaved: Vec<Storage<ZooKeeper>>,
+    /// The state of the production actor, or `None` while the server is down.
+    pub(crate) state: Option<State>,
+    /// A summary of the other fields, which decides whether this server's messages are obsolete.
+    sender: Interned<Sender>,
 }
 
-impl Model {
-    /// Creates the model of the unmodified replica, with all invariants and witnesses.
-    pub fn unmodified(bounds: Bounds) -> Self {
-        Self {
-            has_witnesses: true,
-            ..Self::new(bounds, None, &invariants::ids())
+/// The interned values and the cached results of this layer.
+#[derive(Default)]
+pub(crate) struct Cache {
+    steps: step::Cache,
+    network: actions::Cache,
+    protocol: protocol::Cache,
+}
+
+/// The actor of one incarnation of a server.
+pub struct Actor {
+    /// The actor that runs, which may have a mutant injected.
+    pub replica: Replica,
+    /// The configuration that the scenario specifies.
+    pub config: Config,
+}
+
+/// Passes an input to a replica and returns its commands, except those that are only logged.
+pub fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Output> {
+    let mut out = Out::new();
+    input.run(replica, state, &mut out);
+    let convert = |command| match command {
+        Command::Send(to, Msg::Peer(message)) => {
+            Some(Output::Peer(ServerId::from_actor(to)?, message))
         }
-    }
+        Command::Send(to, Msg::ToClient(output)) => Some(Output::Client(to, output)),
+        Command::SetTimer(timer, range) => Some(Output::SetTimer(timer, range)),
+        Command::CancelTimer(timer) => Some(Output::CancelTimer(timer)),
+        Command::Save(storage) => Some(Output::Save(storage)),
+        Command::Send(..) | Command::ChooseRandom(..) => None,
+    };
+    out.into_iter().filter_map(convert).collect()
+}
 
-    /// Creates a model that checks the invariants `ids`, with `mutant` injected.
-    pub fn new(bounds: Bounds, mutant: Option<Mutant>, ids: &[&str]) -> Self {
-        let all = invariants::ALL.iter();
-        Self {
-            bounds,
-            mutant,
-            checked: all.filter(|each| ids.contains(&each.id)).collect(),
-            has_witnesses: false,
-            steps: Default::default(),
-            network: Default::default(),
-            observers: Default::default(),
-            protocol: Default::default(),
-            suffixes: Default::default(),
-            verdicts: Default::default(),
-        }
-    }
-
-    fn scenario(&self) -> &'static Scenario {
-        self.bounds.scenario
-    }
-
-    fn checks(&self, id: &str) -> bool {
-        self.checked.iter().any(|invariant| invariant.id == id)
-    }
+/// Returns the line of the server `id` in a member list, followed by a comma.
+fn line(id: u8, is_observer: bool) -> String {
+    let host = char::from(b'a' + id - 1);
+    let role = if is_observer { ":observer" } else { "" };
+    format!("server.{id}={host}:1:2{role};9,")
 }

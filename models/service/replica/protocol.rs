@@ -1,16 +1,16 @@
-//! Evaluates Zab's own safety invariants on the replicas.
+//! Records what the replicas commit, and evaluates Zab's own safety invariants on them.
 //!
 //! Those invariants need snapshots that list their transactions. Each server is therefore converted
 //! to a server of the protocol models, whose transactions are single bytes.
 //!
-//! Spec: `spec/verification/replica-model.md`, `spec/invariants.toml`.
+//! Spec: `spec/verification/service-model.md`, `spec/invariants.toml`.
 
-use crate::replica::Model;
-use crate::replica::actor::Transaction;
-use crate::replica::state::{Log, Server, World, intern, key, leak};
-use crate::replica::step::Step;
-use crate::replica::violation::ZAB;
-use search::intern::{Interned, Interner};
+use crate::Model;
+use crate::cache::{Store, pack};
+use crate::log::{Log, SharedLog, Transaction};
+use crate::server::{SharedServer, Step};
+use crate::state::World;
+use search::intern::Interned;
 use search::memo::Memo;
 use service::ZooKeeper;
 use std::sync::OnceLock;
@@ -42,58 +42,62 @@ const IDS: &[&str] = &[
 #[derive(Default)]
 pub struct Cache {
     checker: OnceLock<(Zab<Writes>, Vec<Invariant<Writes>>)>,
-    processes: Interner<Process>,
+    processes: Store<Process>,
     converted: Memo<Interned<Process>>,
-    records: Memo<Option<&'static Record<u8>>>,
+    records: Memo<Interned<Record<u8>>>,
+    observed: Memo<(SharedLog, Interned<Record<u8>>)>,
     verdicts: Memo<Option<&'static str>>,
 }
 
 impl Model {
-    /// Returns the history variables after a step, or `None` if they do not change. `log` includes
-    /// the commits of the step.
-    pub(crate) fn record_step(
-        &self,
-        record: Interned<Record<u8>>,
-        step: &Step,
-        log: Interned<Log>,
-    ) -> Option<Record<u8>> {
-        let [before, after] = [step.before, step.after].map(|server| self.convert(server, log));
-        let id = step.after.id;
-        let numbers = [
-            record.number(),
-            before.number(),
-            after.number(),
-            id.0 as u32,
-        ];
-        let changed = self.protocol.records.get(key(numbers), || {
-            let mut next = record.get().clone();
-            if let Some(after) = &after.state {
-                next.observe(id, before.state.as_ref(), after, |_| None);
-            }
-            (next != *record).then(|| leak(next))
+    /// Updates the log and the history variables after a step of a server.
+    pub(crate) fn observe_zab(&self, world: &mut World, step: &'static Step) {
+        if step.before == step.after {
+            return;
+        }
+        let (_, known) = pack([world.log.number(), world.protocol.number()]);
+        let key = (known, std::ptr::from_ref(step).addr() as u64);
+        (world.log, world.protocol) = self.zab.protocol.observed.get(key, || {
+            let mut log = world.log.value.clone();
+            let committed = step.effects.committed.iter();
+            log.committed
+                .extend(committed.filter(|entry| entry.zxid > world.log.last()));
+            let log = self.logs.share(log);
+            let [before, after] = [step.before, step.after].map(|server| self.convert(server, log));
+            let id = step.after.id;
+            let numbers = [
+                world.protocol.number(),
+                before.number(),
+                after.number(),
+                id.0 as u32,
+            ];
+            let record = self.zab.protocol.records.get(pack(numbers), || {
+                let mut record = world.protocol.get().clone();
+                if let Some(after) = &after.state {
+                    record.observe(id, before.state.as_ref(), after, |_| None);
+                }
+                self.protocols.intern(record)
+            });
+            (log, record)
         });
-        changed.cloned()
     }
 
     /// Describes the first of Zab's invariants that `world` violates.
     pub(crate) fn check_protocol(&self, world: &World) -> Option<&'static str> {
-        if !self.checks(ZAB) {
-            return None;
-        }
-        let log = world.observer.log;
-        let record = world.observer.record;
+        let log = world.log;
+        let record = world.protocol;
         let all = Vec::from_iter(world.servers.iter().map(|it| self.convert(*it, log)));
         let numbers = all.iter().map(|process| process.number());
         let numbers = numbers.chain([record.number()]);
-        self.protocol.verdicts.get(key(numbers), || {
-            let (zab, invariants) = self.protocol.checker.get_or_init(|| {
+        self.zab.protocol.verdicts.get(pack(numbers), || {
+            let (zab, invariants) = self.zab.protocol.checker.get_or_init(|| {
                 let config = self.actor(ServerId(1), 0).replica.zab().config.clone();
                 (
                     Writes::actor(Mutant::Unmodified, config),
                     Writes::invariants(IDS),
                 )
             });
-            let servers = self.scenario().ids().zip(&all);
+            let servers = world.ids().zip(&all);
             let servers = Vec::from_iter(servers.map(|(id, process)| invariants::Server {
                 id,
                 disk: &process.get().disk,
@@ -110,9 +114,10 @@ impl Model {
         })
     }
 
-    fn convert(&self, server: Interned<Server>, log: Interned<Log>) -> Interned<Process> {
+    fn convert(&self, server: SharedServer, log: SharedLog) -> Interned<Process> {
         let numbers = [server.number(), log.number()];
-        self.protocol.converted.get(key(numbers), || {
+        self.zab.protocol.converted.get(pack(numbers), || {
+            let server = server.replica();
             let mut process = Process::down(
                 server
                     .disk
@@ -123,17 +128,17 @@ impl Model {
                 Vec::from_iter(saves.map(|it| it.with_history(abridge(&it.history, &log))));
             let zab = server.state.as_ref().map(|state| state.zab());
             process.state = zab.map(|it| it.with_history(abridge(&it.storage().history, &log)));
-            intern(&self.protocol.processes, process)
+            self.zab.protocol.processes.intern(process)
         })
     }
 }
 
 /// Converts a history. The transactions of its snapshot are taken from `log`, and the invariant
-/// `tree_matches_history` checks that the snapshot is their result.
+/// `tree_matches_reference` checks that the snapshot is their result.
 fn abridge(history: &History<ZooKeeper>, log: &Log) -> History<Writes> {
     let zxid = history.snapshot().zxid;
-    let covered = log.iter().take_while(|entry| entry.zxid <= zxid);
-    let state = covered.map(to_byte).collect();
+    let covered = log.committed.iter().take_while(|entry| entry.zxid <= zxid);
+    let state = covered.map(|entry| to_byte(entry)).collect();
     let entries = history.entries().iter().map(to_byte).collect();
     History::from_parts(history.start(), entries, Snapshot { zxid, state })
         .expect("the zxids are those of a valid history")

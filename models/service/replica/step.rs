@@ -1,132 +1,87 @@
-//! One step of one server: the production replica with its disk and its timers.
-//!
-//! A step depends only on the server and the event, so the model computes and checks it once.
+//! Runs the production replica with its disk.
 
-use crate::replica::Model;
-use crate::replica::actor::{Actor, NOW, Output, Transaction, run};
-use crate::replica::monitor::{Monitor, Transition};
-use crate::replica::state::{Envelope, Event, Server, Timers, intern, key, leak};
-use crate::replica::violation::{REFINEMENT, Violation, ZAB};
-use search::intern::{Interned, Interner};
+use super::{Actor, NOW, Node, SYNC_LIMIT_TICKS, run};
+use crate::Model;
+use crate::cache::Store;
+use crate::log::Transaction;
+use crate::monitor::{ReplicaStep, Transition};
+use crate::steps::{self, Output};
+use crate::transition::Run;
+use members::Members;
+use search::intern::Interned;
 use search::memo::Memo;
-use service::leader::NO_CXID;
+use service::clock::Time;
 use service::replica::{State, Timer};
-use service::{ClientOutput, Input, PeerMsg, Replica, ZooKeeper};
-use stateright::actor::Id;
+use service::{Input, PeerMsg, Replica, ZooKeeper};
+use std::time::Duration;
 use types::ServerId;
 use verification::invariants::is_durable;
 use verification::obsolete::Sender;
 use verification::refinement;
-use zab::{DiskState, DurableMark, Entry, History, Snapshot, Storage, Zab};
-use znode::{SessionId, Tree, TxnBody};
+use zab::{Bootstrap, DiskState, DurableMark, Snapshot, Storage, Zab};
 
-/// Returns the incarnation id of a server that has started `starts` times.
-///
-/// Real ids are random and unordered, so the model makes each id smaller than the previous one. The
-/// difference exceeds every counter that starts from an id.
-pub fn incarnation(starts: u8) -> u64 {
-    (1 << 20) - 100 * u64::from(starts)
-}
-
-/// The result of one event at one server.
-pub struct Step {
-    pub before: Interned<Server>,
-    pub after: Interned<Server>,
-    /// The inputs that the step causes at other servers, or later at this one.
-    pub sent: Vec<Interned<Envelope>>,
-    pub effects: Effects,
-    pub violations: Vec<Violation>,
-}
-
-/// The effects of a step that the observer sees.
-#[derive(Default)]
-pub struct Effects {
-    pub to_clients: Vec<(Id, ClientOutput)>,
-    /// The transactions that the server has committed, except those that it got as a snapshot.
-    pub committed: Vec<Transaction>,
-    /// The sessions whose expiry the server has proposed.
-    pub expired: Vec<SessionId>,
-}
-
-/// The interned values and the cached steps.
+/// The interned senders, and the actor of each incarnation of each server.
 #[derive(Default)]
 pub struct Cache {
-    servers: Interner<Server>,
-    senders: Interner<Sender>,
-    envelopes: Interner<Envelope>,
+    senders: Store<Sender>,
     actors: Memo<&'static Actor>,
-    steps: Memo<&'static Step>,
-    probes: Memo<&'static [Violation]>,
-}
-
-/// A step that is being computed.
-struct Run<'a> {
-    model: &'a Model,
-    server: Server,
-    sent: Vec<Interned<Envelope>>,
-    effects: Effects,
-    violations: Vec<Violation>,
 }
 
 impl Model {
-    pub(crate) fn envelope(&self, to: ServerId, event: Event) -> Interned<Envelope> {
-        intern(&self.steps.envelopes, Envelope { to, event })
-    }
-
-    pub(crate) fn input(&self, to: ServerId, input: Input) -> Interned<Envelope> {
-        self.envelope(to, Event::Input(input))
-    }
-
-    /// Returns the actor of the server `id` after it has started `starts` times.
-    pub(crate) fn actor(&self, id: ServerId, starts: u8) -> &'static Actor {
-        self.steps.actors.get((id.0, starts.into()), || {
-            let (config, mut zab) = self.scenario().config(id, incarnation(starts));
-            let mut running = config.clone();
-            if let Some(mutant) = self.mutant {
-                mutant.configure(&mut running, &mut zab);
+    /// Returns the actor of the server `id` on Zab, after it has started `starts` times. Its
+    /// session tick is one millisecond.
+    pub fn actor(&self, id: ServerId, starts: u8) -> &'static Actor {
+        self.zab.steps.actors.get((id.0, starts.into()), || {
+            let scenario = self.bounds.scenario;
+            let members = self.members();
+            let mut zab = zab::Config {
+                peer_timeout: Duration::from_millis(SYNC_LIMIT_TICKS.into()),
+                strict_reconfig: true,
+                bootstrap: Some(Bootstrap {
+                    listen: Duration::ZERO,
+                    wait: None,
+                }),
+                ..zab::Config::new(members.membership().clone())
+            };
+            let mut config = service::Config {
+                // No search has enough ticks to reach this timeout.
+                min_session_timeout_ms: 100,
+                max_session_timeout_ms: 100,
+                members: Some(members),
+                reconfig: true,
+                ..service::Config::new(id, self.incarnation(starts), Duration::from_millis(2))
+            };
+            scenario.settings().apply(&mut config);
+            if scenario.has_ticks {
+                super::time::configure(&mut config, &mut zab);
             }
+            (scenario.configure)(&mut config, &mut zab);
+            let mut running = config.clone();
+            self.mutant.configure(&mut running, &mut zab);
             let replica = Replica::new(Zab::new(zab), running);
-            leak(Actor { replica, config })
+            Box::leak(Box::new(Actor { replica, config }))
         })
     }
 
-    /// Returns a server that has never run.
-    pub(crate) fn new_server(&self, id: ServerId) -> Interned<Server> {
-        let disk_state = match (self.scenario().members)(id) {
-            Some(_) => DiskState::New,
-            None => DiskState::Intact,
-        };
+    /// Returns the member list in the configuration files.
+    fn members(&self) -> Members {
+        let scenario = self.bounds.scenario;
+        let line = |id| super::line(id, id == 1 && scenario.has_observer);
+        let lines = String::from_iter((1..=self.bounds.servers).map(line)) + scenario.groups;
+        Members::parse(&lines).expect("a scenario's member list is valid")
+    }
+
+    /// Returns the node of a server that has never run.
+    pub(super) fn new_node(&self, id: ServerId) -> Node {
         let disk = Storage {
-            disk_state,
+            disk_state: DiskState::New,
             ..Storage::default()
         };
-        intern(&self.steps.servers, self.stopped(id, 0, disk))
-    }
-
-    /// Returns a server that is down and has `history` in place of its own.
-    pub(crate) fn with_history(
-        &self,
-        server: &Server,
-        history: History<ZooKeeper>,
-    ) -> Interned<Server> {
-        let disk = Storage {
-            history,
-            ..server.disk.clone()
-        };
-        let server = self.stopped(server.id, server.starts, disk);
-        intern(&self.steps.servers, server)
-    }
-
-    fn stopped(&self, id: ServerId, starts: u8, disk: Storage<ZooKeeper>) -> Server {
-        Server {
-            id,
-            starts,
+        Node {
             sender: self.sender(id, &disk, None),
             disk,
             unsaved: Vec::new(),
             state: None,
-            timers: Timers::default(),
-            monitor: Monitor::default(),
         }
     }
 
@@ -141,174 +96,149 @@ impl Model {
             durable: DurableMark::from(disk),
             follows: state.is_some_and(|state| state.zab().following().is_some()),
         };
-        intern(&self.steps.senders, sender)
-    }
-
-    /// Returns the result of an event at a server.
-    pub(crate) fn step(
-        &self,
-        before: Interned<Server>,
-        envelope: Interned<Envelope>,
-    ) -> &'static Step {
-        let compute = || leak(self.compute(before, &envelope.event));
-        let numbers = [before.number(), envelope.number()];
-        self.steps.steps.get(key(numbers), compute)
-    }
-
-    fn compute(&self, before: Interned<Server>, event: &Event) -> Step {
-        let mut run = Run {
-            model: self,
-            server: before.get().clone(),
-            sent: Vec::new(),
-            effects: Effects::default(),
-            violations: Vec::new(),
-        };
-        match event {
-            Event::Crash => run.server = self.stopped(before.id, before.starts, run.server.disk),
-            Event::Start => run.start(),
-            Event::Input(_) if before.state.is_none() => {}
-            Event::Input(input) => run.handle(input),
-        }
-        run.finish(before)
+        self.zab.steps.senders.intern(sender)
     }
 }
 
 impl Run<'_> {
-    fn actor(&self) -> &'static Actor {
-        self.model.actor(self.server.id, self.server.starts)
+    /// Passes an input to a replica, and then the inputs that follow at once in this scenario.
+    pub fn on_zab(&mut self, node: &mut Node, input: steps::Input) {
+        match input {
+            steps::Input::Crashes => {
+                node.state = None;
+                node.unsaved.clear();
+            }
+            steps::Input::Starts(_) => self.start(node),
+            _ if node.state.is_none() => {}
+            steps::Input::Clock(now_ms) => {
+                let elapsed_ms = now_ms.into();
+                self.handle(node, &Input::Clock(Time { elapsed_ms, ..NOW }));
+            }
+            _ => {
+                let input = input
+                    .to_runtime()
+                    .expect("only the oracle has other inputs");
+                self.handle(node, &input);
+            }
+        }
+        let scenario = self.model.bounds.scenario;
+        while !scenario.pending_saves && !node.unsaved.is_empty() {
+            self.handle(node, &Input::Saved(node.unsaved.len()));
+        }
+        if !scenario.batches && std::mem::take(&mut self.timers.accept) {
+            self.handle(node, &Input::Timeout(Timer::Accept));
+        }
+        node.sender = self.model.sender(self.id, &node.disk, node.state.as_ref());
     }
 
     /// Starts the server as its runtime does, which also computes the tree at the end of the log.
-    fn start(&mut self) {
-        self.server.starts += 1;
-        self.server.disk.incarnation = self.actor().config.incarnation;
-        let storage = self.server.disk.clone();
+    fn start(&mut self, node: &mut Node) {
+        node.disk.incarnation = self.model.incarnation(self.starts);
+        let storage = node.disk.clone();
         let Snapshot { zxid, state } = storage.history.snapshot();
-        let mut tree: Tree = state.clone();
+        let mut tree = state.clone();
         for entry in storage.history.after(*zxid) {
             let _ = tree.apply(entry.zxid, &entry.txn);
         }
         let zxid = storage.history.last_zxid();
         let state = tree;
-        self.handle(&Input::Start(Box::new(storage)));
-        self.handle(&Input::Clock(NOW));
-        if let Some(running) = &mut self.server.state {
+        self.handle(node, &Input::Start(Box::new(storage)));
+        self.handle(node, &Input::Clock(NOW));
+        if let Some(running) = &mut node.state {
             running.set_recovered_state(Snapshot { zxid, state });
         }
     }
 
     /// Passes one input to the replica, checks the transition and executes its commands.
-    fn handle(&mut self, input: &Input) {
-        let actor = self.actor();
-        let mutant = self.model.mutant;
-        let server = &mut self.server;
-        match input {
-            Input::Saved(count) => {
-                let count = server.unsaved.len().min(*count);
-                let state = server.state.as_ref().map(State::zab);
-                for save in server.unsaved.drain(..count) {
-                    let disk = &server.disk;
-                    let verdict = refinement::check_write(server.id, state, disk, &save, &save);
-                    self.violations
-                        .extend(verdict.err().map(|it| unrefined(it.0)));
-                    server.disk = save;
-                }
+    fn handle(&mut self, node: &mut Node, input: &Input) {
+        let id = self.id;
+        let actor = self.model.actor(id, self.starts);
+        let violations = &mut self.effects.violations;
+        if let Input::Saved(count) = input {
+            let state = node.state.as_ref().map(State::zab);
+            for save in node.unsaved.drain(..node.unsaved.len().min(*count)) {
+                let verdict = refinement::check_write(id, state, &node.disk, &save, &save);
+                violations.extend(verdict.err().map(|it| ("refinement", it.0)));
+                node.disk = save;
             }
-            Input::Timeout(timer) => server.timers.put(*timer, false),
-            _ => {}
         }
-        let before = server.state.clone();
+        let before = node.state.clone();
         let mut received = input.clone();
-        if let (Some(mutant), Some(state)) = (mutant, &before) {
-            mutant.change_input(&mut received, server.id, state);
+        if let Some(state) = &before {
+            self.mutant.change_replica_input(&mut received, id, state);
         }
-        let mut outputs = run(&actor.replica, &mut server.state, received);
-        outputs.retain(|output| mutant.is_none_or(|mutant| mutant.keeps(output)));
-        let after = server.state.as_ref().expect("the server is running");
-        let transition = Transition::new(actor, input, before.as_ref(), after, &outputs);
-        self.violations.extend(server.monitor.check(&transition));
-        if self.model.checks(REFINEMENT) {
-            let found = check_refinement(actor, server, before.as_ref(), input, &outputs);
-            self.violations.extend(found);
+        let mut outputs = run(&actor.replica, &mut node.state, received);
+        outputs.retain(|output| self.mutant.keeps(output));
+        if self.model.checks("refinement") {
+            let found = check_refinement(actor, node, before.as_ref(), input, &outputs);
+            violations.extend(found.map(|why| ("refinement", why)));
         }
-        self.effects.committed.extend(transition.committed());
-        for Entry { txn, .. } in transition.proposals() {
-            if txn.cxid == NO_CXID && matches!(txn.body, TxnBody::CloseSession { .. }) {
-                self.effects.expired.push(txn.session);
-            }
+        let after = node.state.as_ref().expect("the server is running");
+        let before = before.as_ref().unwrap_or(after);
+        let replica = ReplicaStep::new(actor, before, input, after);
+        let history = &replica.plain.storage().history;
+        let committed = committed(before.zab(), after.zab());
+        self.execute(&Transition {
+            id,
+            config: &actor.config,
+            input: Some(input),
+            before: before.service(),
+            after: after.service(),
+            outputs: &outputs,
+            history,
+            committed: &committed,
+            proposed: &proposed(before.zab(), after.zab()),
+            skips_transactions: history.start() > before.service().applied(),
+            replica: Some(&replica),
+        });
+        for entry in committed {
+            self.effects
+                .committed
+                .push(self.model.entries.intern(entry));
         }
         for output in outputs {
-            self.execute(output);
-        }
-    }
-
-    fn execute(&mut self, output: Output) {
-        let model = self.model;
-        let server = &mut self.server;
-        match output {
-            Output::Peer(to, message) => {
-                if let PeerMsg::Zab(message) = &message
-                    && !is_durable(&server.disk, message)
-                {
-                    let id = server.id;
+            match output {
+                Output::Save(storage) => node.unsaved.push(storage),
+                Output::Peer(_, PeerMsg::Zab(message)) if !is_durable(&node.disk, &message) => {
                     let why = format!("server {id} sends {message} before it is durable");
-                    self.violations.push(Violation { id: ZAB, why });
+                    self.effects.violations.push(("zab_invariants_hold", why));
                 }
-                if (1..=u64::from(model.scenario().servers)).contains(&to.0) {
-                    let input = Input::Peer(server.id, message);
-                    self.sent.push(model.input(to, input));
-                }
+                _ => {}
             }
-            Output::Client(id, output) => self.effects.to_clients.push((id, output)),
-            Output::SetTimer(timer @ Timer::Zab(zab::Timer::Abandon), _) => {
-                self.sent
-                    .push(model.input(server.id, Input::Timeout(timer)));
-            }
-            Output::SetTimer(timer, _) => server.timers.put(timer, true),
-            Output::CancelTimer(timer) => server.timers.put(timer, false),
-            Output::Save(storage) => server.unsaved.push(storage),
-        }
-    }
-
-    /// Handles the inputs that follow at once in this scenario, and interns the result.
-    fn finish(mut self, before: Interned<Server>) -> Step {
-        let model = self.model;
-        let scenario = self.model.scenario();
-        while !scenario.pending_saves && !self.server.unsaved.is_empty() {
-            self.handle(&Input::Saved(self.server.unsaved.len()));
-        }
-        if !scenario.batches && self.server.timers.accept {
-            self.handle(&Input::Timeout(Timer::Accept));
-        }
-        let actor = self.actor();
-        let mut server = self.server;
-        // With an empty outbox the timer has no effect, and the next write must set it again.
-        let state = server.state.as_ref();
-        server.timers.retransmit &= state.is_some_and(|state| state.service().unaccepted() > 0);
-        server.sender = model.sender(server.id, &server.disk, state);
-        let after = intern(&model.steps.servers, server);
-        let probe = || &*after.monitor.probe(actor, after.state.as_ref()).leak();
-        let probed = model.steps.probes.get(key([after.number()]), probe);
-        self.violations.extend_from_slice(probed);
-        self.violations.retain(|found| model.checks(found.id));
-        Step {
-            before,
-            after,
-            sent: self.sent,
-            effects: self.effects,
-            violations: self.violations,
         }
     }
 }
 
-/// Checks that the abstract specification allows the step that has led to the state of `server`.
+/// Returns the transactions that a server has committed in a transition.
+fn committed(before: &zab::State<ZooKeeper>, after: &zab::State<ZooKeeper>) -> Vec<Transaction> {
+    let old = &before.storage().history;
+    let new = &after.storage().history;
+    // A snapshot in the same transition may have removed them from the history.
+    let compacted = old.after(before.committed());
+    let compacted = compacted.take_while(|entry| entry.zxid <= new.start());
+    let all = compacted.chain(new.after(before.committed()));
+    let all = all.take_while(|entry| entry.zxid <= after.committed());
+    all.cloned().collect()
+}
+
+/// Returns the transactions that a server has proposed in a transition.
+fn proposed(before: &zab::State<ZooKeeper>, after: &zab::State<ZooKeeper>) -> Vec<Transaction> {
+    let leads = before.is_leading() || after.is_leading();
+    let storage = after.storage();
+    let new = storage.history.after(before.storage().history.last_zxid());
+    new.filter(move |entry| leads && entry.zxid.epoch() == storage.current_epoch)
+        .cloned()
+        .collect()
+}
+
+/// Checks that the abstract specification allows the step that has led to the state of `node`.
 fn check_refinement(
     actor: &Actor,
-    server: &Server,
+    node: &Node,
     before: Option<&State>,
     input: &Input,
     outputs: &[Output],
-) -> Option<Violation> {
+) -> Option<String> {
     let mut saves = Vec::new();
     let mut sent = Vec::new();
     for output in outputs {
@@ -320,39 +250,16 @@ fn check_refinement(
     }
     let step = refinement::Step {
         zab: actor.replica.zab(),
-        id: server.id,
-        disk: &server.disk,
+        id: actor.config.sid,
+        disk: &node.disk,
         before: before.map(State::zab),
         received: match input {
             Input::Peer(from, PeerMsg::Zab(message)) => Some((*from, message)),
             _ => None,
         },
-        after: server.state.as_ref()?.zab(),
+        after: node.state.as_ref()?.zab(),
         saves: &saves,
         sent: &sent,
     };
-    step.check().err().map(|violation| unrefined(violation.0))
-}
-
-fn unrefined(why: String) -> Violation {
-    let id = REFINEMENT;
-    Violation { id, why }
-}
-
-impl Step {
-    /// Returns whether the observer need not see this step.
-    pub fn is_invisible(&self) -> bool {
-        self.before == self.after && self.effects.to_clients.is_empty()
-    }
-}
-
-impl Timers {
-    fn put(&mut self, timer: Timer, is_set: bool) {
-        match timer {
-            Timer::Session => self.session = is_set,
-            Timer::Retransmit => self.retransmit = is_set,
-            Timer::Accept => self.accept = is_set,
-            Timer::Zab(_) => {}
-        }
-    }
+    step.check().err().map(|violation| violation.0)
 }

@@ -7,16 +7,13 @@
 //!
 //! Spec: `spec/service/leases.md`.
 
-use crate::replica::Model;
-use crate::replica::actions::{Action, Network};
-use crate::replica::actor::NOW;
-use crate::replica::observer::Request;
-use crate::replica::state::{Envelope, Event, World};
-use crate::replica::step::Step;
-use crate::replica::violation::{SURVIVE, Violation, WARNED};
-use service::clock::Time;
+use crate::server::Effects;
+use crate::state::World;
+use crate::steps::Input;
+use crate::successors::cost;
+use crate::{Action, Model};
+use service::ClientOutput;
 use service::replica::Timer;
-use service::{ClientOutput, Input};
 use types::ServerId;
 use znode::TxnBody;
 
@@ -40,7 +37,7 @@ pub(crate) fn configure(service: &mut service::Config, zab: &mut zab::Config) {
 
 impl Model {
     fn timeout_ms(&self) -> u8 {
-        self.scenario().servers * TIMEOUT_TICKS
+        self.bounds.servers * TIMEOUT_TICKS
     }
 
     fn ping_interval_ms(&self) -> u8 {
@@ -53,81 +50,86 @@ impl Model {
 
     /// Removes late faults and needless heartbeats, and adds the next tick or the next ping.
     pub(crate) fn restrict_to_time(&self, world: &World, all: &mut Vec<Action>) {
-        let time = world.time;
-        let servers = self.scenario().servers;
-        // A heartbeat repeats a renewal as a tick does, and each new time would multiply the states.
+        let time = world.clock.time;
+        let servers = self.bounds.servers;
+        // A heartbeat repeats a renewal as a tick does, and each new time would add states.
         let needs_heartbeats = world
-            .running()
+            .replicas()
             .any(|(id, state)| !state.serving() && world.isolated != Some(id));
         all.retain(|action| match *action {
             // The timers of Zab fire only between two rounds of ticks.
-            Action::At(it, _)
-                if matches!(it.event, Event::Input(Input::Timeout(Timer::Zab(_))))
-                    && !time.now.is_multiple_of(servers) =>
+            Action::Local(_, Input::Timeout(Timer::Zab(_)), _)
+                if !time.now.is_multiple_of(servers) =>
             {
                 false
             }
-            Action::Isolate(_) | Action::At(_, Some(_)) => time.now < servers * LAST_FAULT_TICK,
-            Action::At(it, None) if it == self.timeout(it.to, zab::Timer::Heartbeat) => {
-                needs_heartbeats && world.isolated != Some(it.to)
+            action if cost(world, action).is_some() => time.now < servers * LAST_FAULT_TICK,
+            Action::Local(id, Input::Timeout(Timer::Zab(zab::Timer::Heartbeat)), _) => {
+                needs_heartbeats && world.isolated != Some(id)
             }
             _ => true,
         });
-        if let Some((server, _)) = world.status(0).connection
+        if let Some(connection) = &world.clients[0].connection
             && time.idle == self.ping_interval_ms()
         {
-            all.push(Action::Client(0, server, Request::Ping));
+            all.push(Action::Ping {
+                client: 0,
+                server: connection.server,
+            });
         } else if time.now < servers * LAST_TICK {
             let next = ServerId(u64::from(time.now % servers + 1));
-            let tick = self.input(next, Input::Timeout(Timer::Session));
-            all.push(Action::At(tick, None));
+            all.push(Action::Tick(next));
         }
     }
 
-    /// Updates the time before an event.
-    pub(crate) fn pass_time(&self, world: &mut World, envelope: &Envelope) {
-        let time = &mut world.time;
-        match envelope.event {
-            Event::Input(Input::Client(..)) => time.idle = 0,
-            Event::Input(Input::Timeout(Timer::Session)) => {
-                time.now += 1;
-                time.idle = self.ping_interval_ms().min(time.idle + 1);
-                time.silent = self.read_timeout_ms().min(time.silent + 1);
-                let elapsed_ms = time.now.into();
-                for id in self.scenario().ids() {
-                    let reading = self.input(id, Input::Clock(Time { elapsed_ms, ..NOW }));
-                    self.occur(world, reading, Network::Timely);
-                }
-            }
-            _ => {}
+    /// Advances all clocks by one millisecond, and passes a session tick to `server`.
+    pub(crate) fn pass_time(&self, world: &mut World, server: ServerId) {
+        self.change_clock(world, &|clock| {
+            let time = &mut clock.time;
+            time.now += 1;
+            time.idle = self.ping_interval_ms().min(time.idle + 1);
+            time.silent = self.read_timeout_ms().min(time.silent + 1);
+        });
+        for id in world.ids() {
+            self.input(world, id, Input::Clock(world.clock.time.now.into()));
         }
+        self.input(world, server, Input::Timeout(Timer::Session));
     }
 
     /// Checks that the connection is closed and the client's read timeout has ended when the
     /// session expires, and that neither occurs without a fault.
-    pub(crate) fn check_lease(&self, world: &mut World, step: &Step) {
-        let has_timed_out = world.time.silent == self.read_timeout_ms();
-        let mut outputs = step.effects.to_clients.iter();
-        if outputs.any(|(_, output)| *output != ClientOutput::Close) {
-            world.time.silent = 0;
+    pub(crate) fn check_lease(&self, world: &mut World, input: Input, effects: &Effects) {
+        if matches!(input, Input::Runtime(it) if matches!(*it, service::Input::Client(..))) {
+            self.change_clock(world, &|clock| clock.time.idle = 0);
         }
-        let mut committed = step.effects.committed.iter();
+        let has_timed_out = world.clock.time.silent == self.read_timeout_ms();
+        let mut outputs = effects.to_clients.iter();
+        if outputs.any(|(_, output)| **output != ClientOutput::Close) {
+            self.change_clock(world, &|clock| clock.time.silent = 0);
+        }
+        let mut committed = effects.committed.iter();
         let expires = committed.any(|entry| matches!(entry.txn.body, TxnBody::CloseSession { .. }));
-        let is_connected = world.status(0).connection.is_some();
-        let is_healthy = !world.time.had_partition && self.scenario().unreliable == 0;
+        let is_connected = world.clients[0].connection.is_some();
+        let is_healthy = !world.clock.time.had_partition && world.scenario.unreliable == 0;
         let (id, why) = if is_healthy && (has_timed_out || !is_connected) {
-            (SURVIVE, "loses its connection without a fault")
-        } else if expires && is_connected {
-            (WARNED, "expires while its connection is open")
-        } else if expires && world.time.silent < self.read_timeout_ms() {
             (
-                WARNED,
+                "connection_stays_open",
+                "loses its connection without a fault",
+            )
+        } else if expires && is_connected {
+            (
+                "client_warned_before_expiry",
+                "expires while its connection is open",
+            )
+        } else if expires && world.clock.time.silent < self.read_timeout_ms() {
+            (
+                "client_warned_before_expiry",
                 "expires less than two thirds of its timeout after a response",
             )
         } else {
             return;
         };
         let why = format!("the session of client 1 {why}");
-        self.report(world, &Violation { id, why });
+        self.violate(world, id, why);
     }
 }

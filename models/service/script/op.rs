@@ -1,6 +1,6 @@
 //! The operations of a script, and the requests that they stand for.
 //!
-//! Spec: `spec/service/service.md`.
+//! Spec: `spec/verification/service-model.md`.
 
 use super::{Access, WatchKind, privileged_id};
 use jute::{CreateMode, Reconfiguration, Request};
@@ -38,9 +38,9 @@ pub enum Op {
     Authenticate,
     /// Closes the session.
     Close,
-    /// Changes the membership. Only the replica model sends it.
+    /// Changes the membership. The oracle does not support it.
     Reconfigure(&'static MembershipChange),
-    /// Transfers leadership to the given server, or to any. Only the replica model sends it.
+    /// Transfers leadership to the given server, or to any. The oracle does not support it.
     MoveLeader(Option<ServerId>),
 }
 

@@ -7,9 +7,6 @@
 use super::state::CheckpointTimes;
 use crate::Config;
 use crate::clock::Clock;
-#[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::ContainerWasUsed;
-use zab::mutant;
 use znode::{Lifetime, Tree};
 
 /// Returns whether the leader should delete the znode at `path`.
@@ -25,7 +22,6 @@ pub fn is_unused(config: &Config, clock: &Clock, tree: &Tree, path: &str) -> boo
         // passed.
         Lifetime::Container => {
             let was_used = node.cversion > 0;
-            mutant!(config.hooks, was_used = condition(ContainerWasUsed));
             was_used || never_used_ms > 0 && unchanged_ms > never_used_ms
         }
         Lifetime::Ttl(ttl) => unchanged_ms > ttl.ms(),

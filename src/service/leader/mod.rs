@@ -20,7 +20,7 @@ pub use state::LeaderState;
 use crate::clock::Clock;
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{
-    ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged, StreamIsStale,
+    ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged,
 };
 use crate::leader::queue::Queue;
 use crate::payload::{internal_txn, new_txn};
@@ -126,18 +126,12 @@ impl LeaderState {
     }
 
     /// Handles writes that the server `origin` has forwarded, and returns the response.
-    pub fn on_forward(&mut self, config: &Config, origin: ServerId, message: Forward) -> PeerMsg {
+    pub fn on_forward(&mut self, origin: ServerId, message: Forward) -> PeerMsg {
         let stream = message.stream;
         let began = self.began;
-        let is_stale = message.began < self.began;
-        mutant!(config.hooks, is_stale = condition(StreamIsStale));
-        if is_stale {
+        if message.began < self.began {
             return PeerMsg::StreamRejected { stream, began };
         }
-        mutant!(
-            config.hooks,
-            return forward_received(self, origin, &message)
-        );
         let inbox = self.inboxes.entry(origin).or_default();
         let Some(writes) = inbox.on_forward(message) else {
             return PeerMsg::StreamRejected { stream, began };
@@ -151,13 +145,13 @@ impl LeaderState {
 
     /// Counts a session tick. Queues the closing of expired sessions, and sweeps for unused znodes
     /// and records their idle times when that is due.
-    pub fn on_tick(&mut self, config: &Config, clock: &Clock, committed: &Tree) {
+    pub fn on_tick(&mut self, config: &Config, clock: &Clock) {
         self.delayed.iter_mut().for_each(Delayed::on_tick);
         for session in self.expiry.tick() {
             self.waiting.push(Queued::Expired { session });
         }
         if clock.now_ms() - self.swept_ms >= config.container_check_ms {
-            self.sweep(config, clock, committed);
+            self.sweep(config, clock);
         }
         if clock.has_timed_znodes(config.container_never_used_ms) {
             self.record_ages(config, clock);
@@ -186,32 +180,23 @@ impl LeaderState {
         self.waiting.push(Queued::Checkpoint);
     }
 
-    /// Queues the deletion of unused container and TTL znodes.
-    pub fn sweep(&mut self, config: &Config, clock: &Clock, committed: &Tree) {
+    /// Queues the deletion of unused container and TTL znodes. The leader's tree decides, because a
+    /// proposed transaction may already use a znode.
+    pub fn sweep(&mut self, config: &Config, clock: &Clock) {
         self.swept_ms = clock.now_ms();
-        for path in cleanup::unused(config, clock, self.in_use(config, committed)) {
+        for path in cleanup::unused(config, clock, &self.tree) {
             self.waiting.push(Queued::Unused { path });
         }
     }
 
-    /// Returns the tree that decides whether a znode is unused. It must include all proposals,
-    /// because a proposed transaction may already use the znode.
-    fn in_use<'a>(&'a self, config: &Config, committed: &'a Tree) -> &'a Tree {
-        let tree = &self.tree;
-        mutant!(config.hooks, tree = cleanup_tree(committed));
-        tree
-    }
-
     /// Prepares the next transaction, which will get `zxid`. Returns `None` if nothing is ready.
     ///
-    /// `ensemble` computes the status of the ensemble on demand, because few writes need it. Only
-    /// mutants read `committed`, the tree without uncommitted proposals.
+    /// `ensemble` computes the status of the ensemble on demand, because few writes need it.
     pub fn next_proposal(
         &mut self,
         env: &mut Env,
         zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
-        committed: &Tree,
         clock: &Clock,
         moves: &Moves,
     ) -> Option<Txn> {
@@ -244,10 +229,8 @@ impl LeaderState {
                     body.map(|body| new_txn(session, NO_CXID, time, body))
                 }
                 // An earlier write in the queue may have used the znode since the sweep.
-                Queued::Unused { path } => {
-                    cleanup::is_unused(config, clock, self.in_use(config, committed), &path)
-                        .then(|| internal(TxnBody::Delete { path }))
-                }
+                Queued::Unused { path } => cleanup::is_unused(config, clock, &self.tree, &path)
+                    .then(|| internal(TxnBody::Delete { path })),
                 Queued::Checkpoint => clock
                     .write_checkpoint(config.boot_id, &self.tree)
                     .map(internal),

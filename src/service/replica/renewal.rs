@@ -18,8 +18,6 @@
 //! Spec: `spec/service/leases.md`.
 
 use super::ActorStep;
-#[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::LeaderIsConfirmed;
 pub use crate::message::{RenewalId, RenewalStep, Touch};
 use crate::sessions::hold;
 use crate::{Msg, PeerMsg};
@@ -27,7 +25,6 @@ use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use zab::mutant;
 use znode::SessionId;
 
 /// The renewals that one server takes part in. Times are values of `Clock::now_ms`.
@@ -192,10 +189,6 @@ impl ActorStep<'_> {
         let zab = self.replication.actor;
         let index = zab.read_index(self.replication.me, state, open.confirmed.clone());
         let is_confirmed = index.is_some();
-        mutant!(
-            self.env.config.hooks,
-            is_confirmed = condition(LeaderIsConfirmed)
-        );
         if is_confirmed && let Some(open) = self.renewals.open.remove(&(epoch, id)) {
             let step = RenewalStep::Grant(open.sessions.into_iter().collect());
             self.send_to_peer(id.origin, PeerMsg::Renewal(id, step));

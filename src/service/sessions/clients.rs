@@ -6,7 +6,7 @@
 //! Spec: `spec/service/service.md`.
 
 #[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::{ConnectionIsIdle, PasswordIsValid, ServerIsBehind};
+use crate::hooks::condition::Condition::{ConnectionIsIdle, ServerIsBehind};
 
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{
@@ -113,7 +113,6 @@ impl Service {
                 // This server has not applied the first transaction, so it cannot check passwords.
                 return env.send_to_client(id, ClientOutput::Close);
             }
-            mutant!(config.hooks, is_valid = condition(PasswordIsValid));
             if !is_valid {
                 return reject_session(env, id, send_read_only_flag);
             }
@@ -236,12 +235,11 @@ impl Service {
                 }
             }
         }
-        self.touch(env.config, session);
+        self.touch(session);
     }
 
     /// Records activity on a session, which restarts its timeout.
-    fn touch(&mut self, config: &Config, session: SessionId) {
-        mutant!(config.hooks, return before_touch(self));
+    fn touch(&mut self, session: SessionId) {
         if self.local.contains(session) {
             return self.local.expiry.touch(session);
         }
@@ -286,7 +284,7 @@ impl Service {
             // handshake's response first.
             connection.wait(xid, Waiting::ForEarlierRequests(Read::Decided(result)));
         }
-        self.touch(env.config, session);
+        self.touch(session);
     }
 
     /// Serves the queued reads up to the connection's next pending write or incomplete sync.
@@ -327,8 +325,6 @@ impl Service {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
-        mutant!(env.config.hooks, read = before_read(self));
-        mutant!(env.config.hooks, auth = read_identities(&read));
         let session = connection.session;
         let zxid = self.applied;
         let ends = matches!(read, Read::EndLocal);
@@ -453,7 +449,6 @@ impl Service {
             self.fail_connection(env, before, ErrorCode::SessionMoved);
         }
         self.sessions.insert(session, id);
-        mutant!(env.config.hooks, session_bound(&mut self.sessions, session));
         let response = ConnectResponse {
             timeout_ms,
             session,
@@ -461,7 +456,7 @@ impl Service {
             read_only: send_read_only_flag.then_some(false),
         };
         env.send_to_client(id, ClientOutput::Connected(response));
-        self.touch(env.config, session);
+        self.touch(session);
         self.serve_queued_reads(env, id);
     }
 }

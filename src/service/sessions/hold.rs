@@ -11,13 +11,10 @@
 //! Spec: `spec/service/elections-and-clients.md`. Deviations from ZooKeeper: D160 in
 //! `spec/deviations.toml`.
 
-#[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::HoldHasEnded;
 use crate::requests::connection::{Attachment, SessionStage};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};
 use stateright::actor::Id;
 use std::time::Duration;
-use zab::mutant;
 
 /// A connection is held for its session's timeout divided by this.
 const TIMEOUT_DIVISOR: u32 = 3;
@@ -28,9 +25,7 @@ const HANDSHAKE_TICKS: u32 = 2;
 /// Returns whether a connection with this session timeout has waited too long for a leader.
 pub(crate) fn has_ended(config: &Config, held: Duration, timeout_ms: i32) -> bool {
     let timeout = Duration::from_millis(timeout_ms.unsigned_abs().into());
-    let has_ended = held > timeout / TIMEOUT_DIVISOR || held >= config.max_hold;
-    mutant!(config.hooks, has_ended = condition(HoldHasEnded));
-    has_ended
+    held > timeout / TIMEOUT_DIVISOR || held >= config.max_hold
 }
 
 impl Service {

@@ -25,7 +25,6 @@ use stateright::actor::Id;
 use std::sync::Arc;
 use types::Zxid;
 use types::persistent::OrdMap;
-use zab::mutant;
 use znode::{SessionId, Tree, Txn, TxnBody};
 
 impl LastTransactions {
@@ -100,7 +99,6 @@ impl Service {
         (connection.attachment, connection.gap) = (Attachment::Attached, None);
         let session = connection.session;
         let writes = connection.writes().cloned().collect();
-        mutant!(env.config.hooks, writes = writes_resent());
         self.serve_queued_reads(env, id);
         self.resend(env, id, session, writes);
         if self.connections.get(&id).is_some_and(|it| it.is_abandoned) {

@@ -4,7 +4,7 @@ use super::bench::{Bench, ME, Outcome, set_data};
 use super::random::Random;
 use members::{Address, Members, Move};
 use service::{Input, PeerMsg, Replica, Service};
-use service_models::replica::fixtures::run;
+use service_models::replica::run;
 use std::collections::BTreeMap;
 use types::ServerId;
 use znode::CONFIG;

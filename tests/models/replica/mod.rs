@@ -3,7 +3,7 @@
 //! These checks sample the content of inputs, whereas the replica model searches their
 //! interleavings. The seeds are fixed, so every run checks the same inputs.
 //!
-//! Spec: `spec/verification/replica-model.md`.
+//! Spec: `spec/verification/service-model.md`.
 
 /// Returns an error with the formatted context unless both values are equal.
 macro_rules! same {
@@ -28,10 +28,11 @@ mod requests;
 use bench::Outcome;
 use random::Random;
 use service::replica::State;
-use service_models::replica::fixtures::{Actor, five_voters};
-use service_models::replica::mutants::Mutant;
+use service_models::Model;
+use service_models::replica::{Actor, catalogue};
+use stateright::Model as _;
 
-/// The indices of two servers in [`five_voters`].
+/// The indices of two servers among five voters.
 const FOLLOWER: usize = 0;
 const LEADER: usize = 4;
 
@@ -115,19 +116,13 @@ fn migration_status() -> Outcome {
     messages::check_migration(server(FOLLOWER))
 }
 
-#[test]
-fn the_start_of_five_voters_catches_mutants() {
-    for mutant in [
-        Mutant::AckCoversAll,
-        Mutant::AppliedWriteSkipped,
-        Mutant::RetransmitTimerDropped,
-    ] {
-        assert!(five_voters(Some(mutant)).is_err(), "{mutant:?}");
-    }
-}
-
+/// Returns one of five serving voters, of which the first has a client and the last leads.
 fn server(index: usize) -> (&'static Actor, &'static State) {
-    five_voters(None).expect("the servers start")[index]
+    let model = Model::unmodified(catalogue::bounds("elections", &[]).on(5));
+    let world = model.init_states().remove(0);
+    assert_eq!(world.record.violations, []);
+    let (id, state) = world.replicas().nth(index).expect("the server runs");
+    (model.actor(id, 1), state)
 }
 
 fn sample(count: u32, check: impl Fn(&mut Random) -> Outcome) {

@@ -214,11 +214,8 @@ const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "counts",
         description: "state counts of the service model",
-        target: Target::Units("keepright-service-models"),
-        arguments: &[
-            "service_state_counts_are_as_recorded",
-            "recorded_service_rows_match",
-        ],
+        target: Target::Test("keepright-model-tests", "models"),
+        arguments: &["service_state_counts_are_as_recorded"],
         timeout_s: 300,
     },
 ];

@@ -35,7 +35,6 @@ pub fn runs(runs: &[Run], planned: usize, conclusion: &Conclusion) -> Value {
         let row = json!({
             "model": run.name,
             "bounds": run.bounds,
-            "sampled": run.is_sampled,
             "remark": run.remark,
             "counterexample": run.counterexample.as_ref().map(counterexample),
         });

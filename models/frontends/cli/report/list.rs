@@ -151,12 +151,11 @@ pub fn text(filter: &Filter) -> String {
     section("Invariants", lines.collect());
 
     for model in registry::all() {
-        let option = model.description.scenario_option;
-        let title = format!("{} {option}s", model.name());
+        let title = format!("{} scenarios", model.name());
         let scenarios = model.description.scenarios.iter();
         let selected = scenarios.filter(|(name, about)| filter.matches(&[&title, name, about]));
         let lines = selected.map(|(name, about)| line(name, about));
-        let heading = format!("Scenarios (check run {} --{option} NAME)", model.name());
+        let heading = format!("Scenarios (check run {} --scenario NAME)", model.name());
         section(&heading, lines.collect());
     }
 

@@ -74,7 +74,7 @@ pub fn scope(runs: &[Run]) -> String {
     });
     format!(
         "Bounds of the largest search of each model. The numbers are (servers, writes, timeouts, \
-         crashes),\nfor the service (servers, elections, crashes, reconnects, expirations),\n\
+         crashes),\nfor service and replica (servers),\n\
          for disk (devices, writes, crashes), and for mixed (elections, writes, crashes):\n{}\n{}{}\n",
         largest.collect::<String>(),
         differences.unwrap_or_default(),

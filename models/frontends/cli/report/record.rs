@@ -9,13 +9,11 @@ use std::path::Path;
 
 const HEADER: &str = "\
 # The configurations that `check --all` searches. Every invariant holds and every witness is found.
-# The scenarios walk_... use random samples. All others are exhaustive.
 # Models with symmetry reduction count states up to a renaming of the servers. Written by
 #   cargo run --release --bin check -- --all --record spec/checked.txt
 #
 # Zab model | (servers, writes, timeouts, crashes) and other bounds | distinct states | depth
-# service | scenario (servers, elections, crashes, reconnects, expirations) | distinct states | depth
-# replica | scenario: budgets | distinct states | depth
+# service or replica | scenario (servers) budgets | distinct states | depth
 # other protocol | bounds | distinct states | depth
 ";
 

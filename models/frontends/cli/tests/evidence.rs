@@ -18,8 +18,7 @@ This page lists the evidence for each guarantee. There are three levels.
   invariant `refinement` ties it to the specification, but only in the steps of the listed models,
   of the simulation and of replayed journals.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
-  the [recorded bounds](#recorded-bounds) of the listed models. The scenarios *walk_...* are random
-  samples with fixed seeds instead.
+  the [recorded bounds](#recorded-bounds) of the listed models.
 * **Only simulated or tested.** No row below covers the peer transport, TLS, authentication, the
   client port or the event loop. The [simulation](../spec/verification/simulation.md) and the tests cover
   them, and they also run larger ensembles and longer histories.
@@ -65,7 +64,7 @@ fn recorded_bounds() -> String {
     let mut text =
         "\n## Recorded bounds\n\n`check --all` repeats these searches. `check run MODEL` \
          explains the bounds.\nMost replica scenarios also [limit the faults of the \
-         network](../spec/verification/replica-model.md#the-network).\n"
+         network](../spec/verification/service-model.md#the-network).\n"
             .to_owned();
     let checked = read("spec/checked.txt");
     for model in production_models().map(|model| model.name()) {

@@ -1,12 +1,9 @@
 //! The lease and the withheld output of each connection.
 
-#[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::LeaseIsValid;
 use crate::{ClientOutput, Config, Msg};
 use stateright::actor::Id;
 use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet, Vector};
-use zab::mutant;
 use znode::SessionId;
 
 /// The leases of one server's connections.
@@ -64,7 +61,6 @@ impl Lease {
     /// cover the client's next ping, a quarter is for the runtime, and half is for the network.
     pub(super) fn is_valid(&self, config: &Config, now_ms: i64) -> bool {
         let is_valid = !self.remaining(now_ms, config.session_tick / 4).is_zero();
-        mutant!(config.hooks, is_valid = condition(LeaseIsValid));
         is_valid || self.scope != Scope::Global
     }
 

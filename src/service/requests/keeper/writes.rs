@@ -131,10 +131,6 @@ fn removal(
             prepare::permit(&node, Perms::DELETE, requester)?;
         }
         if paths.len() + node.num_children as usize > limit as usize || bytes > MAX_REMOVAL_BYTES {
-            mutant!(
-                requester.config.hooks,
-                return removal_too_large(tree, &paths)
-            );
             return Err(ErrorCode::NotEmpty);
         }
         let names = visible::children(tree, &above).unwrap_or_default();
