@@ -299,6 +299,9 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         let pieces = batches.iter().flat_map(|batch| batch.pieces(usize::MAX));
         let hashes: Vec<u64> = pieces.flat_map(|piece| space.hashes(piece)).collect();
         let sum = hashes.iter().copied().fold(depth as u64, u64::wrapping_add);
+        // A search must not continue from states in which other properties were checked.
+        let properties = self.search.properties.iter();
+        let sum = properties.fold(sum, |sum, (name, _)| super::fingerprint(&(sum, name)));
         let all = self.broadcast(&[code(end), sum])?;
         let end = all.iter().map(|words| words[0]).max().and_then(end_of);
         let is_cut_short = end.is_some_and(|end| !matches!(end, End::Complete | End::Violation));
