@@ -285,12 +285,7 @@ impl<P: Payload> Step<'_, '_, P> {
             return self.postpone(Message::Propose(proposal));
         }
         self.adopt_disks(proposal.disks.clone());
-        #[cfg(feature = "mutants")]
-        let hooks = self.hooks;
-        self.log(new.iter().cloned().map(|Entry { zxid, txn }| {
-            mutant!(hooks, zxid = logged_zxid(last));
-            Entry { zxid, txn }
-        }));
+        self.log(new.iter().cloned());
         mutant!(self.hooks, proposal_logged(self));
         StepOutcome::Handled
     }
@@ -324,10 +319,6 @@ impl<P: Payload> Step<'_, '_, P> {
         let durable = self.state.durable;
         let breaks_promise =
             epoch < self.state.storage.accepted_epoch && self.may_vote_at(durable.last_zxid);
-        mutant!(
-            self.hooks,
-            breaks_promise = ack_breaks_promise(self.is_voter(self.me))
-        );
         let may_send = durable.current_epoch == epoch && !breaks_promise;
         let zxid = may_send.then_some(durable.last_zxid);
         mutant!(self.hooks, zxid = acknowledged_zxid(self.state));
@@ -380,10 +371,6 @@ impl<P: Payload> Step<'_, '_, P> {
         );
         let was_serving = self.state.serving();
         let is_heartbeat = was_serving && committed <= self.state.committed;
-        mutant!(
-            self.hooks,
-            is_heartbeat = commit_is_heartbeat(self.state, committed)
-        );
         if is_heartbeat {
             return StepOutcome::Handled;
         }

@@ -102,7 +102,6 @@ impl<P: Payload> Step<'_, '_, P> {
         follower.promised = promised;
         follower.leader_summary = proposal.summary();
         if promised {
-            mutant!(self.hooks, epoch = learner_accepted_epoch(self.state));
             self.storage_mut().accepted_epoch = epoch;
             self.save();
         }
@@ -172,7 +171,6 @@ impl<P: Payload> Step<'_, '_, P> {
         // No voter of this round had accepted an epoch above the round's. An epoch that one of them
         // cannot promise would make the leader depend on the others, whose disks may hang.
         let highest = self.state.storage.accepted_epoch.max(round.epoch);
-        mutant!(self.hooks, highest = highest_known_epoch(self.state));
         self.state.to_mut().role = Role::Leading(Leader {
             round,
             active: ServerSet::EMPTY,
@@ -448,7 +446,6 @@ impl<P: Payload> Step<'_, '_, P> {
                 let compatible = report
                     .history_id()
                     .may_follow(best.history_id(), Zxid::ZERO);
-                mutant!(self.hooks, compatible = lineage_check());
                 report.summary() <= best.summary() && compatible.is_ok()
             }
         }
@@ -482,7 +479,6 @@ impl<P: Payload> Step<'_, '_, P> {
         // The selected history defines the membership, and therefore the quorum. The leader's own
         // history may lack a reconfiguration, whose voters may have committed more since.
         let voters = self.zab.voter_config_of(history);
-        mutant!(self.hooks, voters = promise_voters(self.voter_config()));
         if !self.zab.is_quorum(voters, &counted) {
             return None;
         }

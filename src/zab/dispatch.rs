@@ -153,7 +153,6 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(mark) = pending.drain(..count.min(pending.len())).next_back() else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
-        mutant!(self.hooks, mark = durable_mark(self.state));
         let declined = self.zab.declines_for_disk(self.me, self.state);
         self.state.to_mut().durable = mark;
         self.release_unsaved();

@@ -242,7 +242,6 @@ impl<P: Payload> Step<'_, '_, P> {
         // A more recent history may contain a reconfiguration that this server has missed.
         let may_be_reconfigured =
             vote.has_membership && StateSummary::from(*vote) > self.state.summary();
-        mutant!(self.hooks, may_be_reconfigured = missed_reconfiguration());
         // A peer that sends a vote to a non-voter still considers it a voter and may need its
         // support. The peer decides whether that support counts.
         let is_voter = self.is_voter(self.me);

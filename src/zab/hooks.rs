@@ -6,13 +6,13 @@
 //! `models/properties/verification`. A server is built without the feature `mutants`, and so
 //! contains neither.
 //!
+//! Hooks exist for the historical bugs and for the mutants that the book explains. Add any other bug
+//! as a patch in `tests/regressions/faults.toml`, which needs no change to this crate.
+//!
 //! You do not need this module to understand the protocol.
 
 use crate::actor::Timer;
-use crate::history::{
-    Difference, DiskState, Divergence, DurableMark, History, Lineage, Payload, StateSummary,
-    Storage, VoterConfig,
-};
+use crate::history::{Difference, History, Payload, StateSummary, Storage, VoterConfig};
 use crate::message::Proposal;
 use crate::outcome::StepOutcome;
 use crate::state::{Broadcast, State};
@@ -38,8 +38,6 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn restored_storage(&self, real: Storage<P>) -> Storage<P>;
     /// Decides which storage a save writes.
     fn saved_storage(&self, real: Storage<P>, state: &State<P>) -> Storage<P>;
-    /// Decides what a server considers durable after a save.
-    fn durable_mark(&self, real: DurableMark, state: &State<P>) -> DurableMark;
     /// May handle an expired timer in place of the server.
     fn skip_timeout(&self, state: &State<P>, timer: Timer) -> Option<StepOutcome>;
     /// Decides whether `servers` are a quorum.
@@ -59,8 +57,6 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn joins_in_any_round(&self, real: bool) -> bool;
     /// Decides whether a vote may influence its receiver, which may be a voter or not.
     fn vote_is_valid(&self, real: bool, is_voter: bool) -> bool;
-    /// Decides whether a vote may stem from a reconfiguration that its receiver has missed.
-    fn missed_reconfiguration(&self, real: bool) -> bool;
     /// Runs when a server ignores a vote from or for a non-voter.
     fn invalid_vote_received(&self, step: &mut Step<'_, '_, P>);
     /// Decides whether `vote` beats `other`.
@@ -82,8 +78,6 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn epoch_is_stale(&self, real: bool) -> bool;
     /// Decides whether a learner promises a proposed epoch.
     fn learner_promises(&self, real: bool) -> bool;
-    /// Decides which accepted epoch a learner saves when it promises an epoch.
-    fn learner_accepted_epoch(&self, real: Epoch, state: &State<P>) -> Epoch;
     /// Decides whether a learner delays AckEpoch because of pending saves.
     fn promise_waits_for_save(&self, real: bool) -> bool;
     /// Decides which current epoch and last zxid a learner reports.
@@ -92,8 +86,6 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn adopts_newer_history(&self, real: bool) -> bool;
     /// Decides whether a learner may be synchronized to the leader's own history.
     fn accepts_leader_history(&self, real: bool) -> bool;
-    /// Decides which memberships must promise an epoch. `own` is that of the leader's own history.
-    fn promise_voters<'a>(&self, real: VoterConfig<'a>, own: VoterConfig<'a>) -> VoterConfig<'a>;
     /// Runs when a learner reports after discovery that its history ends at `last`.
     fn late_report_received(&self, step: &mut Step<'_, '_, P>, peer: ServerId, last: Zxid);
 
@@ -133,14 +125,10 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     ) -> Option<StepOutcome>;
     /// Decides whether a proposal directly follows the follower's last transaction.
     fn proposal_is_next(&self, real: bool) -> bool;
-    /// Decides under which zxid a follower logs a proposal after `last`.
-    fn logged_zxid(&self, real: Zxid, last: Zxid) -> Zxid;
     /// Runs after a follower has appended a proposal, before that is durable.
     fn proposal_logged(&self, step: &mut Step<'_, '_, P>);
     /// Decides which zxid a learner acknowledges, if any.
     fn acknowledged_zxid(&self, real: Option<Zxid>, state: &State<P>) -> Option<Zxid>;
-    /// Decides whether a learner withholds an Ack. `is_voter` refers to its history in memory.
-    fn ack_breaks_promise(&self, real: bool, is_voter: bool) -> bool;
     /// Decides whether the leader ignores an Ack from `epoch`.
     fn ack_is_stale(&self, real: bool, epoch: Epoch, leader_epoch: Epoch) -> bool;
     /// Decides whether the leader finds an acknowledged zxid in its own history.
@@ -160,34 +148,17 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     ) -> Option<Zxid>;
     /// Decides up to which zxid a learner delivers when the leader reports `committed`.
     fn delivered_zxid(&self, real: Zxid, state: &State<P>, committed: Zxid) -> Zxid;
-    /// Decides whether a Commit up to `committed` has nothing new for a learner.
-    fn commit_is_heartbeat(&self, real: bool, state: &State<P>, committed: Zxid) -> bool;
     /// Decides which commit point a learner keeps after a Commit up to `committed`.
     fn learner_commit_point(&self, real: Zxid, committed: Zxid) -> Zxid;
     /// Runs after a Commit has changed a learner's state.
     fn commit_received(&self, step: &mut Step<'_, '_, P>, was_serving: bool);
-    /// Decides how many bytes of transactions before a snapshot a leader keeps for its learners.
-    fn learner_log_limit(&self, real: usize) -> usize;
 
     // Extensions
 
-    /// Decides whether two histories are compatible.
-    ///
-    /// # Errors
-    /// Returns the divergence if they are not.
-    fn lineage_check(&self, real: Result<(), Divergence>) -> Result<(), Divergence>;
-    /// Decides which part of the lineage `whole` a new epoch remembers.
-    fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage;
-    /// Decides whether the bootstrap rule forbids a server to start an ensemble.
-    fn must_not_bootstrap(&self, real: bool) -> bool;
     /// Decides which of `all` the servers in a discovery count toward its quorum.
     fn counted_disks(&self, real: ServerSet, all: ServerSet) -> ServerSet;
-    /// Decides whether the servers with intact disks share a member with every quorum.
-    fn trusted_in_every_quorum(&self, real: bool) -> bool;
     /// Decides whether the leader trusts the disk of a late learner.
     fn disk_has_all_promises(&self, real: bool) -> bool;
-    /// Decides how a learner classifies its disk when a Commit states that it counts.
-    fn disk_state_at_commit(&self, real: DiskState) -> DiskState;
     /// Decides which memberships count in elections and in discovery.
     fn voter_config<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a>;
     /// Decides which memberships must acknowledge a transaction.
@@ -196,28 +167,10 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
         real: VoterConfig<'a>,
         configured: &'a Membership,
     ) -> VoterConfig<'a>;
-    /// Decides whether the leader rejects a membership because another one is in flight.
-    fn membership_is_changing(&self, real: bool) -> bool;
-    /// Decides whether the leader activates the membership that was proposed at `proposed`.
-    fn activates(&self, real: bool, state: &State<P>, proposed: Zxid) -> bool;
-    /// Decides which memberships a server sees at the zxid of a new snapshot.
-    fn snapshot_voters<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a>;
-    /// Decides which servers a reconfiguration may have to wait for.
-    fn catching_up_servers(&self, real: ServerSet) -> ServerSet;
-    /// Decides up to which zxid the service may apply transactions.
-    fn deliverable(&self, real: Zxid, committed: Zxid) -> Zxid;
-    /// Decides whether a server notices that it has no links to a quorum.
-    fn is_isolated(&self, real: bool) -> bool;
     /// Decides whether a server notices that it has no link to a candidate.
     fn is_unreachable(&self, real: bool) -> bool;
-    /// May handle a change of links in place of the server.
-    fn links_changed(&self, step: &mut Step<'_, '_, P>) -> Option<StepOutcome>;
     /// Decides whether a server with a stalled disk leaves leadership to the others.
     fn declines_for_disk(&self, real: bool) -> bool;
-    /// Decides whether a prospective leader gives way to a voter that cannot join it.
-    fn gives_way(&self, real: bool) -> bool;
     /// Decides whether a server declines leadership.
     fn declines_leadership(&self, real: bool, state: &State<P>) -> bool;
-    /// Decides which accepted epoch a prospective leader assumes before any learner has reported.
-    fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch;
 }

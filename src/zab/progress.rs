@@ -18,7 +18,6 @@
 use crate::actor::Zab;
 use crate::extensions::recovering::NOT_CAUGHT_UP;
 use crate::history::{History, Payload, Snapshot, retained};
-use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Progress, Role, State};
 use crate::step::Step;
@@ -174,7 +173,6 @@ impl<P: Payload> Step<'_, '_, P> {
         let history = &self.state.storage.history;
         // A snapshot records one membership, so it cannot be taken during a reconfiguration.
         let voters = history.voter_config_at(&config.membership, snapshot.zxid);
-        mutant!(self.hooks, voters = snapshot_voters());
         let is_usable = snapshot.zxid > history.snapshot().zxid
             && snapshot.zxid <= self.state.committed
             && voters.next.is_none()
@@ -216,7 +214,6 @@ impl<P: Payload> Step<'_, '_, P> {
         let targets = broadcast.progress.values().filter_map(|it| it.sync_target);
 
         let limit = self.zab.learner_log_limit(snapshot);
-        mutant!(self.hooks, limit = learner_log_limit());
         let needed = acked.chain(targets);
         let fitting = needed.filter(|after| fits(history, *after, snapshot.zxid, limit));
         fitting.min().unwrap_or(snapshot.zxid)

@@ -64,7 +64,6 @@ impl<P: Payload> Step<'_, '_, P> {
         let is_recovering = recovering.contains(self.me);
         let whole = self.state.storage.lineage.begin(record);
         let lineage = whole.newest(self.zab.config.remembered_epochs);
-        mutant!(self.hooks, lineage = remembered_lineage(&whole));
         let storage = self.storage_mut();
         storage.lineage = lineage;
         if is_recovering {

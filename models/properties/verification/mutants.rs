@@ -46,30 +46,10 @@ mutants! {
         ActivatedWhenProposed,
         /// Elections and discovery ignore a proposed membership until it is activated.
         ElectedByOld,
-        /// The leader proposes a membership that depends on a voter that is still recovering.
-        JoinerNotAwaited,
-        /// A reconfiguration is acknowledged before its activation is committed.
-        AcknowledgedWhileJoint,
-        /// Discovery counts promises by the leader's own membership, and not by that of the history
-        /// that it adopts.
-        PromisedByOwnVoters,
         /// During a reconfiguration, a majority of the old and new voters together is a quorum.
         UnionIsQuorum,
-        /// The leader proposes a membership while another one is still in flight.
-        OverlappingChanges,
-        /// A server takes a snapshot between the proposal and the activation of a membership.
-        SnapshotWhileJoint,
-        /// A voter acknowledges an earlier epoch than it has promised, because a history that is
-        /// not durable yet removes it.
-        PendingRemovalReleases,
         /// A removed server discards its log when it leaves its role, but keeps its commit point.
         RemovedDropsLog,
-        /// A new leader does not activate a membership that its predecessor has proposed.
-        InheritedChangeStalls,
-        /// A voter that has missed a reconfiguration ignores the votes of the new voters.
-        UnknownVotersIgnored,
-        /// A synchronized learner starts to serve only when its commit point advances.
-        IdleLearnerWaits,
         /// A learner that joins a leader adopts a commit point below its own.
         CommitPointLowered,
         /// The leader commits only what all its synchronized learners have acknowledged.
@@ -100,18 +80,6 @@ mutants! {
         ServeBeforeQuorum,
         /// A server with an empty disk counts toward a quorum although other servers have data.
         EmptyDisksVote,
-        /// A recovering voter trusts any Commit that states that it counts, even one that was sent
-        /// before it lost its disk.
-        StaleCommitReadmits,
-        /// Empty servers start an ensemble without searching for an existing one.
-        BootstrapWithoutSearch,
-        /// An epoch never starts without a quorum of intact disks, even if they are in every quorum.
-        IntactQuorumRequired,
-        /// A lineage keeps its first epoch when it forgets the next ones, and treats the remaining
-        /// epochs as consecutive.
-        LineageGapIgnored,
-        /// Histories are compared only by zxids, regardless of their epoch ids.
-        EpochIdsIgnored,
         /// Votes are compared only by zxid and server id, regardless of the current epoch.
         ZxidOnly,
         /// The leader keeps its own history although a follower has a more recent one.
@@ -124,12 +92,8 @@ mutants! {
         EpochSaturates,
         /// A follower delivers a proposal before it is committed.
         DeliverProposal,
-        /// A follower numbers the proposals itself instead of using the leader's zxids.
-        FollowerAssignsZxids,
         /// A follower accepts a proposal of an earlier epoch from any sender.
         StaleProposalAccepted,
-        /// A follower adopts an epoch without updating its accepted epoch.
-        CurrentWithoutAccepted,
         /// The runtime reports a save as durable although the disk returned an error.
         DiskErrorIgnored,
         /// The store replaces a file without flushing its directory, so a power loss restores the
@@ -137,8 +101,6 @@ mutants! {
         DirectoryNotFlushed,
         /// The store writes the history before the lineage that belongs to it.
         LineageAfterHistory,
-        /// A follower does not lower its durable zxid when its log is truncated.
-        DurableMarkNotReset,
         /// The transport accepts a message that a non-member sends under the id of a member.
         SpoofedSenderTrusted,
         /// A voter's disk is replaced by an empty one that is treated as intact.
@@ -153,20 +115,12 @@ mutants! {
         AnyNotificationSupports,
         /// After a vote for a non-member, a server ignores all notifications (ZOOKEEPER-3769).
         MalformedVoteHaltsElection,
-        /// A server is a candidate, and leads, although it has no links to a quorum.
-        IsolatedCandidate,
         /// A server votes for and follows a server to which it has no link.
         VotesForUnreachable,
-        /// A server leaves its role whenever any of its links changes.
-        LinkChangeStepsDown,
         /// A server whose disk is stalled remains a candidate, and keeps leading.
         StalledDiskLeads,
-        /// A prospective leader waits for initLimit although another voter cannot join it.
-        LateVoterIgnored,
         /// During a leadership transfer, no server except the successor is a candidate.
         OnlySuccessorStands,
-        /// A prospective leader may propose an epoch that one of its voters has already accepted.
-        EpochBelowRound,
         /// A server that leaves its role truncates its history to its commit point.
         TruncateToCommitted,
         /// A server that its own history has removed from the voters supports no candidate,
@@ -176,8 +130,6 @@ mutants! {
         ReportCountsAsAck,
         /// The leader counts acknowledgements from earlier epochs.
         StaleAckCounts,
-        /// The leader keeps every transaction that an active learner has not acknowledged.
-        UnlimitedLearnerLog,
 
         // The following mutants reproduce historical bugs; see `spec/verification/bugs.md`.
 

@@ -442,8 +442,6 @@ impl Mutant {
             Self::NoNewEpoch
                 | Self::StaleEpochAccepted
                 | Self::StaleProposalAccepted
-                | Self::CurrentWithoutAccepted
-                | Self::FollowerAssignsZxids
                 | Self::GapAccepted
                 | Self::EpochsFromLog
                 | Self::LeaderPromisesNothing

@@ -404,7 +404,6 @@ impl Bounds {
     }
 
     /// Returns whether every run within `other` is also a run within these bounds.
-    #[cfg(test)]
     pub fn covers(mut self, other: &Self) -> bool {
         // Raise `other` to these bounds. They cover it if the result is the same.
         let mut raised = *other;

@@ -136,7 +136,7 @@ const FRESH: Setting = Setting {
 };
 
 /// Two epochs of two writes each. The third epoch forgets the first.
-pub const FORGOTTEN_EPOCH: Bounds = Bounds {
+const FORGOTTEN_EPOCH: Bounds = Bounds {
     max_counter: 2,
     ..Bounds::new(2, 4, 0, 0)
 };

@@ -208,7 +208,7 @@ impl ConvergenceModel {
             }
             (None, _) => String::new(),
         };
-        let diverges = violation.map(|_| format!("{name} does not converge once faults end"));
+        let diverges = violation.map(|found| format!("{} is violated in {name}", found.property));
         Outcome {
             model: info,
             runs: Runs::Scheduled(recoveries),

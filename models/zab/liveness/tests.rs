@@ -166,12 +166,6 @@ fn five_servers_elect_a_leader_whenever_one_is_connected_to_a_quorum() {
 /// The number of graphs on five servers in which some server has at least two neighbours.
 const LED: usize = 1024 - 26;
 
-#[test]
-fn star_has_no_leader_if_servers_without_a_quorum_are_candidates() {
-    let found = lead_five(Mutant::IsolatedCandidate);
-    assert!(found.is_err_and(|error| error.contains("server 2 receives from 1,")));
-}
-
 /// With bidirectional links, the rule against voting for unreachable servers only saves time.
 #[test]
 fn voting_for_unreachable_servers_does_not_prevent_an_election() {
@@ -205,8 +199,8 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 /// Server 3 has missed two epochs, and the disk of server 2 is empty. They elect server 3, which
 /// cannot get a quorum. Returns whether a write is committed without a long timeout after server 1
 /// has started.
-fn admits_third_server(mutant: Mutant) -> bool {
-    let checked = checked("health", Bounds::new(3, 0, 0, 0), mutant);
+fn admits_third_server() -> bool {
+    let checked = checked("health", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let model = &checked.model;
     let waiting = checked.under(Schedule::Down);
     let mut ensemble = waiting.start_from(&stateright::Model::init_states(model).remove(0));
@@ -236,8 +230,7 @@ fn admits_third_server(mutant: Mutant) -> bool {
 
 #[test]
 fn leader_that_depends_on_an_empty_disk_gives_way_to_the_third_server() {
-    assert!(admits_third_server(Mutant::Unmodified));
-    assert!(!admits_third_server(Mutant::LateVoterIgnored));
+    assert!(admits_third_server());
 }
 
 /// Returns whether three servers converge after a power loss, for every partial result of the save

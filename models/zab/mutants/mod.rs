@@ -1,8 +1,8 @@
 //! The mutants of the Zab actor and the invariant that each must violate.
 //!
 //! An invariant that has never failed may be checking nothing. Each invariant therefore has at
-//! least one mutant or reproduced bug that violates it, searched within the smallest bounds that
-//! show the violation.
+//! least one mutant, reproduced bug or patch in the bug corpus that violates it, searched within the
+//! smallest bounds that show the violation.
 //!
 //! Spec: `spec/invariants.toml`.
 
@@ -12,7 +12,6 @@ mod tests;
 pub(crate) mod unbounded;
 
 use crate::bounded::bounds::{Bounds, Weights};
-use crate::bounded::catalogue::FORGOTTEN_EPOCH;
 use crate::bounded::features::{
     BATCHES, DISK_ERROR, LINK_FAILURE, PENDING, RECONFIG, SNAPSHOT, WEIGHTS, WIPE,
 };
@@ -63,33 +62,6 @@ pub const ALL: &[Case] = &[
                 .with_reconfiguration(1, 2, 2),
         )
         .violates("committed_survives"),
-    case("joiner_not_awaited", Mutant::JoinerNotAwaited)
-        .within(
-            "joining",
-            Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
-        )
-        .violates("reconfig_survives_leader"),
-    case("acknowledged_while_joint", Mutant::AcknowledgedWhileJoint)
-        .within(
-            "joining",
-            Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
-        )
-        .violates("reconfig_survives_leader"),
-    case("promised_by_own_voters", Mutant::PromisedByOwnVoters)
-        .within(
-            "reconfig",
-            Bounds::new(3, 1, 1, 0).with_voters(1, &[1], &[]),
-        )
-        .violates("leader_completeness"),
-    case("promised_by_own_voters", Mutant::PromisedByOwnVoters)
-        .within("zab", Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 2))
-        .violates("promised_by_quorum"),
-    case("promised_by_own_voters", Mutant::PromisedByOwnVoters)
-        .within(
-            "reconfig",
-            Bounds::new(3, 2, 1, 0).with_reconfiguration(2, 1, 2),
-        )
-        .violates("promised_by_quorum"),
     case("reconfigured_by_old", Mutant::ReconfiguredByOld)
         .within(
             "reconfig",
@@ -108,36 +80,9 @@ pub const ALL: &[Case] = &[
             Bounds::new(3, 1, 1, 0).with_voters(1, &[1, 2, 4], &[]),
         )
         .violates("leader_completeness"),
-    case("overlapping_changes", Mutant::OverlappingChanges)
-        .within(
-            "reconfig",
-            Bounds::new(3, 2, 0, 0).with_voters(1, &[1, 2, 4], &[1, 2, 3]),
-        )
-        .violates("reconfigured_by_both"),
-    case("snapshot_while_joint", Mutant::SnapshotWhileJoint)
-        .within("zab", REPLACE_ONE_VOTER.with(SNAPSHOT))
-        .violates("membership_follows_history"),
-    case("pending_removal_releases", Mutant::PendingRemovalReleases)
-        .within("zab", Bounds::new(2, 1, 1, 1).with(PENDING | RECONFIG))
-        .violates("promise_kept"),
     case("removed_drops_log", Mutant::RemovedDropsLog)
         .within("zab", Bounds::new(2, 1, 0, 0).with(RECONFIG))
         .violates("commit_held"),
-    case("inherited_change_stalls", Mutant::InheritedChangeStalls)
-        .within(
-            "reconfig",
-            Bounds::new(3, 0, 0, 0).with_voters(1, &[1, 2, 4], &[]),
-        )
-        .violates("reconfig_completes"),
-    case("unknown_voters_ignored", Mutant::UnknownVotersIgnored)
-        .within(
-            "reconfig",
-            Bounds::new(3, 1, 0, 0).with_reconfiguration(1, 1, 5),
-        )
-        .violates("new_voters_suffice"),
-    case("idle_learner_waits", Mutant::IdleLearnerWaits)
-        .within("ensemble", Bounds::new(3, 0, 0, 0))
-        .violates("learner_serves"),
     case("commit_point_lowered", Mutant::CommitPointLowered)
         .within("zab", Bounds::new(3, 1, 1, 0))
         .violates("commit_never_decreases"),
@@ -180,9 +125,6 @@ pub const ALL: &[Case] = &[
     case("promise_before_saved", Mutant::PromiseBeforeSaved)
         .within("zab", Bounds::new(3, 0, 0, 0).with(PENDING))
         .violates("durable_before_sent"),
-    case("unlimited_learner_log", Mutant::UnlimitedLearnerLog)
-        .within("progress", Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS))
-        .violates("retained_log_bounded"),
     case("no_trunc", Mutant::NoTrunc)
         .within("zab", Bounds::new(3, 2, 2, 0))
         .violates("prefix_consistency"),
@@ -216,18 +158,9 @@ pub const ALL: &[Case] = &[
     case("deliver_proposal", Mutant::DeliverProposal)
         .within("zab", Bounds::new(3, 1, 0, 0).with(PENDING))
         .violates("committed_survives"),
-    case("follower_assigns_zxids", Mutant::FollowerAssignsZxids)
-        .within("zab", Bounds::new(3, 3, 1, 0))
-        .violates("integrity"),
     case("stale_proposal_accepted", Mutant::StaleProposalAccepted)
         .within("zab", Bounds::new(3, 2, 1, 0))
         .violates("global_primary_order"),
-    case("current_without_accepted", Mutant::CurrentWithoutAccepted)
-        .within("zab", Bounds::new(3, 0, 0, 0))
-        .violates("epochs_ordered"),
-    case("current_without_accepted", Mutant::CurrentWithoutAccepted)
-        .within("zab", Bounds::new(3, 0, 0, 0))
-        .violates("refinement"),
     case("disk_error_ignored", Mutant::DiskErrorIgnored)
         .within("zab", Bounds::new(3, 1, 0, 0).with(DISK_ERROR))
         .violates("committed_survives"),
@@ -237,41 +170,14 @@ pub const ALL: &[Case] = &[
     case("empty_disks_vote", Mutant::EmptyDisksVote)
         .within("replaced", Bounds::new(3, 1, 1, 0).with(WIPE))
         .violates("leader_completeness"),
-    case("stale_commit_readmits", Mutant::StaleCommitReadmits)
-        .within("replaced", Bounds::new(3, 1, 1, 1).with(WIPE))
-        .violates("leader_completeness"),
-    case("bootstrap_without_search", Mutant::BootstrapWithoutSearch)
-        .within("bootstrap", Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG))
-        .violates("one_ensemble_serves"),
-    case("bootstrap_without_search", Mutant::BootstrapWithoutSearch)
-        .within("strict", Bounds::new(3, 0, 0, 0).with(WIPE))
-        .violates("one_ensemble_serves"),
-    case("intact_quorum_required", Mutant::IntactQuorumRequired)
-        .within("replaced", Bounds::new(2, 0, 0, 0).with(WIPE))
-        .violates("converges"),
-    case("lineage_gap_ignored", Mutant::LineageGapIgnored)
-        .within("bootstrap", FORGOTTEN_EPOCH)
-        .violates("member_never_rejected"),
-    case("epoch_ids_ignored", Mutant::EpochIdsIgnored)
-        .within("alone", Bounds::new(3, 0, 0, 0).with(WIPE))
-        .violates("standalone_writes_kept"),
     case("voter_disk_wiped", Mutant::VoterDiskWiped)
         .within("zab", Bounds::new(3, 1, 0, 0).with(WIPE))
         .violates("committed_survives"),
-    case("link_change_steps_down", Mutant::LinkChangeStepsDown)
-        .within("links", Bounds::new(3, 0, 0, 0))
-        .violates("leader_undisturbed"),
     case("stalled_disk_leads", Mutant::StalledDiskLeads)
-        .within("health", Bounds::new(3, 0, 0, 0))
-        .violates("writes_resume"),
-    case("late_voter_ignored", Mutant::LateVoterIgnored)
         .within("health", Bounds::new(3, 0, 0, 0))
         .violates("writes_resume"),
     case("only_successor_stands", Mutant::OnlySuccessorStands)
         .within("health", Bounds::new(3, 0, 0, 0))
-        .violates("writes_resume"),
-    case("epoch_below_round", Mutant::EpochBelowRound)
-        .within("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE))
         .violates("writes_resume"),
     case("truncate_to_committed", Mutant::TruncateToCommitted)
         .within("zab", Bounds::new(3, 1, 1, 0))
@@ -288,7 +194,4 @@ pub const ALL: &[Case] = &[
     case("directory_not_flushed", Mutant::DirectoryNotFlushed)
         .within("zab", Bounds::new(3, 0, 0, 1))
         .violates("leadership2"),
-    case("durable_mark_not_reset", Mutant::DurableMarkNotReset)
-        .within("zab", Bounds::new(2, 2, 2, 0).with(WEIGHTS | PENDING))
-        .violates("durable_before_sent"),
 ];

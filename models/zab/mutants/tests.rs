@@ -16,15 +16,6 @@ const NOT_SAFETY: &[(&str, &str)] = &[
         "late_joiner_caught_up",
         "an omitted message is the same as a lost one",
     ),
-    (
-        "member_never_rejected",
-        "a rejected server only stops taking part",
-    ),
-    (
-        "reconfig_survives_leader",
-        "without a quorum, the ensemble only stops",
-    ),
-    ("retained_log_bounded", "it limits memory"),
 ];
 
 fn is_about_safety(case: &Case) -> bool {

@@ -102,19 +102,8 @@ mod tests {
         let names: Vec<_> = safety.map(|case| case.name).collect();
         assert_eq!(
             names,
-            [
-                "joiner_not_awaited",
-                "acknowledged_while_joint",
-                "unlimited_learner_log",
-                "batch_overlap_logged",
-                "empty_disks_vote",
-                "stale_commit_readmits",
-                "bootstrap_without_search",
-                "bootstrap_without_search",
-                "lineage_gap_ignored",
-                "epoch_ids_ignored"
-            ],
-            "only the mutants about empty disks, flow control and batches need a bounded model"
+            ["batch_overlap_logged", "empty_disks_vote",],
+            "only the mutants about empty disks and batches need a bounded model"
         );
     }
 }

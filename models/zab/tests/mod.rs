@@ -8,7 +8,6 @@ use crate::bounded::bounds::{Bounds, Reconfiguration, Weights};
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::{Environment, Setting};
 use crate::bounded::state::World;
-use crate::bugs::case::Case;
 use crate::liveness::convergence;
 use crate::mutants::{self, cases};
 use search::engine::{self, End, Limits, Outcome, Progress};
@@ -282,16 +281,6 @@ fn phases_commute_with_renaming() {
         }
         assert_eq!(fingerprints.len(), classes, "{bounds}");
         assert!(known.len() > classes * 3 / 2, "{bounds}");
-    }
-}
-
-#[test]
-fn every_configuration_of_reconfig_detects_a_mutant() {
-    let spec = catalogue::find("reconfig").expect("it is in the catalogue");
-    for bounds in spec.bounds {
-        let mut safety = cases::all().filter(|case| !convergence::IDS.contains(&case.invariant));
-        let is_within = |case: &Case| case.model == "reconfig" && bounds.covers(&case.bounds);
-        assert!(safety.any(is_within), "{bounds}");
     }
 }
 

@@ -24,7 +24,6 @@ use crate::actor::Zab;
 use crate::config::Bootstrap;
 use crate::history::{DiskState, Payload};
 use crate::message::Contact;
-use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, Search, State};
 use crate::step::Step;
@@ -74,11 +73,9 @@ impl<P: Payload> State<P> {
 impl<P: Payload> Zab<P> {
     /// Returns whether the bootstrap rule forbids a server to start an ensemble.
     pub(crate) fn must_not_bootstrap(&self, state: &State<P>) -> bool {
-        let must_not = state
+        state
             .search()
-            .is_some_and(|search| search != Search::NothingFound);
-        mutant!(self.hooks, must_not = must_not_bootstrap());
-        must_not
+            .is_some_and(|search| search != Search::NothingFound)
     }
 }
 

@@ -15,7 +15,6 @@ use crate::config::Elections;
 use crate::history::lineage::{HistoryId, Reason};
 use crate::history::{Divergence, Lineage, Payload, StateSummary};
 use crate::message::{Contact, Message, NewEpoch, Rejection};
-use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Diverged, Role, Stage, State};
 use crate::step::Step;
@@ -63,7 +62,7 @@ impl<P: Payload> Step<'_, '_, P> {
         leader_last: Zxid,
     ) -> Result<(), Divergence> {
         let storage = &self.state.storage;
-        let result = match storage.lineage.last() {
+        match storage.lineage.last() {
             Some(own)
                 if storage.current_epoch == epoch && own.epoch == epoch && !own.may_have_id(id) =>
             {
@@ -75,9 +74,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 })
             }
             _ => Ok(()),
-        };
-        mutant!(self.hooks, result = lineage_check());
-        result
+        }
     }
 
     /// Compares this server's history with a peer's, and checks that the less recent one may be
@@ -93,13 +90,11 @@ impl<P: Payload> Step<'_, '_, P> {
         // A learner receives transactions before it adopts their epoch. After an interrupted
         // synchronization, its history is therefore more recent than its current epoch suggests.
         let recency = |it: StateSummary| (it.current_epoch.max(it.last_zxid.epoch()), it.last_zxid);
-        let result = if recency(peer) >= recency(self.state.summary()) {
+        if recency(peer) >= recency(self.state.summary()) {
             ours.may_follow(theirs, self.known_committed())
         } else {
             theirs.may_follow(ours, Zxid::ZERO)
-        };
-        mutant!(self.hooks, result = lineage_check());
-        result
+        }
     }
 
     /// Learner: checks that this server's history may be truncated to match the history of a leader
@@ -109,9 +104,7 @@ impl<P: Payload> Step<'_, '_, P> {
         // transactions.
         let ours = self.state.storage.history_id();
         let last = Zxid(u64::MAX);
-        let result = ours.may_follow(HistoryId { lineage, last }, self.known_committed());
-        mutant!(self.hooks, result = lineage_check());
-        result
+        ours.may_follow(HistoryId { lineage, last }, self.known_committed())
     }
 
     /// Returns the highest zxid that this server knows to be committed. A server that wrote its

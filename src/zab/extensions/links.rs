@@ -71,9 +71,7 @@ impl<P: Payload> Zab<P> {
             return false;
         }
         let promises = self.expected_promises(me, state);
-        let is_isolated = !self.is_quorum(self.voter_config(state), &promises);
-        mutant!(self.hooks, is_isolated = is_isolated());
-        is_isolated
+        !self.is_quorum(self.voter_config(state), &promises)
     }
 }
 
@@ -85,7 +83,6 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let before = self.candidacy();
         self.state.to_mut().links = Some(links.clone());
-        mutant!(self.hooks, return links_changed(self));
         let peers = match &self.state.role {
             Role::Looking(_) => ServerSet::EMPTY,
             Role::Following(follower) => ServerSet::of(follower.leader),

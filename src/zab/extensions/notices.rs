@@ -31,7 +31,6 @@ use crate::actor::Timer;
 use crate::config::Elections;
 use crate::history::Payload;
 use crate::message::{Ack, AckEpoch, Message, Notice};
-use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, Stage};
 use crate::step::Step;
@@ -241,7 +240,6 @@ impl<P: Payload> Step<'_, '_, P> {
             && !self.needs_more_time()
             && (may_be_new || self.possible_voters().contains(peer))
             && self.may_cooperate_with(peer);
-        mutant!(self.hooks, gives_way = gives_way());
         if gives_way {
             self.set_timer(Timer::Abandon);
         }

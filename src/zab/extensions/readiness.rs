@@ -16,7 +16,6 @@
 
 use crate::actor::Zab;
 use crate::history::Payload;
-use crate::mutant;
 use crate::state::State;
 use crate::step::Step;
 use types::quorum::{Membership, ServerSet};
@@ -70,9 +69,7 @@ impl<P: Payload> Zab<P> {
             ready.remove(me);
         }
         let ready = ready.difference(&broadcast.unconfirmed);
-        let catching_up = running.union(&ServerSet::of(me)).difference(&ready);
-        mutant!(self.hooks, catching_up = catching_up_servers());
-        catching_up
+        running.union(&ServerSet::of(me)).difference(&ready)
     }
 }
 

@@ -48,9 +48,7 @@ impl<P: Payload> Zab<P> {
         let committed = state.committed;
         let voters = history.voter_config_at(&self.config.membership, committed);
         let before_proposal = |(proposed, _): (Zxid, _)| history.floor(Zxid(proposed.0 - 1));
-        let zxid = voters.next.and_then(before_proposal).unwrap_or(committed);
-        mutant!(self.hooks, zxid = deliverable(committed));
-        zxid
+        voters.next.and_then(before_proposal).unwrap_or(committed)
     }
 }
 
@@ -67,11 +65,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Returns the reason if the service must not submit `txn` now. Only one reconfiguration may be
     /// in flight, and only the leader itself activates it.
     pub(crate) fn check_membership_change(&self, txn: &P::Txn) -> Result<(), Ignored> {
-        let is_changing = || {
-            let is_changing = self.voter_config().next.is_some();
-            mutant!(self.hooks, is_changing = membership_is_changing());
-            is_changing
-        };
+        let is_changing = || self.voter_config().next.is_some();
         match P::change(txn) {
             Some(Change::Activate) => Err(Ignored::MembershipChanging),
             Some(Change::Propose(_)) if is_changing() => Err(Ignored::MembershipChanging),
@@ -90,7 +84,6 @@ impl<P: Payload> Step<'_, '_, P> {
         let voters = history.voter_config(&self.zab.config.membership);
         if let Some((proposed, _)) = voters.next {
             let is_committed = proposed <= committed;
-            mutant!(self.hooks, is_committed = activates(self.state, proposed));
             if is_committed && let Some(activation) = P::activation() {
                 self.propose(activation);
             }

@@ -122,7 +122,6 @@ impl<P: Payload> Zab<P> {
         let mut memberships = voter_config.memberships();
         let is_in_every_quorum = memberships.all(|one| !one.is_quorum(&others(&one.voters)))
             && previous.is_none_or(|record| !others(&record.voters).is_majority_of(&record.voters));
-        mutant!(self.hooks, is_in_every_quorum = trusted_in_every_quorum());
         if is_in_every_quorum && !self.is_quorum(voter_config, &counted) {
             counted = all.clone();
         }
@@ -267,9 +266,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// the previous disk, before it learned of the loss. The learner therefore reports again, and
     /// trusts only the NewLeader that it receives in response.
     pub(crate) fn on_commit_while_recovering(&mut self, epoch: Epoch) {
-        let disk_state = self.state.storage.disk_state;
-        mutant!(self.hooks, disk_state = disk_state_at_commit());
-        match disk_state {
+        match self.state.storage.disk_state {
             DiskState::Intact => {}
             DiskState::New => self.mark_disk_intact(),
             DiskState::Wiped => self.report_wiped_disk(epoch),

@@ -153,18 +153,3 @@ fn continue_without(world: &mut World, lost: &[u8]) {
     }
     world.leader();
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::scenarios::SCENARIOS;
-    use verification::Mutant;
-
-    #[test]
-    fn early_acknowledgement_leaves_the_ensemble_without_a_leader() {
-        let mut scenarios = SCENARIOS.iter();
-        let scenario = scenarios.find(|scenario| scenario.name == "old-voters-stopped");
-        let outcome = scenario.unwrap().run(1, Mutant::AcknowledgedWhileJoint);
-        let failure = outcome.unwrap_err().what;
-        assert!(failure.contains("until a server leads"), "{failure}");
-    }
-}

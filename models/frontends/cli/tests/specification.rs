@@ -1,11 +1,15 @@
 //! Compares the registry with the specification and the bug corpus.
 
-use crate::registry;
+use crate::{Cli, Command, registry};
+use clap::Parser as _;
 use explore::registry::Entry;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use verification::Mutant;
+use zab_models::bounded::bounds::Bounds;
+use zab_models::bounded::catalogue;
+use zab_models::liveness::convergence;
 
 /// The contents of `spec/invariants.toml`.
 #[derive(Deserialize)]
@@ -112,11 +116,7 @@ fn spec_describes_every_mutant() {
 }
 
 /// The mutants that only the tests in `models/zab/liveness` run.
-const WITHOUT_CASE: &[&str] = &[
-    "isolated_candidate",
-    "votes_for_unreachable",
-    "lineage_after_history",
-];
+const WITHOUT_CASE: &[&str] = &["votes_for_unreachable", "lineage_after_history"];
 
 #[test]
 fn every_mutant_of_zab_is_described_or_reproduces_a_bug() {
@@ -141,7 +141,11 @@ fn every_invariant_has_a_mutant_or_a_patch_that_violates_it() {
     let invariants = registry::all()
         .iter()
         .flat_map(|model| &model.description.invariants);
-    for id in invariants.map(|ids| ids.id) {
+    // The patch for `led_if_possible` needs five servers, so its detector is a test.
+    let liveness = convergence::IDS
+        .into_iter()
+        .filter(|id| *id != "led_if_possible");
+    for id in invariants.map(|ids| ids.id).chain(liveness) {
         assert!(!violators(id).is_empty(), "nothing violates {id}");
     }
 }
@@ -150,6 +154,40 @@ fn every_invariant_has_a_mutant_or_a_patch_that_violates_it() {
 fn every_search_in_the_corpus_is_a_valid_command() {
     for arguments in CORPUS.fault.iter().filter_map(|it| it.check.as_ref()) {
         super::assert_valid(&format!("check {arguments}"));
+    }
+}
+
+/// Returns the bounds in which patches of the corpus violate invariants of a bounded model of Zab.
+fn bounds_of_patches(model: &str) -> Vec<Bounds> {
+    let prefix = format!("run {model} --invariant ");
+    let searches = CORPUS.fault.iter().filter_map(|it| it.check.as_ref());
+    let bounds = searches.filter(|it| it.starts_with(&prefix)).map(|it| {
+        match Cli::parse_from(format!("check {it}").split(' ')).command {
+            Some(Command::Run { scope, .. }) => scope.bounds.flags.group(),
+            _ => unreachable!(),
+        }
+    });
+    bounds.collect()
+}
+
+#[test]
+fn recorded_bounds_cover_the_searches_of_the_patches() {
+    for spec in catalogue::ALL {
+        for bounds in bounds_of_patches(spec.setting.name) {
+            let is_covered = spec.bounds.iter().any(|it| it.covers(&bounds));
+            assert!(is_covered, "{} {bounds}", spec.setting.name);
+        }
+    }
+}
+
+#[test]
+fn every_configuration_of_reconfig_detects_a_mutant_or_a_patch() {
+    let cases = zab_models::mutants::cases::all().filter(|case| case.model == "reconfig");
+    let safety = cases.filter(|case| !convergence::IDS.contains(&case.invariant));
+    let mut detecting = bounds_of_patches("reconfig");
+    detecting.extend(safety.map(|case| case.bounds));
+    for bounds in catalogue::find("reconfig").expect("a model").bounds {
+        assert!(detecting.iter().any(|it| bounds.covers(it)), "{bounds}");
     }
 }
 

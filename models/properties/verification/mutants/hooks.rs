@@ -8,9 +8,8 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use zab::hooks::Hooks;
 use zab::{
-    Ack, Broadcast, Difference, DiskState, Divergence, DurableMark, ElectionReason, History,
-    Lineage, Message, Payload, Proposal, Role, Snapshot, State, StateSummary, Step, StepOutcome,
-    Storage, Timer, Vote, VoterConfig,
+    Ack, Broadcast, Difference, DurableMark, History, Message, Payload, Proposal, Role, Snapshot,
+    State, StateSummary, Step, StepOutcome, Storage, Timer, Vote, VoterConfig,
 };
 
 impl<P: Payload> Hooks<P> for Mutant {
@@ -38,16 +37,6 @@ impl<P: Payload> Hooks<P> for Mutant {
         match (self, state.follower()) {
             (Self::CurrentAtUpToDate, Some(follower)) if !follower.serving => Storage {
                 current_epoch: state.pending.back().unwrap_or(&state.durable).current_epoch,
-                ..real
-            },
-            _ => real,
-        }
-    }
-
-    fn durable_mark(&self, real: DurableMark, state: &State<P>) -> DurableMark {
-        match self {
-            Self::DurableMarkNotReset => DurableMark {
-                last_zxid: real.last_zxid.max(state.durable.last_zxid),
                 ..real
             },
             _ => real,
@@ -120,10 +109,6 @@ impl<P: Payload> Hooks<P> for Mutant {
         real && (is_voter || *self != Self::RemovedGivesNoSupport)
     }
 
-    fn missed_reconfiguration(&self, real: bool) -> bool {
-        real && *self != Self::UnknownVotersIgnored
-    }
-
     fn invalid_vote_received(&self, step: &mut Step<'_, '_, P>) {
         if *self == Self::MalformedVoteHaltsElection
             && let Role::Looking(election) = &mut step.state.to_mut().role
@@ -185,13 +170,6 @@ impl<P: Payload> Hooks<P> for Mutant {
         real || matches!(self, Self::StaleEpochAccepted | Self::NoNewEpoch)
     }
 
-    fn learner_accepted_epoch(&self, real: Epoch, state: &State<P>) -> Epoch {
-        match self {
-            Self::CurrentWithoutAccepted => state.storage.accepted_epoch,
-            _ => real,
-        }
-    }
-
     fn promise_waits_for_save(&self, real: bool) -> bool {
         real && !matches!(self, Self::PromiseBeforeSaved | Self::QueueKept)
     }
@@ -211,13 +189,6 @@ impl<P: Payload> Hooks<P> for Mutant {
 
     fn accepts_leader_history(&self, real: bool) -> bool {
         real || *self == Self::KeepOwnHistory
-    }
-
-    fn promise_voters<'a>(&self, real: VoterConfig<'a>, own: VoterConfig<'a>) -> VoterConfig<'a> {
-        match self {
-            Self::PromisedByOwnVoters => own,
-            _ => real,
-        }
     }
 
     fn late_report_received(&self, step: &mut Step<'_, '_, P>, peer: ServerId, last: Zxid) {
@@ -380,19 +351,12 @@ impl<P: Payload> Hooks<P> for Mutant {
         real || *self == Self::GapAccepted
     }
 
-    fn logged_zxid(&self, real: Zxid, last: Zxid) -> Zxid {
-        match self {
-            Self::FollowerAssignsZxids => Zxid::new(real.epoch(), last.counter() + 1),
-            _ => real,
-        }
-    }
-
     fn proposal_logged(&self, step: &mut Step<'_, '_, P>) {
         match self {
             Self::DeliverProposal => {
                 step.state.to_mut().committed = step.state.storage.history.last_zxid();
             }
-            Self::AckBeforeSaved | Self::DurableMarkNotReset => step.send_status(),
+            Self::AckBeforeSaved => step.send_status(),
             _ => {}
         }
     }
@@ -404,18 +368,8 @@ impl<P: Payload> Hooks<P> for Mutant {
             Self::AckBeforeSaved | Self::SaveAtUpToDate => Some(history.last_zxid()),
             Self::AckBeforeEpoch if durable > Zxid::ZERO => Some(durable),
             Self::CurrentAtUpToDate => Some(durable),
-            Self::DurableMarkNotReset => real.map(|mark| {
-                // The transaction that replaced a truncated one is wrongly considered durable.
-                let next = history.after(mark).next().map(|entry| entry.zxid);
-                let replacement = next.filter(|_| !history.covers(mark));
-                replacement.unwrap_or(mark.min(history.last_zxid()))
-            }),
             _ => real,
         }
-    }
-
-    fn ack_breaks_promise(&self, real: bool, is_voter: bool) -> bool {
-        real && (is_voter || *self != Self::PendingRemovalReleases)
     }
 
     fn ack_is_stale(&self, real: bool, epoch: Epoch, leader_epoch: Epoch) -> bool {
@@ -467,10 +421,6 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
-    fn commit_is_heartbeat(&self, real: bool, state: &State<P>, committed: Zxid) -> bool {
-        real || (*self == Self::IdleLearnerWaits && committed <= state.committed)
-    }
-
     fn learner_commit_point(&self, real: Zxid, committed: Zxid) -> Zxid {
         match self {
             Self::CommitPointLowered => committed,
@@ -486,38 +436,7 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
-    fn learner_log_limit(&self, real: usize) -> usize {
-        match self {
-            Self::UnlimitedLearnerLog => usize::MAX,
-            _ => real,
-        }
-    }
-
     // Extensions
-
-    fn lineage_check(&self, real: Result<(), Divergence>) -> Result<(), Divergence> {
-        match self {
-            Self::EpochIdsIgnored => Ok(()),
-            _ => real,
-        }
-    }
-
-    fn remembered_lineage(&self, real: Lineage, whole: &Lineage) -> Lineage {
-        match (self, whole.records()) {
-            (Self::LineageGapIgnored, [first, ..]) if real != *whole => {
-                real.with_records([std::slice::from_ref(first), &real.records()[1..]].concat())
-            }
-            _ => real,
-        }
-    }
-
-    fn must_not_bootstrap(&self, real: bool) -> bool {
-        real && *self != Self::BootstrapWithoutSearch
-    }
-
-    fn trusted_in_every_quorum(&self, real: bool) -> bool {
-        real && *self != Self::IntactQuorumRequired
-    }
 
     fn counted_disks(&self, real: ServerSet, all: ServerSet) -> ServerSet {
         match self {
@@ -528,13 +447,6 @@ impl<P: Payload> Hooks<P> for Mutant {
 
     fn disk_has_all_promises(&self, real: bool) -> bool {
         real || *self == Self::EmptyDisksVote
-    }
-
-    fn disk_state_at_commit(&self, real: DiskState) -> DiskState {
-        match (self, real) {
-            (Self::StaleCommitReadmits, DiskState::Wiped) => DiskState::New,
-            _ => real,
-        }
     }
 
     fn voter_config<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a> {
@@ -557,67 +469,16 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
-    fn membership_is_changing(&self, real: bool) -> bool {
-        real && *self != Self::OverlappingChanges
-    }
-
-    fn activates(&self, real: bool, state: &State<P>, proposed: Zxid) -> bool {
-        let is_inherited = proposed.epoch() < state.storage.current_epoch;
-        real && !(*self == Self::InheritedChangeStalls && is_inherited)
-    }
-
-    fn snapshot_voters<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a> {
-        match self {
-            Self::SnapshotWhileJoint => VoterConfig::single(real.now),
-            _ => real,
-        }
-    }
-
-    fn catching_up_servers(&self, real: ServerSet) -> ServerSet {
-        match self {
-            Self::JoinerNotAwaited => ServerSet::EMPTY,
-            _ => real,
-        }
-    }
-
-    fn deliverable(&self, real: Zxid, committed: Zxid) -> Zxid {
-        match self {
-            Self::AcknowledgedWhileJoint => committed,
-            _ => real,
-        }
-    }
-
-    fn is_isolated(&self, real: bool) -> bool {
-        real && *self != Self::IsolatedCandidate
-    }
-
     fn declines_for_disk(&self, real: bool) -> bool {
         real && *self != Self::StalledDiskLeads
-    }
-
-    fn gives_way(&self, real: bool) -> bool {
-        real && *self != Self::LateVoterIgnored
     }
 
     fn declines_leadership(&self, real: bool, state: &State<P>) -> bool {
         real || (*self == Self::OnlySuccessorStands && state.yields)
     }
 
-    fn highest_known_epoch(&self, real: Epoch, state: &State<P>) -> Epoch {
-        match self {
-            Self::EpochBelowRound => state.storage.accepted_epoch,
-            _ => real,
-        }
-    }
-
     fn is_unreachable(&self, real: bool) -> bool {
         real && *self != Self::VotesForUnreachable
-    }
-
-    fn links_changed(&self, step: &mut Step<'_, '_, P>) -> Option<StepOutcome> {
-        let has_role = !matches!(step.state.role, Role::Looking(_));
-        let steps_down = *self == Self::LinkChangeStepsDown && has_role;
-        steps_down.then(|| step.step_down(ElectionReason::Isolated))
     }
 }
 
