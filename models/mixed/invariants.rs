@@ -7,7 +7,7 @@ use crate::world::{Server, World, is_start};
 use crate::zookeeper::{Disk, Learner, Role};
 use explore::checked::{InvariantIds, ids};
 use migration::Packet;
-use std::collections::BTreeMap;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 
 /// All invariants, each with its witness.
@@ -23,7 +23,7 @@ pub const ALL: [InvariantIds; 5] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Ghost {
     /// The server that has completed discovery in each epoch, and whether it ran keepright.
-    leaders: BTreeMap<Epoch, (ServerId, bool)>,
+    leaders: VecMap<Epoch, (ServerId, bool)>,
     /// The longest sequence of transactions that a server has served to clients.
     pub committed: Vec<Zxid>,
     /// The first violation of each of the first three invariants.

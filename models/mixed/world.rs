@@ -12,9 +12,10 @@ use migration::{Event, Link, Notification, Output, Packet, PeerState};
 use service::replica::Restriction;
 use stateright::actor::{Actor, Command, Out};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use types::quorum::Membership;
+use types::small::{VecMap, VecSet};
 use types::{ServerId, Zxid};
 use zab::{Elections, Message, StateSummary, Zab};
 
@@ -119,12 +120,12 @@ pub enum Internal {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct World {
-    pub servers: BTreeMap<ServerId, Shared<Server>>,
-    pub channels: BTreeMap<Channel, Shared<VecDeque<Item>>>,
+    pub servers: VecMap<ServerId, Shared<Server>>,
+    pub channels: VecMap<Channel, Shared<VecDeque<Item>>>,
     /// The leader that each learner dials.
-    dialing: BTreeMap<ServerId, ServerId>,
+    dialing: VecMap<ServerId, ServerId>,
     /// The open connections, as learner and leader.
-    open: BTreeSet<(ServerId, ServerId)>,
+    open: VecSet<(ServerId, ServerId)>,
     pub ghost: Ghost,
 }
 

@@ -7,9 +7,9 @@ use super::environment::{Ensemble, World};
 use super::protocol::{Protocol, Roles, is_majority, number};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
+use types::small::VecSet;
 
 /// The configuration: the ids of the proposers and of the acceptors.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -77,14 +77,14 @@ pub fn conflicting_responses<P: Protocol>(_: &Ensemble<P>, world: &World<P>) -> 
 }
 
 /// Describes a violation if the single acceptor has held a value that no client requested.
-pub fn unrequested(bounds: &Bounds, held: &BTreeSet<Value>) -> Option<String> {
+pub fn unrequested(bounds: &Bounds, held: &VecSet<Value>) -> Option<String> {
     let asked = 1..=bounds.writes;
     let wrong = held.iter().find(|value| !asked.contains(&value.0));
     wrong.map(|value| format!("the acceptor accepted {value}, which no client requested"))
 }
 
 /// Describes a violation if the single acceptor has held two different values.
-pub fn changed(held: &BTreeSet<Value>) -> Option<String> {
+pub fn changed(held: &VecSet<Value>) -> Option<String> {
     let mut values = held.iter();
     let one = values.next()?;
     let other = values.next()?;

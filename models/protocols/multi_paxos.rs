@@ -16,7 +16,7 @@ use super::replicas::{ELECTION_TIMEOUT, HEARTBEAT, Replicas, Timer};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use types::small::{VecMap, VecSet};
 
 /// The configuration of an ensemble of identical servers.
 pub type MultiPaxos = Replicas<Rule>;
@@ -51,7 +51,7 @@ pub enum Rule {
 pub struct Slot(u8);
 
 /// The accepted vote for each slot.
-pub type Votes = BTreeMap<Slot, Vote>;
+pub type Votes = VecMap<Slot, Vote>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
@@ -79,7 +79,7 @@ pub struct Disk {
 pub struct State {
     disk: Disk,
     /// The values that the server knows to be chosen.
-    chosen: BTreeMap<Slot, Value>,
+    chosen: VecMap<Slot, Value>,
     role: Role,
 }
 
@@ -88,9 +88,9 @@ pub struct State {
 enum Role {
     Follower,
     /// The servers that have promised, and the newest vote that they reported for each slot.
-    Preparing(BTreeSet<Id>, Votes),
+    Preparing(VecSet<Id>, Votes),
     /// For each slot that is not yet chosen, the servers that have accepted it.
-    Leader(BTreeMap<Slot, BTreeSet<Id>>),
+    Leader(VecMap<Slot, VecSet<Id>>),
 }
 
 impl Actor for MultiPaxos {
@@ -104,7 +104,7 @@ impl Actor for MultiPaxos {
         out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         State {
             disk: disk.clone().unwrap_or_default(),
-            chosen: BTreeMap::new(),
+            chosen: VecMap::new(),
             role: Role::Follower,
         }
     }
@@ -134,8 +134,7 @@ impl MultiPaxos {
     /// Proposes a command if this server is the leader and the command is not in its log yet. The
     /// client sends each request to all servers.
     fn on_request(&self, id: Id, state: &mut State, value: Value, out: &mut Out<Self>) {
-        let mut accepted = state.disk.votes.values();
-        let known = accepted.any(|vote| vote.value == value);
+        let known = state.disk.votes.values().any(|vote| vote.value == value);
         if matches!(state.role, Role::Leader(_)) && !known {
             let slot = match self.broken {
                 Some(Rule::UsesSlotOnce) => Slot(1),
@@ -151,7 +150,7 @@ impl MultiPaxos {
         let round = state.disk.promised.map_or(0, |ballot| ballot.round) + 1;
         let ballot = Ballot::new(round, id);
         state.disk.promised = Some(ballot);
-        state.role = Role::Preparing(BTreeSet::new(), Votes::new());
+        state.role = Role::Preparing(VecSet::new(), Votes::new());
         self.save(state, out);
         out.broadcast(self.peers(id), &Msg::Prepare(ballot));
         out.set_timer(Timer::Election, ELECTION_TIMEOUT);
@@ -196,7 +195,7 @@ impl MultiPaxos {
     /// Becomes the leader. It proposes again each value that may have been chosen, and fills the
     /// gaps.
     fn lead(&self, id: Id, state: &mut State, newest: &Votes, out: &mut Out<Self>) {
-        state.role = Role::Leader(BTreeMap::new());
+        state.role = Role::Leader(VecMap::new());
         out.cancel_timer(Timer::Election);
         out.set_timer(Timer::Heartbeat, HEARTBEAT);
         let mut last = newest.keys().last().map_or(0, |slot| slot.0);
@@ -225,7 +224,7 @@ impl MultiPaxos {
             return;
         };
         let vote = Vote { ballot, value };
-        accepted.insert(slot, BTreeSet::new());
+        accepted.insert(slot, VecSet::new());
         state.disk.votes.insert(slot, vote);
         out.broadcast(self.peers(id), &Msg::Accept(slot, vote));
         self.on_accepted(id, state, id, slot, ballot, out);

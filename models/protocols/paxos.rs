@@ -13,7 +13,7 @@ use super::protocol::is_majority;
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use types::small::{VecMap, VecSet};
 
 /// The configuration of an ensemble of proposers and acceptors.
 pub type Paxos = Choice<Rule>;
@@ -69,9 +69,9 @@ pub struct Proposer {
 pub enum Stage {
     Idle,
     /// The acceptors that have promised, each with its last vote.
-    Preparing(BTreeMap<Id, Option<Vote>>),
+    Preparing(VecMap<Id, Option<Vote>>),
     /// The proposed vote and the acceptors that have accepted it.
-    Accepting(Vote, BTreeSet<Id>),
+    Accepting(Vote, VecSet<Id>),
     Decided(Value),
 }
 
@@ -136,7 +136,7 @@ impl Paxos {
     /// Starts phase 1 with a new ballot.
     fn prepare(&self, id: Id, proposer: &mut Proposer, out: &mut Out<Self>) {
         proposer.round += 1;
-        proposer.stage = Stage::Preparing(BTreeMap::new());
+        proposer.stage = Stage::Preparing(VecMap::new());
         if self.broken != Some(Rule::SavesRounds) {
             out.save(Disk::Round(proposer.round));
         }
@@ -164,15 +164,15 @@ impl Paxos {
         if !self.is_quorum(promises.len()) {
             return;
         }
-        let votes = promises.values().flatten();
+        let votes = || promises.values().flatten();
         let vote = match self.broken {
             Some(Rule::AdoptsValue) => None,
-            Some(Rule::NewestFirst) => votes.min(),
-            _ => votes.max(),
+            Some(Rule::NewestFirst) => votes().min(),
+            _ => votes().max(),
         };
         let value = vote.map_or(own, |vote| vote.value);
         let vote = Vote { ballot, value };
-        proposer.stage = Stage::Accepting(vote, BTreeSet::new());
+        proposer.stage = Stage::Accepting(vote, VecSet::new());
         out.broadcast(&self.acceptors, &Msg::Accept(vote));
     }
 

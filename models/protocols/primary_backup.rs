@@ -9,8 +9,8 @@ use super::environment::client;
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::time::Duration;
+use types::small::VecMap;
 
 /// The configuration. The first server is always the primary, and the others replicate its log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +57,7 @@ pub enum Msg {
 pub struct State {
     log: Vec<Command>,
     /// On the primary, the log length that each backup has acknowledged.
-    stored: BTreeMap<Id, Length>,
+    stored: VecMap<Id, Length>,
 }
 
 /// The timer after which the primary retransmits unacknowledged entries.
@@ -74,7 +74,7 @@ impl Actor for PrimaryBackup {
     fn on_start(&self, id: Id, disk: &Option<Vec<Command>>, out: &mut Out<Self>) -> State {
         let state = State {
             log: disk.clone().unwrap_or_default(),
-            stored: BTreeMap::new(),
+            stored: VecMap::new(),
         };
         if id == self.primary() {
             self.replicate(&state, out);

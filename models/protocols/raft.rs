@@ -17,7 +17,7 @@ use super::replicas::{ELECTION_TIMEOUT, HEARTBEAT, Replicas, Timer};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use types::small::{VecMap, VecSet};
 
 /// The configuration of an ensemble of identical servers.
 pub type Raft = Replicas<Rule>;
@@ -111,9 +111,9 @@ pub struct State {
 enum Role {
     Follower,
     /// The servers that have voted for this candidate.
-    Candidate(BTreeSet<Id>),
+    Candidate(VecSet<Id>),
     /// The log length that each follower has acknowledged (`matchIndex`).
-    Leader(BTreeMap<Id, Length>),
+    Leader(VecMap<Id, Length>),
 }
 
 impl Actor for Raft {
@@ -170,7 +170,7 @@ impl Raft {
     fn start_election(&self, id: Id, state: &mut State, out: &mut Out<Self>) {
         state.disk.term.0 += 1;
         state.disk.vote = Some(id);
-        state.role = Role::Candidate(BTreeSet::new());
+        state.role = Role::Candidate(VecSet::new());
         self.save(state, out);
         let term = state.disk.term;
         let request = Msg::RequestVote(term, state.end());
@@ -211,7 +211,7 @@ impl Raft {
         if !is_majority(votes.len(), self.servers.len()) && self.broken != Some(Rule::Majority) {
             return;
         }
-        state.role = Role::Leader(BTreeMap::new());
+        state.role = Role::Leader(VecMap::new());
         out.cancel_timer(Timer::Election);
         if state.disk.log.len() > state.committed.0 && self.broken != Some(Rule::NoOp) {
             self.append(state, NO_OP, out);

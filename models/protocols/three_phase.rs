@@ -13,7 +13,7 @@ use super::transaction::{self, Coordinator, Disk, Outcome, Phase, State, Transac
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use types::small::VecSet;
 
 /// The configuration of an ensemble of a coordinator and participants.
 pub type ThreePhase = Transaction<Rule>;
@@ -127,7 +127,7 @@ impl ThreePhase {
             out.save(Disk::Coordinator(None));
             out.broadcast(&self.participants, &Msg::CanCommit);
             out.set_timer(Wait, transaction::WAIT);
-            *coordinator = Coordinator::Collecting(BTreeSet::new());
+            *coordinator = Coordinator::Collecting(VecSet::new());
         }
     }
 
@@ -159,7 +159,7 @@ impl ThreePhase {
         };
         if votes.len() >= enough {
             out.broadcast(&self.participants, &Msg::PreCommit);
-            *coordinator = Coordinator::PreCommitting(BTreeSet::new());
+            *coordinator = Coordinator::PreCommitting(VecSet::new());
         }
     }
 

@@ -6,9 +6,9 @@ use super::protocol::{Protocol, Roles};
 use explore::display::svg::LaneRole::{self, Follows, Idle, Leads};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
+use types::small::{VecMap, VecSet};
 
 /// The configuration. The first server is the coordinator, and the others are participants.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,9 +35,9 @@ pub enum State {
 pub enum Coordinator {
     Idle,
     /// The participants that have voted yes.
-    Collecting(BTreeSet<Id>),
+    Collecting(VecSet<Id>),
     /// The participants that have acknowledged `PreCommit`. Only three-phase commit has this state.
-    PreCommitting(BTreeSet<Id>),
+    PreCommitting(VecSet<Id>),
     Decided(Outcome),
     /// The coordinator has restarted and never decides. Only a mutant reaches this state.
     Lost,
@@ -66,7 +66,7 @@ pub enum Disk {
 pub const WAIT: std::ops::Range<Duration> = Duration::from_millis(500)..Duration::from_millis(600);
 
 /// The ghost state: the first outcome of each participant.
-pub type Outcomes = BTreeMap<Id, Outcome>;
+pub type Outcomes = VecMap<Id, Outcome>;
 
 impl<Rule: Copy + 'static> Roles for Transaction<Rule> {
     type Rule = Rule;

@@ -9,7 +9,7 @@ use super::transaction::{self, Coordinator, Disk, Outcome, Phase, State, Transac
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use types::small::VecSet;
 
 /// The configuration of an ensemble of a coordinator and participants.
 pub type TwoPhase = Transaction<Rule>;
@@ -121,7 +121,7 @@ impl TwoPhase {
             out.save(Disk::Coordinator(None));
             out.broadcast(&self.participants, &Msg::Prepare);
             out.set_timer(Timer::Votes, transaction::WAIT);
-            *coordinator = Coordinator::Collecting(BTreeSet::new());
+            *coordinator = Coordinator::Collecting(VecSet::new());
         }
     }
 

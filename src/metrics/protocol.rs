@@ -9,9 +9,10 @@ use super::{Distribution, Sizes};
 use service::leader::NO_CXID;
 use service::replica::State;
 use service::{PeerMsg, Replica, ZooKeeper};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, ElectionReason, Entry, History, Message, Role, StepOutcome};
 use znode::{Txn, TxnBody};
@@ -167,7 +168,7 @@ pub struct ProtocolTracker {
     /// the history at each stage would dominate the tracker's cost.
     in_flight: VecDeque<Run>,
     /// The learners that are synchronizing.
-    learners: BTreeMap<ServerId, (Epoch, SyncMode)>,
+    learners: VecMap<ServerId, (Epoch, SyncMode)>,
 }
 
 impl ProtocolTracker {
@@ -184,7 +185,7 @@ impl ProtocolTracker {
             positions: None,
             begin: Zxid::ZERO,
             in_flight: VecDeque::new(),
-            learners: BTreeMap::new(),
+            learners: VecMap::new(),
         }
     }
 

@@ -13,8 +13,8 @@
 //! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Notification, Output, PeerState, Problem};
-use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
+use types::small::VecMap;
 use types::{ServerId, Zxid};
 use zab::{Message, Payload, Role, State, StateSummary, Vote};
 
@@ -28,9 +28,9 @@ const QUERY_ROUND: u64 = 0;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Election {
     /// The connected ZooKeeper servers.
-    peers: BTreeMap<ServerId, Peer>,
+    peers: VecMap<ServerId, Peer>,
     /// The last notification that was sent to each server.
-    sent: BTreeMap<ServerId, Notification>,
+    sent: VecMap<ServerId, Notification>,
     /// Whether Zab was LOOKING at the last review.
     was_looking: bool,
 }

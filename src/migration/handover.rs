@@ -16,9 +16,9 @@
 //! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Link, Output, Packet, Problem, start_of};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::{
     AckEpoch, DiskState, FollowerInfo, History, Lineage, Message, Payload, Role, StateSummary,
@@ -33,7 +33,7 @@ const APPLYING_POLLS: u8 = 2;
 /// The ZooKeeper servers that are connected to this server's quorum port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Handover {
-    followers: BTreeMap<ServerId, Follower>,
+    followers: VecMap<ServerId, Follower>,
     /// The number of consecutive polls at which this leader has waited for a ZooKeeper server.
     waiting_polls: u8,
     must_resign: bool,

@@ -6,8 +6,8 @@ use crate::Replica;
 use crate::digest::Mismatch;
 use crate::replica::State;
 use crate::sessions::secret::Secret;
-use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Role, Search};
 
@@ -35,7 +35,7 @@ pub struct QuorumStatus {
     /// The last transaction that this server knows to be committed.
     pub committed: Zxid,
     /// The servers that are rejected because their history has diverged.
-    pub diverged: BTreeMap<ServerId, Divergence>,
+    pub diverged: VecMap<ServerId, Divergence>,
     /// Whether this server's disk is intact. If not, the server does not count toward a quorum yet.
     pub disk_state: DiskState,
     /// How quickly the disk completes saves.
@@ -90,7 +90,7 @@ pub enum ServerRole {
         /// Whether a quorum has acknowledged its initial history, and it serves clients.
         established: bool,
         /// The learners in contact with it, each with its last acknowledged zxid in this epoch.
-        active: BTreeMap<ServerId, Option<Zxid>>,
+        active: VecMap<ServerId, Option<Zxid>>,
     },
 }
 

@@ -12,6 +12,7 @@ pub mod quorum;
 pub mod rng;
 pub mod rtt;
 pub mod shard;
+pub mod small;
 pub mod spelling;
 pub mod storage;
 

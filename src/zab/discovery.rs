@@ -24,8 +24,8 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Follower, Leader, Report, Role, Stage};
 use crate::step::Step;
-use std::collections::BTreeMap;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, Round, ServerId, Zxid};
 
 /// The learner's side of discovery.
@@ -255,7 +255,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let summary = self.state.summary();
         let lineage = self.state.storage.known_lineage();
         let leader = self.leader_mut();
-        let reports = BTreeMap::new();
+        let reports = VecMap::new();
         leader.stage = Stage::NewEpoch { epoch, reports };
         leader.own_summary = summary;
         leader.own_lineage = lineage;
@@ -499,7 +499,7 @@ impl<P: Payload> Step<'_, '_, P> {
         &mut self,
         epoch: Epoch,
         start: EpochStart<P>,
-        reports: &BTreeMap<ServerId, Report<P>>,
+        reports: &VecMap<ServerId, Report<P>>,
     ) {
         if start.is_leader_replaced && !self.is_durably_wiped() {
             return self.mark_disk_wiped(); // `on_leader_saved` concludes the discovery again.

@@ -14,9 +14,10 @@ use crate::inflow::Inflow;
 use crate::message::{AckEpoch, DiskHealth, PeerSummary};
 use crate::vote::Election;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, Round, ServerId, Zxid};
 
 /// The state of one server.
@@ -41,7 +42,7 @@ pub struct State<P: Payload> {
     /// The summaries of other servers, while this server does not serve.
     pub consultation: Consultation,
     /// The peers that are rejected because their histories have diverged from this server's.
-    pub diverged: BTreeMap<ServerId, Diverged>,
+    pub diverged: VecMap<ServerId, Diverged>,
     /// Whether the service forbids this server to lead. See
     /// [`Zab::decline_leadership`](crate::Zab::decline_leadership).
     pub service_declines: bool,
@@ -123,7 +124,7 @@ pub enum Stage<P: Payload> {
         /// The proposed epoch.
         epoch: Epoch,
         /// The responses so far.
-        reports: BTreeMap<ServerId, Report<P>>,
+        reports: VecMap<ServerId, Report<P>>,
     },
     /// Synchronization and broadcast. They share one stage because a late learner is synchronized
     /// while the others already receive proposals.
@@ -138,15 +139,15 @@ pub struct Broadcast {
     /// The last zxid of the initial history.
     pub initial: Zxid,
     /// The highest zxid that each synchronized learner has acknowledged.
-    pub acked: BTreeMap<ServerId, Zxid>,
+    pub acked: VecMap<ServerId, Zxid>,
     /// The progress of each learner. It stays empty without [`FlowControl`](crate::FlowControl).
-    pub progress: BTreeMap<ServerId, Progress>,
+    pub progress: VecMap<ServerId, Progress>,
     /// The recovering voters, each with the last zxid that was proposed before it caught up (the
     /// maximum zxid until then). A voter counts again when a later transaction is committed.
-    pub recovering: BTreeMap<ServerId, Zxid>,
+    pub recovering: VecMap<ServerId, Zxid>,
     /// The incarnation id of each learner that joined with an empty disk. The leader uses it to
     /// recognize a duplicate AckEpoch.
-    pub incarnations: BTreeMap<ServerId, u64>,
+    pub incarnations: VecMap<ServerId, u64>,
     /// The last zxid that was proposed before the latest change of the disk table in this epoch.
     pub disks_changed_after: Option<Zxid>,
     /// The learners whose latest Ack reports that they are recovering. The leader may already count
@@ -230,7 +231,7 @@ pub struct Consultation {
     /// The time for which the server still waits for missing summaries before its first vote.
     pub wait_left: Duration,
     /// The latest summary of each peer.
-    pub summaries: BTreeMap<ServerId, PeerSummary>,
+    pub summaries: VecMap<ServerId, PeerSummary>,
 }
 
 impl<P: Payload> State<P> {
@@ -244,7 +245,7 @@ impl<P: Payload> State<P> {
             role,
             search: None,
             consultation: Consultation::default(),
-            diverged: BTreeMap::new(),
+            diverged: VecMap::new(),
             service_declines: false,
             links: None,
             disk_health: DiskHealth::Healthy,
@@ -278,7 +279,7 @@ impl<P: Payload> State<P> {
     }
 
     /// Returns the peers that are rejected because their histories have diverged.
-    pub fn diverged(&self) -> &BTreeMap<ServerId, Diverged> {
+    pub fn diverged(&self) -> &VecMap<ServerId, Diverged> {
         &self.diverged
     }
 

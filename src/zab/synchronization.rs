@@ -25,8 +25,8 @@ use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Broadcast, Stage};
 use crate::step::Step;
-use std::collections::BTreeMap;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 
 /// The leader's side of synchronization.
@@ -36,7 +36,7 @@ impl<P: Payload> Step<'_, '_, P> {
         &mut self,
         epoch: Epoch,
         recovering: ServerSet,
-        incarnations: BTreeMap<ServerId, u64>,
+        incarnations: VecMap<ServerId, u64>,
     ) {
         let storage = &self.state.storage;
         let initial = storage.history.last_zxid();
@@ -53,8 +53,8 @@ impl<P: Payload> Step<'_, '_, P> {
         self.leader_mut().stage = Stage::Broadcast(Broadcast {
             epoch,
             initial,
-            acked: BTreeMap::new(),
-            progress: BTreeMap::new(),
+            acked: VecMap::new(),
+            progress: VecMap::new(),
             recovering: recovering.iter().map(|id| (id, NOT_CAUGHT_UP)).collect(),
             incarnations,
             disks_changed_after: None,

@@ -12,10 +12,10 @@ mod learner;
 mod looking;
 
 use crate::cluster::{Cluster, s, z};
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, EpochId, ServerId, Zxid};
 use verification::{Envelope, Writes};
 use zab::{
@@ -142,7 +142,7 @@ fn facts(state: &State<Writes>) -> Vec<String> {
             format!("{promised}its leader has {epoch}/{zxid}")
         }
         Role::Leading(leader) => {
-            let none = BTreeMap::new();
+            let none = VecMap::new();
             let recovering = match &leader.stage {
                 Stage::Broadcast(epoch) => &epoch.recovering,
                 Stage::Discovery { .. } | Stage::NewEpoch { .. } => &none,

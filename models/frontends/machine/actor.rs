@@ -10,11 +10,12 @@ use protocols::prelude::{Actor, Bounds, Id, Out, Roles};
 use protocols::protocol::number;
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::quorum::Membership;
+use types::small::VecSet;
 use types::{ServerId, Zxid};
 use zab::{Difference, Storage, Timer, Zab};
 
@@ -58,7 +59,7 @@ pub struct Server {
     pub replica: State,
     pub machine: Observed,
     /// The commands that the client has submitted here, by their index.
-    submitted: BTreeSet<u8>,
+    submitted: VecSet<u8>,
     /// The error that would stop a real node.
     pub failure: Option<String>,
 }
@@ -74,7 +75,7 @@ pub struct Observed {
 }
 
 /// A server's storage, and its submitted commands. The client submits no command again.
-pub type Disk = (Storage<Commands>, BTreeSet<u8>);
+pub type Disk = (Storage<Commands>, VecSet<u8>);
 
 /// A message in the network. Its text and its encoding define the order of messages.
 #[derive(Clone, PartialEq, Eq, Hash)]

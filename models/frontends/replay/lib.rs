@@ -30,12 +30,13 @@ use recorder::Recorder;
 use server::{MessageId, Server};
 use service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Out};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use timeline::StepInfo;
 use trace::Trace;
 use types::ServerId;
+use types::small::VecMap;
 use zab::{Difference, ElectionReason, Entry, Message, StepOutcome};
 use znode::Txn;
 
@@ -102,7 +103,7 @@ pub fn explain(dirs: &[PathBuf], file: &Path) -> Result<bool, Error> {
 
 /// The replay of an ensemble's journals.
 struct Run {
-    servers: BTreeMap<ServerId, Server>,
+    servers: VecMap<ServerId, Server>,
     observer: Observer,
     /// The steps that are kept for output, or `None` if no output needs them.
     trace: Option<Trace>,
@@ -111,13 +112,13 @@ struct Run {
     /// The step in which each message was first sent.
     sent: HashMap<MessageId, u64>,
     /// The number of received messages that no journal shows as sent, by sender and recipient.
-    unsent: BTreeMap<(ServerId, ServerId), u64>,
+    unsent: VecMap<(ServerId, ServerId), u64>,
     steps: u64,
 }
 
 impl Run {
     fn open(dirs: &[PathBuf]) -> Result<Self, Error> {
-        let mut servers = BTreeMap::new();
+        let mut servers = VecMap::new();
         for dir in dirs.iter().flat_map(|dir| read::find(dir)) {
             let server = Server::open(&dir)?;
             let id = server.id();
@@ -136,7 +137,7 @@ impl Run {
             recorder: None,
             servers,
             sent: HashMap::new(),
-            unsent: BTreeMap::new(),
+            unsent: VecMap::new(),
             steps: 0,
         })
     }

@@ -7,8 +7,8 @@
 
 use super::window::{Abridged, Window};
 use service::ZooKeeper;
-use std::collections::BTreeMap;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{ServerId, Zxid};
 use verification::invariants::{self, Ensemble, Invariant, Server};
 use verification::prelude::*;
@@ -64,7 +64,7 @@ pub struct Observer {
     seen_zab: Zab<Abridged>,
     zab: Zab<ZooKeeper>,
     pub window: Window,
-    pub servers: BTreeMap<ServerId, ObservedServer>,
+    pub servers: VecMap<ServerId, ObservedServer>,
     /// The servers that kept running after their journals ended, so that their disks are unknown.
     lost: ServerSet,
     pub findings: Vec<Finding>,
@@ -80,7 +80,7 @@ pub struct Observer {
 
 impl Observer {
     /// Creates an observer for servers that are down and have the given disks.
-    pub fn new(zab: Zab<ZooKeeper>, disks: BTreeMap<ServerId, Storage<ZooKeeper>>) -> Self {
+    pub fn new(zab: Zab<ZooKeeper>, disks: VecMap<ServerId, Storage<ZooKeeper>>) -> Self {
         let mut window = Window::default();
         disks.values().for_each(|disk| window.give(&disk.history));
         for disk in disks.values() {

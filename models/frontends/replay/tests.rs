@@ -4,9 +4,9 @@ use super::observer::Observer;
 use super::window::WINDOW_TXNS;
 use service::ZooKeeper;
 use stateright::actor::{Actor, Out};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::quorum::Membership;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use verification::refinement::Monitor;
 use zab::{Entry, Snapshot, Storage, Zab};
@@ -58,7 +58,7 @@ fn actor() -> Zab<ZooKeeper> {
 }
 
 fn new_observer() -> Observer {
-    let disks: BTreeMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
+    let disks: VecMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
     Observer::new(actor(), disks)
 }
 
@@ -151,7 +151,7 @@ fn server_that_outlives_its_journal_causes_no_false_violation() {
     let zab = Zab::new(zab::Config::new(Membership::majority(
         [1, 2].map(ServerId).into_iter().collect(),
     )));
-    let disks: BTreeMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
+    let disks: VecMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
     for is_lost in [true, false] {
         let mut observer = Observer::new(zab.clone(), disks.clone());
         if is_lost {

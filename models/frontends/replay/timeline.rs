@@ -9,9 +9,9 @@ use super::trace::clock;
 use explore::display::table::counted;
 use service::leader::NO_CXID;
 use service::replica::State;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{ServerId, Zxid};
 use zab::ElectionReason;
 use znode::TxnBody;
@@ -125,11 +125,11 @@ pub struct Timeline {
     pub gaps: Vec<(u64, u64)>,
     writes: usize,
     sessions: usize,
-    now: BTreeMap<ServerId, Interval>,
+    now: VecMap<ServerId, Interval>,
     /// The working links that each server reports.
-    links: BTreeMap<ServerId, ServerSet>,
+    links: VecMap<ServerId, ServerSet>,
     /// Whether the link between two servers works, for each link that has worked before.
-    pairs: BTreeMap<(ServerId, ServerId), bool>,
+    pairs: VecMap<(ServerId, ServerId), bool>,
     /// The last transaction that has been counted.
     counted: Zxid,
     /// The current group of expirations: its event, and the numbers of sessions and ephemerals.

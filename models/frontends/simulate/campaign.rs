@@ -6,11 +6,11 @@
 use crate::world::{self, Outcome};
 use crate::{Plan, Subject};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use types::rng::Rng;
+use types::small::{VecMap, VecSet};
 
 /// The number of runs after which the kept plans are updated.
 const GENERATION: u64 = 64;
@@ -23,8 +23,8 @@ pub struct Stats {
     pub simulated_ms: u64,
     /// The number of plans that were kept.
     pub kept: u64,
-    pub behaviours: BTreeSet<u64>,
-    pub events: BTreeMap<String, u64>,
+    pub behaviours: VecSet<u64>,
+    pub events: VecMap<String, u64>,
     /// The plan of each failed run, as text.
     pub failures: Vec<String>,
 }

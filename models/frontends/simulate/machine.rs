@@ -7,10 +7,11 @@ use metrics::DiskMonitor;
 use service::clock::Time;
 use service::replica::{State, Timer};
 use service::{ClientInput, Replica, ZooKeeper};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::time::Duration;
 use types::rng::Rng;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use verification::refinement::Monitor;
 use zab::{DiskState, Storage};
@@ -48,13 +49,13 @@ pub struct Process {
     pub started_at: Duration,
     /// The time by which a clean shutdown ends, if one has begun.
     pub stops_at: Option<Duration>,
-    pub links: BTreeMap<usize, Link>,
+    pub links: VecMap<usize, Link>,
     /// The servers whose addresses it knows.
     pub peers: Vec<ServerId>,
     /// The saves that are not durable, oldest first, and how many of them the current flush covers.
     pub pending: VecDeque<Disk>,
     pub flushing: usize,
-    pub timers: BTreeMap<Timer, Duration>,
+    pub timers: VecMap<Timer, Duration>,
     /// The events that have arrived during a pause.
     pub backlog: Vec<ProcessEvent>,
     pub time: Time,

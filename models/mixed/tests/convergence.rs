@@ -14,9 +14,9 @@ use migration::{Event, Link, POLL_INTERVAL};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use stateright::actor::Actor;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 
 /// The time for one delivery or disk write.
@@ -34,7 +34,7 @@ struct Simulation {
     rng: ChaCha8Rng,
     now: Duration,
     /// The timers of the servers. `None` is the gateway's poll.
-    timers: BTreeMap<(ServerId, Option<Timer>), Duration>,
+    timers: VecMap<(ServerId, Option<Timer>), Duration>,
     /// Whether the end of a connection arrives after everything else. A real ZooKeeper follower needs
     /// about 100 ms to shut down, and reports its old leader meanwhile.
     notices_late: bool,
@@ -63,7 +63,7 @@ impl Simulation {
             world,
             rng: ChaCha8Rng::seed_from_u64(seed),
             now: Duration::ZERO,
-            timers: BTreeMap::new(),
+            timers: VecMap::new(),
             notices_late: seed % 4 < 2,
             log: vec![format!("seed {seed}")],
         }

@@ -9,8 +9,8 @@ use crate::model::SERVERS;
 use crate::shared::Shared;
 use crate::world::{Channel, Internal, Run, Server, Setup, World};
 use crate::zookeeper::{Disk, ZooKeeper};
-use std::collections::BTreeMap;
 use types::ServerId;
+use types::small::VecMap;
 
 /// Runs the commands of a recording, and returns them with the packets that the actor sends.
 fn replay(recording: &str, epoch_first: bool) -> String {
@@ -49,7 +49,7 @@ fn replay(recording: &str, epoch_first: bool) -> String {
         while let Some(step) = { run.world.internal_steps().find(is_allowed) } {
             run.take(step);
         }
-        let mut sent = BTreeMap::<Channel, Vec<String>>::new();
+        let mut sent = VecMap::<Channel, Vec<String>>::new();
         for (channel, packet) in run.packets.drain(..) {
             sent.entry(channel)
                 .or_default()

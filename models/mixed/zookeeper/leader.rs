@@ -75,7 +75,7 @@ impl Server<'_> {
         });
         let epoch = Epoch(highest.0 + 1);
         (self.state.disk.accepted, self.leader().epoch) = (epoch, Some(epoch));
-        for id in learners.into_keys() {
+        for id in learners.keys().copied() {
             self.send(Link::Follower(id), Packet::LeaderInfo(epoch));
         }
     }

@@ -11,9 +11,10 @@ use crate::keepright::Zxids;
 use migration::{Link, Notification, Packet, PeerState};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, StateSummary};
 
@@ -103,8 +104,8 @@ type Vote = (StateSummary, ServerId);
 pub struct Election {
     vote: Vote,
     /// The votes of this round, and the leaders of the servers that have one.
-    votes: BTreeMap<ServerId, Vote>,
-    decided: BTreeMap<ServerId, Notification>,
+    votes: VecMap<ServerId, Vote>,
+    decided: VecMap<ServerId, Notification>,
     /// The number of times that the server has repeated its vote, at doubling intervals.
     repeats: u32,
 }
@@ -128,11 +129,11 @@ pub struct Follower {
 pub struct Leader {
     vote: Vote,
     pub epoch: Option<Epoch>,
-    pub learners: BTreeMap<ServerId, Learner>,
+    pub learners: VecMap<ServerId, Learner>,
     promises: ServerSet,
     pub has_promises: bool,
     /// The servers that have acknowledged the start of the epoch or a proposal.
-    pub acks: BTreeMap<Zxid, ServerSet>,
+    pub acks: VecMap<Zxid, ServerSet>,
     pub log: Vec<Zxid>,
     /// The length of the committed part of `log`. Before the leader is established, it treats its
     /// whole log as committed when it synchronizes a learner.

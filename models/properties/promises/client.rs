@@ -11,9 +11,10 @@ use crate::{Promise, Violation};
 use bytes::Bytes;
 use jute::{ConnectRequest, CreateMode, KeeperWrite, Reconfiguration, Request, SetWatches};
 use service::ClientOutput;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use types::rng::Rng;
+use types::small::VecMap;
 use types::{ServerId, Zxid};
 use znode::{CONFIG, ErrorCode, SessionId, acl};
 
@@ -117,7 +118,7 @@ pub struct Client {
     /// The time of the last received message or connection attempt.
     last_contact: Instant,
     /// The active watches, at most one per path.
-    watches: BTreeMap<String, Watch>,
+    watches: VecMap<String, Watch>,
     /// The requests whose error code promises that they had no effect.
     denied: Vec<(SessionId, i32)>,
     resumptions: Vec<Resumption>,
@@ -176,7 +177,7 @@ impl Client {
             seen: Zxid::ZERO,
             waiting: VecDeque::new(),
             last_contact: now,
-            watches: BTreeMap::new(),
+            watches: VecMap::new(),
             denied: Vec::new(),
             resumptions: Vec::new(),
             resumes_with: None,
@@ -626,7 +627,7 @@ impl Client {
     /// client was disconnected triggers no event.
     fn advance_creation_watches(&mut self, zxid: Zxid, oracle: &Oracle) {
         let tree = oracle.tree(zxid);
-        for (path, watch) in &mut self.watches {
+        for (path, watch) in self.watches.iter_mut() {
             let is_missing = tree.is_some_and(|tree| !tree.contains(path));
             if watch.awaits == WatchKind::Creation && is_missing {
                 watch.since = zxid;

@@ -17,6 +17,7 @@ use std::ops::Bound::Excluded;
 use std::sync::Arc;
 use std::time::Duration;
 use types::quorum::Membership;
+use types::small::VecMap;
 use types::{Epoch, Zxid};
 use zab::{Broadcast, Change, Entry, History, Payload};
 use znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TreeEventKind, Txn, TxnBody};
@@ -35,12 +36,12 @@ pub struct Oracle {
     /// The index of each transaction in `commits`.
     indices: BTreeMap<Zxid, usize>,
     /// The last zxid that each server has committed since it started.
-    server_commits: BTreeMap<u64, Zxid>,
+    server_commits: VecMap<u64, Zxid>,
     /// Each server's history after its last step, including uncommitted transactions.
-    histories: BTreeMap<u64, History<ZooKeeper>>,
+    histories: VecMap<u64, History<ZooKeeper>>,
     leaders: BTreeMap<Epoch, u64>,
     /// The xid of the last committed request of each session.
-    last_xids: BTreeMap<SessionId, i32>,
+    last_xids: VecMap<SessionId, i32>,
     /// Whether a new membership has been proposed but not yet activated.
     changes_members: bool,
     /// The last two memberships that were committed, latest first. `None` stands for the initial
@@ -65,7 +66,7 @@ pub struct Oracle {
     /// The time of the last of those responses.
     pub last_acknowledged: Duration,
     /// The time at which each session has expired.
-    expired: BTreeMap<SessionId, Duration>,
+    expired: VecMap<SessionId, Duration>,
     /// The ensemble of the first server that has served.
     ensemble: Option<zab::EnsembleId>,
     specification: Option<Specification>,

@@ -10,10 +10,10 @@ use crate::{Promise, Violation};
 use service::Replica;
 use service::replica::State;
 use service::stats::Mode;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use types::ServerId;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 
 /// The stall after which the caller must submit writes of its own, because the clients may be idle
 /// or connected to faulty servers.
@@ -54,7 +54,7 @@ pub struct StallLimits {
 #[derive(Default)]
 pub struct Progress {
     /// The current quorums, each with the time since which it has been healthy and connected.
-    quorums: BTreeMap<ServerSet, Duration>,
+    quorums: VecMap<ServerSet, Duration>,
     /// The time since which some quorum has existed and nothing new has failed.
     stable_since: Duration,
     /// Whether all voters reported that they serve when the last failure occurred.

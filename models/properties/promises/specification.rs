@@ -5,17 +5,17 @@
 
 use crate::reference::{Caller, Features, ReferenceTree};
 use jute::{Request, Response};
-use std::collections::BTreeMap;
 use types::Zxid;
+use types::small::VecMap;
 use znode::{ErrorCode, SessionId, Tree, Txn};
 
 #[derive(Default)]
 pub struct Specification {
     tree: ReferenceTree,
     /// The writes that are not committed, by session and xid.
-    requests: BTreeMap<(SessionId, i32), Request>,
+    requests: VecMap<(SessionId, i32), Request>,
     /// The correct result of each committed write.
-    pub results: BTreeMap<Zxid, Result<Response, ErrorCode>>,
+    pub results: VecMap<Zxid, Result<Response, ErrorCode>>,
 }
 
 impl Specification {

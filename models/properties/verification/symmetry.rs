@@ -8,8 +8,8 @@
 
 use crate::invariants::Record;
 use crate::{Envelope, Process};
-use std::collections::BTreeMap;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{EpochId, ServerId};
 use zab::lineage::Reason;
 use zab::{Divergence, EpochRecord, Leader, Lineage, Message, Payload, PeerState, Role, Stage};
@@ -192,7 +192,7 @@ impl Rename for ServerSet {
     }
 }
 
-fn rename_keys<V>(map: &mut BTreeMap<ServerId, V>, names: Names<'_>) {
+fn rename_keys<V>(map: &mut VecMap<ServerId, V>, names: Names<'_>) {
     for (id, value) in std::mem::take(map) {
         map.insert(names(id), value);
     }

@@ -10,7 +10,7 @@ use crate::replicas;
 
 impl Protocol for MultiPaxos {
     /// For each slot and vote, the servers that have ever accepted it.
-    type Ghost = BTreeMap<(Slot, Vote), BTreeSet<Id>>;
+    type Ghost = VecMap<(Slot, Vote), VecSet<Id>>;
 
     const SYMMETRIC: bool = true;
     const INFO: ProtocolInfo = ProtocolInfo {
@@ -215,7 +215,7 @@ impl Protocol for MultiPaxos {
             }
             Msg::Accepted(slot, ballot) => match role {
                 Role::Leader(waiting) => {
-                    let counted = |accepted: &BTreeSet<Id>| accepted.contains(&envelope.src);
+                    let counted = |accepted: &VecSet<Id>| accepted.contains(&envelope.src);
                     disk.promised > Some(*ballot) || waiting.get(slot).is_none_or(counted)
                 }
                 Role::Follower | Role::Preparing(..) => disk.promised >= Some(*ballot),

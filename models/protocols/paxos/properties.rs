@@ -11,9 +11,9 @@ use crate::protocol::neighbours;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
     /// For each vote, the acceptors that have ever accepted it.
-    pub votes: BTreeMap<Vote, BTreeSet<Id>>,
+    pub votes: VecMap<Vote, VecSet<Id>>,
     /// All votes that were ever proposed.
-    proposed: BTreeSet<Vote>,
+    proposed: VecSet<Vote>,
 }
 
 impl Protocol for Paxos {

@@ -19,7 +19,7 @@ pub struct Ghost {
     pub leaders: Vec<(Term, Id)>,
     /// Each entry that any server has committed, with its index starting at 1, and the term in
     /// which it was first committed.
-    committed: BTreeMap<(usize, Entry), Term>,
+    committed: VecMap<(usize, Entry), Term>,
 }
 
 impl Protocol for Raft {

@@ -6,11 +6,11 @@ use super::{Rule::*, *};
 use crate::choice;
 use crate::prelude::*;
 use crate::protocol::number;
-use std::collections::BTreeSet;
+use types::small::VecSet;
 
 impl Protocol for SchemeOne {
     /// Every value that the acceptor ever had.
-    type Ghost = BTreeSet<Value>;
+    type Ghost = VecSet<Value>;
 
     const LOG: bool = false;
     const INFO: ProtocolInfo = ProtocolInfo {

@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{SessionId, Tree, Txn};
@@ -70,7 +71,7 @@ struct Forwarding {
     /// On a learner, the schedule of retransmissions.
     resend: Resend,
     /// On the leader, the latest acknowledgement for each origin. It waits for [`Timer::Accept`].
-    accepted: BTreeMap<ServerId, PeerMsg>,
+    accepted: VecMap<ServerId, PeerMsg>,
 }
 
 /// The timers of a server.

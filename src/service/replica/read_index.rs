@@ -17,8 +17,8 @@
 use super::ActorStep;
 use crate::PeerMsg;
 pub use crate::message::{RoundId, RoundStep};
-use std::collections::BTreeMap;
 use types::quorum::ServerSet;
+use types::small::VecMap;
 use types::{Epoch, ServerId};
 
 /// The rounds that one server takes part in.
@@ -28,7 +28,7 @@ pub(super) struct ReadIndexes {
     /// which it did so.
     pub(super) requested: Option<(u64, Epoch)>,
     /// On the leader, the latest incomplete round of each origin, with its confirmations.
-    open: BTreeMap<ServerId, (RoundId, ServerSet)>,
+    open: VecMap<ServerId, (RoundId, ServerSet)>,
 }
 
 impl ActorStep<'_> {

@@ -1,17 +1,17 @@
 //! Tracks when the messages of a path are sent and delivered, for its sequence diagram.
 
 use super::svg::{Arrow, Sent};
-use std::collections::BTreeMap;
+use types::small::VecMap;
 
 /// The messages sent so far, identified by keys of type `K`.
 pub struct Messages<K> {
     /// Each message, and whether it has been delivered.
-    sent: BTreeMap<K, (Sent, bool)>,
+    sent: VecMap<K, (Sent, bool)>,
 }
 
 impl<K: Ord> Default for Messages<K> {
     fn default() -> Self {
-        let sent = BTreeMap::new();
+        let sent = VecMap::new();
         Self { sent }
     }
 }

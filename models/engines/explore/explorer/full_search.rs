@@ -6,10 +6,10 @@ use search::engine::{self, End, Limits, Progress};
 use search::memory;
 use serde_json::{Value, json};
 use stateright::{Expectation, Model};
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::thread::available_parallelism;
+use types::small::VecMap;
 
 /// The state of the background search, which starts when the user requests it.
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub struct FullSearch {
     started: AtomicBool,
     progress: Progress,
     /// How the search ended, and the path to each discovered property.
-    result: Mutex<Option<(End, BTreeMap<&'static str, String>)>>,
+    result: Mutex<Option<(End, VecMap<&'static str, String>)>>,
 }
 
 impl FullSearch {

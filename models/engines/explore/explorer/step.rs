@@ -3,7 +3,7 @@
 use crate::checked::Checked;
 use crate::display::svg::Diagram;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use types::small::VecMap;
 
 /// Describes the step from `before` to `after`, and explains each invariant in `violated`.
 ///
@@ -35,7 +35,7 @@ pub fn to_json<M: Checked>(
 
 /// Returns the names of a diagram's lanes, and the part of the diagram for each step number.
 pub fn diagram_to_json(diagram: &Diagram) -> Value {
-    json!({ "lanes": diagram.lanes, "strips": BTreeMap::from_iter(diagram.strips()) })
+    json!({ "lanes": diagram.lanes, "strips": VecMap::from_iter(diagram.strips()) })
 }
 
 /// Returns a sentence that describes `action`, including why it is ignored or starts an election.

@@ -249,8 +249,7 @@ impl World<'_> {
         if self.checks.progress.stable_for(self.now) < Some(limit) {
             return;
         }
-        let mut connections = self.connections.values();
-        self.check(connections.try_for_each(|connection| {
+        let result = self.connections.values().try_for_each(|connection| {
             let machine = &self.machines[connection.machine];
             if self.now < machine.paused_until + limit {
                 return Ok(());
@@ -258,7 +257,8 @@ impl World<'_> {
             self.users[connection.user]
                 .client
                 .check_wait(self.instant(), limit, machine.id)
-        }));
+        });
+        self.check(result);
     }
 
     /// Ends the run once all members serve and a write has succeeded after the last fault.

@@ -132,7 +132,7 @@ impl World<'_> {
         let client = &mut self.users[number].client;
         let connection = client
             .stream
-            .and_then(|id| self.connections.remove_entry(&id));
+            .and_then(|id| Some((id, self.connections.remove(&id)?)));
         client.lose_connection();
         if let Some((id, Connection { machine, .. })) = connection {
             let event = ProcessEvent::Requests(id, vec![ClientInput::Disconnected]);

@@ -23,12 +23,13 @@ use promises::Violation;
 use promises::event_queue::EventQueue;
 use promises::faults::{Fault, MAX_WAIT_MS};
 use promises::oracle::Oracle;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 use types::ServerId;
 use types::rng::Rng;
+use types::small::VecMap;
 
 pub use checks::{NO_PANIC, WITNESSES};
 
@@ -45,7 +46,7 @@ pub struct Outcome {
     /// The hashes of the kinds of steps and of ensemble states that the run has reached.
     pub behaviours: HashSet<u64, foldhash::fast::FixedState>,
     /// The number of injected faults of each kind, and of the situations that test each promise.
-    pub events: BTreeMap<String, u64>,
+    pub events: VecMap<String, u64>,
     /// The notable steps, if the run was recorded.
     pub trace: Option<Vec<Step>>,
 }
@@ -106,7 +107,7 @@ struct World<'a> {
     machines: Vec<Machine>,
     network: Network,
     users: Vec<User>,
-    connections: BTreeMap<u64, Connection>,
+    connections: VecMap<u64, Connection>,
     operator: Operator,
     /// The faults that wait for a server to change its state.
     waiting: Vec<Fault>,
@@ -134,7 +135,7 @@ impl<'a> World<'a> {
             machines,
             network: Network::new(setup.ids.len(), rng.next_u64()),
             users: User::all(&setup, plan.clients as usize, origin, &mut rng),
-            connections: BTreeMap::new(),
+            connections: VecMap::new(),
             operator: Operator::default(),
             waiting: Vec::new(),
             faults_end: Duration::ZERO,

@@ -10,9 +10,10 @@ use service::clock::Time;
 use service::replica::Timer;
 use service::{Input, Msg, PeerMsg, Replica};
 use stateright::actor::{Command, Out};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::time::Duration;
+use types::small::VecMap;
 use verification::refinement::{self, Monitor};
 use zab::{History, StepOutcome};
 
@@ -46,11 +47,11 @@ impl World<'_> {
             status: Status::default(),
             started_at: self.now,
             stops_at: None,
-            links: BTreeMap::new(),
+            links: VecMap::new(),
             peers: Vec::new(),
             pending: VecDeque::new(),
             flushing: 0,
-            timers: BTreeMap::new(),
+            timers: VecMap::new(),
             backlog: Vec::new(),
             time: Time::default(),
             disk_monitor: DiskMonitor::new(instant, replica.zab().config.disk_timeout),

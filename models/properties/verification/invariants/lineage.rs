@@ -61,7 +61,7 @@ pub fn ensemble_found<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// writes outside its ensemble.
 pub fn member_never_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
-        if let Some((peer, diverged)) = state.diverged().first_key_value() {
+        if let Some((peer, diverged)) = state.diverged().iter().next() {
             let reason = diverged.divergence.clone();
             return Err(Violation(format!(
                 "server {id} has rejected server {peer}: {reason}"

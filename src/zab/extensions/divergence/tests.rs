@@ -3,7 +3,7 @@
 use super::*;
 use crate::testing::{PROPOSE_123, TestServer, at, history, record, set};
 use crate::{Broadcast, EpochRecord};
-use std::collections::BTreeMap;
+use types::small::VecMap;
 
 const DIVERGENCE: Divergence = Divergence {
     reason: Reason::DuplicateEpoch(Epoch(1)),
@@ -224,10 +224,10 @@ fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
         step.leader_mut().stage = Stage::Broadcast(Broadcast {
             epoch: Epoch(1),
             initial: Zxid::ZERO,
-            acked: BTreeMap::new(),
-            progress: BTreeMap::new(),
-            recovering: BTreeMap::new(),
-            incarnations: BTreeMap::new(),
+            acked: VecMap::new(),
+            progress: VecMap::new(),
+            recovering: VecMap::new(),
+            incarnations: VecMap::new(),
             unconfirmed: Default::default(),
             established,
             disks_changed_after: None,

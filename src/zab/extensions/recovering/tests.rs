@@ -5,9 +5,9 @@ use crate::Config;
 use crate::testing::{Numbers, PROPOSE_123, TestServer, at, history, record, set};
 use crate::{Ack, Broadcast, DurableMark, EpochRecord, Leader, Role, StateSummary, StepOutcome};
 use stateright::actor::Command;
-use std::collections::BTreeMap;
 use types::Round;
 use types::quorum::Membership;
+use types::small::VecMap;
 
 fn disks(intact: &[u64], bootstrapping: &[u64], new: &[u64], wiped: &[u64]) -> DiskGroups {
     DiskGroups {
@@ -69,10 +69,10 @@ fn established(voter: u64, caught_up_at: Zxid) -> TestServer {
     let mut server = leader_in(Stage::Broadcast(Broadcast {
         epoch: Epoch(1),
         initial: Zxid::ZERO,
-        acked: BTreeMap::new(),
-        progress: BTreeMap::new(),
-        recovering: BTreeMap::from([(ServerId(voter), caught_up_at)]),
-        incarnations: BTreeMap::new(),
+        acked: VecMap::new(),
+        progress: VecMap::new(),
+        recovering: VecMap::from([(ServerId(voter), caught_up_at)]),
+        incarnations: VecMap::new(),
         unconfirmed: Default::default(),
         established: true,
         disks_changed_after: None,
@@ -91,7 +91,7 @@ fn last_zxid(server: &TestServer) -> Zxid {
 
 #[test]
 fn servers_are_grouped_by_disk_state() {
-    let reports = BTreeMap::from([
+    let reports = VecMap::from([
         (ServerId(2), report(DiskState::New, 1)),
         (ServerId(3), report(DiskState::New, 0)),
         (ServerId(4), report(DiskState::Wiped, 1)),
@@ -259,7 +259,7 @@ fn recovering_leader_marks_its_disk_as_wiped() {
         let mut server = established(2, NOT_CAUGHT_UP);
         server
             .step()
-            .begin_synchronization(Epoch(2), set(recovering), BTreeMap::new());
+            .begin_synchronization(Epoch(2), set(recovering), VecMap::new());
         server.state.storage.disk_state
     };
     assert_eq!(disk_state(&[1]), DiskState::Wiped);
