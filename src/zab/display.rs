@@ -73,7 +73,7 @@ impl<P: Payload> Display for Message<P> {
 impl Display for Notice {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Replaced(epoch, disk) => write!(f, "disk {disk} is replaced in epoch {epoch}"),
+            Self::Replaced(epoch, disk, _) => write!(f, "disk {disk} is replaced in epoch {epoch}"),
             Self::Superseded(epoch) => write!(f, "has accepted an epoch after {epoch}"),
             Self::NotLeading(None) => f.write_str("does not lead"),
             Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),

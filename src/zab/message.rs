@@ -108,7 +108,8 @@ pub enum Notice {
     Superseded(Epoch),
     /// The sender leads this epoch, and has recorded another disk than this one for the receiver.
     /// See [`disk_identity`](crate::extensions::disk_identity).
-    Replaced(Epoch, DiskId),
+    /// The zxid is the end of the leader's history, which lets the receiver detect a stale notice.
+    Replaced(Epoch, DiskId, Zxid),
 }
 
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
@@ -311,7 +312,7 @@ impl<P: Payload> Message<P> {
             Self::Notification(_)
             | Self::FollowerInfo(_)
             | Self::Notice(Notice::Leading { .. }) => None,
-            Self::Notice(Notice::Superseded(epoch) | Notice::Replaced(epoch, _))
+            Self::Notice(Notice::Superseded(epoch) | Notice::Replaced(epoch, ..))
             | Self::NewEpoch(NewEpoch { epoch, .. })
             | Self::AckEpoch(AckEpoch { epoch, .. })
             | Self::Reject(Rejection { epoch, .. })

@@ -6,8 +6,8 @@ use crate::cluster::{config, s};
 use crate::sim::{Faults, Sim, with_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use types::ServerId;
-use verification::Writes;
-use zab::{DiskState, Storage};
+use verification::{Envelope, Writes};
+use zab::{DiskState, Message, Notice, Storage};
 
 fn empty_disk() -> Storage<Writes> {
     Storage {
@@ -136,6 +136,24 @@ fn old_disk_commits_nothing_in_the_epoch_that_it_has_adopted() {
     assert!(!sim.cluster.delivered(leader).contains(&2));
     sim.resume_disk(followers[1]);
     settle(&mut sim);
+}
+
+#[test]
+fn delayed_notice_does_not_undo_the_recovery_of_an_old_disk() {
+    let mut sim = ensemble(3, 1);
+    let leader = sim.leader().unwrap();
+    let follower = s(leader.0 % 3 + 1);
+    let old = swap(&mut sim, follower, empty_disk());
+    let last = sim.cluster.state(leader).storage().history.last_zxid();
+    let notice = Notice::Replaced(old.current_epoch, old.disk_id, last);
+    swap(&mut sim, follower, old);
+    sim.cluster.deliver(&Envelope {
+        src: leader,
+        dst: follower,
+        message: Message::Notice(notice),
+    });
+    let storage = sim.cluster.state(follower).storage();
+    assert_eq!(storage.disk_state, DiskState::Intact);
 }
 
 /// This is the run from the proof that no protocol can tolerate the rollback of a disk.

@@ -222,7 +222,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         }),
         Message::Notice(zab::Notice::NotLeading(Some(EPOCH))),
         Message::Notice(zab::Notice::Superseded(EPOCH)),
-        Message::Notice(zab::Notice::Replaced(EPOCH, zab::DiskId(9))),
+        Message::Notice(zab::Notice::Replaced(EPOCH, zab::DiskId(9), Zxid(7))),
         Message::Notice(zab::Notice::Leading {
             round,
             established: true,

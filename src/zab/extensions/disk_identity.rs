@@ -94,7 +94,8 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Responds to a report or an acknowledgement from a replaced disk.
     pub(crate) fn reject_disk(&mut self, peer: ServerId, disk: DiskId) -> StepOutcome {
-        let notice = Notice::Replaced(self.broadcast().epoch, disk);
+        let last = self.state.storage.history.last_zxid();
+        let notice = Notice::Replaced(self.broadcast().epoch, disk, last);
         self.send(peer, Message::Notice(notice));
         StepOutcome::Ignored(Ignored::ReplacedDisk)
     }
@@ -108,6 +109,15 @@ impl<P: Payload> Step<'_, '_, P> {
             let storage = self.storage_mut();
             storage.lineage = storage.lineage.with_disks(disks);
         }
+    }
+
+    /// Returns whether the leader of `epoch` had this disk in its table when it proposed a
+    /// transaction after `zxid`. A notice from before that proposal must not undo the recovery.
+    pub(crate) fn is_recorded_after(&self, epoch: Epoch, zxid: Zxid) -> bool {
+        let storage = &self.state.storage;
+        storage.current_epoch == epoch
+            && storage.history.last_zxid() > zxid
+            && !self.is_replaced(self.me, storage.disk_id)
     }
 
     /// Marks this disk as wiped, and reports that to the leader of `epoch`. The leader repeats its

@@ -100,10 +100,11 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Handles a peer's notice about its role.
     pub(crate) fn on_notice(&mut self, peer: ServerId, notice: Notice) -> StepOutcome {
         match (&self.state.role, notice) {
-            (Role::Following(follower), Notice::Replaced(epoch, disk))
+            (Role::Following(follower), Notice::Replaced(epoch, disk, last))
                 if follower.leader == peer
                     && follower.epoch == Some(epoch)
-                    && disk == self.state.storage.disk_id =>
+                    && disk == self.state.storage.disk_id
+                    && !self.is_recorded_after(epoch, last) =>
             {
                 self.on_disk_replaced(epoch);
             }
