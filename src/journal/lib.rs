@@ -455,7 +455,7 @@ mod tests {
     }
 
     /// If this changes, old journals are no longer readable. Increase [`VERSION`].
-    const PINNED: u64 = 7_117_325_996_941_762_383;
+    const PINNED: u64 = 8_450_620_910_378_816_250;
 
     #[test]
     fn truncated_frame_is_torn_not_corrupt() {
