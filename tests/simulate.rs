@@ -82,6 +82,14 @@ fn server_that_knows_none_of_the_other_voters_finds_the_leader() {
     assert_passes(plan);
 }
 
+#[test]
+fn voter_joins_a_prospective_leader_whose_promotion_it_has_missed() {
+    assert_passes(
+        "10018424/0/HungDisk,5477,1,4758,1,302,41326/\
+         Reconfiguration,8698,0,1257,1,1089,49470/Power,9270,0,18000,1,13,774",
+    );
+}
+
 /// The leader also has no link to one of its two followers.
 #[test]
 fn leader_whose_disk_hangs_during_synchronization_steps_down() {

@@ -132,6 +132,11 @@ impl<P: Payload> Step<'_, '_, P> {
                 };
                 return self.on_notification(peer, notification);
             }
+            // This server has missed the leader's promotion to a voter, so its votes do not reach
+            // that leader, which would wait for them until initLimit.
+            (Role::Looking(_), Notice::Leading { .. }) if !self.is_voter(peer) => {
+                self.send(peer, self.notification());
+            }
             // Two prospective leaders may have split the voters, and may have no link to each other.
             (Role::Following(follower), Notice::Leading { .. })
                 if follower.epoch.is_none()
