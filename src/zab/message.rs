@@ -90,8 +90,8 @@ pub enum Message<P: Payload> {
     Notice(Notice),
 }
 
-/// A server's statement about its own role. Except for [`Self::Replaced`], it at most makes a timer
-/// of the receiver fire early; see [`notices`](crate::extensions::notices).
+/// A server's statement about its own role. Except for [`Self::Replaced`], it affects only the
+/// receiver's timers and elections; see [`notices`](crate::extensions::notices).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Notice {
     /// The sender does not lead the receiver. The value is the epoch in which the receiver follows

@@ -223,7 +223,8 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 let is_served = !faults.compacts && logged(fetch.epoch) >= Some(fetch.through);
                 is_served || matches!(stage(to, fetch.epoch), Leadership::Over)
             }
-            // A notice only starts a timer, and the checker may fire any timer at any time.
+            // Most notices only start a timer, and the checker may fire any timer at any time. The
+            // searches omit the other effects, which the random explorer covers.
             Message::Notice(_) => true,
             // A rejection is sent only once, and only after a fault.
             Message::Reject(_) => false,
