@@ -79,7 +79,7 @@ pub enum WireError {
     TooLong(usize),
     /// The peer uses another version of the protocol.
     #[error(
-        "unsupported protocol version {0}; use ZooKeeper 3.8 or 3.9 with multiAddress.enabled=false \
+        "unsupported protocol version {0}; use ZooKeeper 3.5 to 3.9 with multiAddress.enabled=false \
          and the same value of sslQuorum"
     )]
     Version(i64),

@@ -9,7 +9,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// The releases of ZooKeeper with which the protocol between servers is tested.
-const SUPPORTED_VERSIONS: [&str; 2] = ["3.8.", "3.9."];
+const SUPPORTED_VERSIONS: [&str; 5] = ["3.5.", "3.6.", "3.7.", "3.8.", "3.9."];
 /// The number of transactions by which a server may be behind the leader.
 const MAX_LAG: u64 = 1000;
 
@@ -164,8 +164,13 @@ pub fn unsupported_version(server: &ServerStatus) -> Option<String> {
     let version = server.version.as_ref()?.strip_prefix("ZooKeeper ")?;
     let is_supported = SUPPORTED_VERSIONS.iter().any(|it| version.starts_with(it));
     let name = server.name();
-    (!is_supported)
-        .then(|| format!("{name} runs ZooKeeper {version}; use 3.8 or 3.9 on all servers"))
+    (!is_supported).then(|| {
+        format!(
+            "{name} runs ZooKeeper {version}, but a live migration needs 3.5 to 3.9; upgrade \
+             ZooKeeper first, or use the offline import: stop all servers, and start keepright on \
+             their data directories without zookeeperPeers"
+        )
+    })
 }
 
 fn is_zookeeper(server: &ServerStatus) -> bool {
@@ -252,7 +257,7 @@ mod tests {
         let differs = (KEEPRIGHT.0, "DIFFERS since 0x2\nMigration: reversible\n");
         let cases = [
             ([ZOOKEEPER, differs, ZOOKEEPER], "tree of server 2 differs"),
-            ([ZOOKEEPER, ("ZooKeeper 3.7.2", ""), KEEPRIGHT], "3.7.2"),
+            ([ZOOKEEPER, ("ZooKeeper 3.4.14", ""), KEEPRIGHT], "offline"),
             ([KEEPRIGHT, KEEPRIGHT, ZOOKEEPER], "still handing"),
             ([ZOOKEEPER, (KEEPRIGHT.0, ""), KEEPRIGHT], "zookeeperPeers"),
             (

@@ -244,7 +244,7 @@ class ZooKeeper(Ensemble):
 
 def zookeeper_command(version, *java_options):
     """Return the command that starts ZooKeeper, without the path of its configuration."""
-    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    main = packages.zookeeper_class(version, "server.quorum.QuorumPeerMain")
     return ["java", *java_options, "-cp", packages.zookeeper(version), main]
 
 

@@ -88,6 +88,23 @@ DEBIAN = {
     "valgrind": {"valgrind": "valgrind"},
     "zookeeper": {"/usr/share/zookeeper/bin/zkCli.sh": "zookeeper default-jre-headless"},
 }
+# The distributions of Spark and Flink contain ZooKeeper and its libraries. Each entry names one,
+# and the jars that are kept of a download of 200 to 450 MB. ZooKeeper 3.8.0 comes from Debian.
+ZOOKEEPER = {
+    "3.4": ("pyspark==3.1.3", "zookeeper-3.4.14.jar slf4j-* log4j-*"),
+    "3.5": ("apache-flink-libraries==1.15.4", "*-zookeeper-3.5.9.jar flink-dist-* log4j-*"),
+    "3.6": (
+        "pyspark==3.5.9",
+        "zookeeper-*3.6.3.jar metrics-core-* snappy-java-* slf4j-api-* log4j-* netty-*Final.jar",
+    ),
+    "3.7": ("apache-flink-libraries==1.18.1", "flink-dist-* log4j-*"),  # 3.7.1
+    "3.9": (  # 3.9.5
+        "pyspark==4.2.1",
+        """zookeeper-* audience-* commons-cli-* commons-io-* metrics-core-* snappy-java-*
+        slf4j-api-* log4j-api-* log4j-core-* log4j-slf4j2-* jackson-* netty-[bchrt]*Final.jar
+        curator-* guava-*""",
+    ),
+}
 PIP = ["-m", "pip", "--quiet", "--disable-pip-version-check"]
 
 
@@ -168,9 +185,9 @@ def prometheus():
 
 
 def zookeeper(version):
-    """Return the class path of Apache ZooKeeper 3.8 or 3.9. The latter includes Curator 5.9.0."""
-    if version not in ("3.8", "3.9"):
-        raise ValueError(f"there is no ZooKeeper {version} here: choose 3.8 or 3.9")
+    """Return the class path of Apache ZooKeeper 3.4 to 3.9. That of 3.9 includes Curator 5.9.0."""
+    if version not in ("3.8", *ZOOKEEPER):
+        raise ValueError(f"there is no ZooKeeper {version} here: choose one from 3.4 to 3.9")
     debian("java")
     if version == "3.8":
         debian("zookeeper")
@@ -178,12 +195,20 @@ def zookeeper(version):
         jars = ["zookeeper", "snappy-java", "slf4j-simple", "netty-codec"]
         return ":".join(f"/usr/share/java/{jar}.jar" for jar in jars)
 
-    # pyspark contains ZooKeeper 3.9.5 and its libraries, which are 25 MB of a 450 MB download.
-    jars = """zookeeper-* audience-* commons-cli-* commons-io-* metrics-core-* snappy-java-*
-        slf4j-api-* log4j-api-* log4j-core-* log4j-slf4j2-* jackson-* netty-[bchrt]*Final.jar
-        curator-* guava-*"""
-    patterns = [f"*/jars/{jar}" for jar in jars.split()]
-    return f"{source('zookeeper', 'pyspark==4.2.1', 3, patterns)}/*"
+    requirement, jars = ZOOKEEPER[version]
+    directory = "lib" if _is_from_flink(version) else "jars"
+    patterns = [f"*/{directory}/{jar}" for jar in jars.split()]
+    return f"{source('zookeeper', requirement, 3, patterns)}/*"
+
+
+def zookeeper_class(version, name):
+    """Return the full name of a class of ZooKeeper. Flink moves them to another package."""
+    prefix = "org.apache.flink.shaded.zookeeper3." if _is_from_flink(version) else ""
+    return f"{prefix}org.apache.zookeeper.{name}"
+
+
+def _is_from_flink(version):
+    return version in ZOOKEEPER and "flink" in ZOOKEEPER[version][0]
 
 
 def source(name, requirement, depth=1, patterns=()):

@@ -15,6 +15,8 @@ TLS_SETTINGS = [
 ]
 # The kinds of server. A FINAL server is keepright without `zookeeperPeers`.
 ZOOKEEPER, KEEPRIGHT, FINAL = "Z", "K", "F"
+# The releases of ZooKeeper that can take part. 3.5 has no digests.
+VERSIONS = ["3.9", "3.8", "3.7", "3.6", "3.5"]
 
 
 class Mixed(Ensemble):
