@@ -216,7 +216,10 @@ impl Scenario {
                 | Message::NewEpoch(_)
                 | Message::AckEpoch(_)
                 | Message::Reject(_) => kinds::ELECTION,
-                Message::Sync(_) | Message::NewLeader(_) => kinds::SYNC,
+                Message::Sync(_)
+                | Message::NewLeader(_)
+                | Message::RepairRequest(_)
+                | Message::RepairResponse(_) => kinds::SYNC,
                 Message::Propose(_) | Message::Inform(_) | Message::Fetch(_) => kinds::PROPOSALS,
                 Message::Ack(_) => kinds::ACKS,
                 Message::Commit(_) => kinds::COMMITS,

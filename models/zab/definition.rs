@@ -4,6 +4,7 @@ use crate::bounded::bounds::{Bounds, BoundsError};
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::Environment;
 use crate::liveness::convergence;
+use crate::repair::RepairModel;
 use crate::unbounded::{self, Unbounded};
 use crate::{bugs, mutants};
 use explore::Error;
@@ -16,7 +17,9 @@ use verification::{Mutant, Writes};
 /// Returns the entries of the bounded models, followed by that of the unbounded model.
 pub fn entries() -> Vec<Entry> {
     let bounded = catalogue::ALL.iter().map(|it| Entry::of(BoundedModel(it)));
-    bounded.chain([Entry::of(UnboundedModel)]).collect()
+    bounded
+        .chain([Entry::of(RepairModel), Entry::of(UnboundedModel)])
+        .collect()
 }
 
 struct BoundedModel(&'static Spec);

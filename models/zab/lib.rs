@@ -9,6 +9,7 @@ mod definition;
 pub mod liveness;
 pub mod mutants;
 pub mod playground;
+mod repair;
 #[cfg(test)]
 mod tests;
 pub mod unbounded;

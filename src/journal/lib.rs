@@ -26,7 +26,7 @@ use zab::{Difference, Message, Storage, Zab};
 /// The first bytes of every journal file.
 pub const MAGIC: [u8; 8] = *b"KRJOURNL";
 /// The format version, which follows [`MAGIC`].
-pub const VERSION: u32 = 18;
+pub const VERSION: u32 = 19;
 /// Size of the length, its complement and the checksum that precede a frame's content.
 pub const FRAME_HEADER_BYTES: usize = 20;
 /// Size of the time and digests that precede the input in a record.
@@ -141,6 +141,12 @@ impl<'a> Action<'a> {
                     newer: Some(step),
                     ..
                 })) => Self::SendHistory(number(*to), *epoch, Outline::of(step)),
+                PeerMsg::Zab(Message::RepairResponse(response)) => match &response.step {
+                    Some(step) => {
+                        Self::SendHistory(number(*to), response.accepted_epoch, Outline::of(step))
+                    }
+                    None => Self::Send(number(*to), message),
+                },
                 message => Self::Send(number(*to), message),
             },
             Command::Send(to, Msg::ToClient(output)) => Self::ToClient(number(*to), output),

@@ -191,6 +191,7 @@ fn content<M: Wire>(message: &M) -> (Option<&StateOf<M>>, &[Logged<M>]) {
     let step = match message.zab() {
         Some(Message::Sync(sync)) => Some(&sync.step),
         Some(Message::AckEpoch(ack)) => ack.newer.as_deref(),
+        Some(Message::RepairResponse(response)) => response.step.as_ref(),
         _ => None,
     };
     match step {
@@ -210,6 +211,7 @@ fn with_content<M: Wire>(
     let step = match message.zab_mut()? {
         Message::Sync(sync) => &mut sync.step,
         Message::AckEpoch(ack) => ack.newer.as_deref_mut()?,
+        Message::RepairResponse(response) => response.step.as_mut()?,
         _ => return None,
     };
     match step {

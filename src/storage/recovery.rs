@@ -238,6 +238,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         disk_state,
         disk_id,
         incarnation: 0,
+        damage: None,
     };
     if let Some(record) = storage.incomplete_epoch() {
         return Err(StorageError::EpochGap {

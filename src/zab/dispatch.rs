@@ -34,6 +34,7 @@ impl<P: Payload> Actor for Zab<P> {
         let mut state = Cow::Owned(state);
         let mut step = Step::new(self, me, &mut state, out);
         step.set_timer(Timer::Heartbeat);
+        step.begin_repair();
         step.begin_search();
         step.begin_consultation();
         step.look_for_leader(Round::default());
@@ -70,6 +71,9 @@ impl<P: Payload> Zab<P> {
             },
             Msg::Saved(count) => step.on_saved(count),
             Msg::Propose(txns) => step.on_propose(txns),
+            Msg::Snapshot(_) | Msg::Elected(_) if step.state.repair.is_some() => {
+                StepOutcome::Ignored(Ignored::Damaged)
+            }
             Msg::Snapshot(snapshot) => step.on_snapshot(snapshot),
             Msg::Elected(leader) => step.on_elected(leader),
             Msg::Contact(contact) => step.on_contact(contact),
@@ -124,6 +128,10 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
         self.notify_stray_learner(peer, &message);
         match message {
+            // Extension: a damaged server takes part only in repairs.
+            Message::RepairRequest(request) => self.on_repair_request(peer, request),
+            Message::RepairResponse(response) => self.on_repair_response(peer, *response),
+            _ if self.state.repair.is_some() => StepOutcome::Ignored(Ignored::Damaged),
             // Phase 0: election.
             Message::Notification(notification) => self.on_notification(peer, notification),
             // Phase 1: discovery.
@@ -157,6 +165,7 @@ impl<P: Payload> Step<'_, '_, P> {
         self.state.to_mut().durable = mark;
         self.release_unsaved();
         match self.state.role {
+            Role::Looking(_) if self.state.repair.is_some() => self.end_repair(),
             Role::Looking(_) if declined => {
                 self.reconsider_candidacy(None, ElectionReason::DiskStalled)
             }

@@ -61,6 +61,15 @@ impl<P: Payload> Display for Message<P> {
                 write!(f, "Commit(epoch {}, up to {}{note})", m.epoch, m.zxid)
             }
             Self::Inform(m) => write!(f, "Inform({})", proposal(m)),
+            Self::RepairRequest(m) => {
+                let gaps = m.gaps.iter().take(MAX_LISTED);
+                let gaps = gaps.map(|gap| format!("after {} up to {}", gap.after, gap.through));
+                write!(f, "RepairRequest({})", Vec::from_iter(gaps).join(", "))
+            }
+            Self::RepairResponse(m) => match &m.step {
+                Some(step) => write!(f, "RepairResponse({step})"),
+                None => f.write_str("RepairResponse(no copy)"),
+            },
             Self::Fetch(m) => write!(
                 f,
                 "Fetch(epoch {}, after {} up to {})",

@@ -346,7 +346,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Sends this LOOKING server's vote to all voters and to its candidate.
     pub(crate) fn notify_voters(&mut self) {
-        if self.zab.config.elections == Elections::External {
+        if self.zab.config.elections == Elections::External || self.state.repair.is_some() {
             return;
         }
         let message = self.notification();

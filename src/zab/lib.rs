@@ -74,8 +74,8 @@
 //!   [`progress`] of each learner, and a learner requests what it lacks to [`catch_up`].
 //! * **Saving takes time.** The actor requests a save and later receives [`Msg::Saved`]. It sends a
 //!   promise or an acknowledgement only after the data that it describes is durable.
-//! * **There are [`extensions`]** for the first start, diverged histories, lost and slow disks,
-//!   membership changes and partial network partitions. They can be skipped on a first reading.
+//! * **There are [`extensions`]** for the first start, diverged histories, lost, damaged and slow
+//!   disks, membership changes and partial network partitions. Skip them on a first reading.
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
 //!
@@ -196,19 +196,19 @@ pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
 pub use history::{
-    Batch, Change, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark, EnsembleId,
-    Entry, EpochRecord, History, Lineage, Payload, Serializable, Snapshot, StateSummary, Storage,
-    VoterConfig, lineage, retained,
+    Batch, Change, Damage, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
+    EnsembleId, Entry, EpochRecord, Gap, History, Lineage, Payload, Run, Serializable, Snapshot,
+    StateSummary, Storage, VoterConfig, lineage, retained,
 };
 pub use inflow::{Early, Inflow};
 pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Message, Msg, NewEpoch,
-    NewLeader, Notice, PeerSummary, Proposal, Rejection, SyncStep,
+    NewLeader, Notice, PeerSummary, Proposal, Rejection, RepairRequest, RepairResponse, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{
-    Broadcast, Consultation, Diverged, Follower, Leader, Progress, Report, Role, Search, Stage,
-    State,
+    Broadcast, Consultation, Diverged, Follower, Leader, Progress, Repair, Report, Role, Search,
+    Stage, State,
 };
 pub use step::Step;
 pub use types::mutant;

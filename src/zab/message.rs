@@ -1,14 +1,14 @@
 //! The inputs of the actor: messages from other servers, and events from its own runtime.
 //!
 //! The network may lose, duplicate, delay and reorder messages. Each message therefore states a
-//! fact that its sender never retracts. All messages except FollowerInfo carry the epoch or
-//! election round to which they belong, so that the receiver can recognize a stale message.
+//! fact that its sender never retracts. All messages except FollowerInfo name the epoch, election
+//! round or history to which they belong, so that the receiver can recognize a stale message.
 //!
 //! Spec: the "Messages" sections of `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 //! Departs from ZooKeeper: D01 in `spec/deviations.toml`.
 
 use crate::history::{
-    Batch, Difference, DiskId, DiskState, DiskTable, Divergence, EnsembleId, Lineage, Payload,
+    Batch, Difference, DiskId, DiskState, DiskTable, Divergence, EnsembleId, Gap, Lineage, Payload,
     Snapshot, StateSummary,
 };
 use crate::vote::Notification;
@@ -88,6 +88,10 @@ pub enum Message<P: Payload> {
     Fetch(Fetch),
     /// Between any two servers: shows the receiver that its role may be futile.
     Notice(Notice),
+    /// Repair extension, to any server: asks for the unreadable parts of the sender's history.
+    RepairRequest(RepairRequest),
+    /// Repair extension, to a damaged server: provides one such part, or states that there is none.
+    RepairResponse(Box<RepairResponse<P>>),
 }
 
 /// A server's statement about its own role. Except for [`Self::Replaced`], it affects only the
@@ -295,6 +299,38 @@ pub struct Fetch {
     pub window_bytes: usize,
 }
 
+/// A damaged server's request for the unreadable parts of its history.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RepairRequest {
+    /// The sender's current epoch and last zxid, which may be unreadable.
+    pub history: StateSummary,
+    /// The lineage of the sender's history.
+    pub lineage: Lineage,
+    /// The highest zxid that the sender knows to be committed.
+    pub committed: Zxid,
+    /// The missing parts, in order.
+    pub gaps: Vec<Gap>,
+}
+
+/// The response to a [`RepairRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound = "P: crate::Serializable")]
+pub struct RepairResponse<P: Payload> {
+    /// The sender's accepted epoch.
+    pub accepted_epoch: Epoch,
+    /// The sender's current epoch and last zxid, which may be unreadable.
+    pub history: StateSummary,
+    /// The lineage of the sender's history.
+    pub lineage: Lineage,
+    /// Whether `history` describes everything that the sender has acknowledged.
+    pub has_all_promises: bool,
+    /// The last zxid that the sender knows to be in both histories.
+    pub common: Zxid,
+    /// A step that reduces the damage, if the sender has one. A DIFF lies within one gap, and a
+    /// SNAP replaces only the transactions that its snapshot covers.
+    pub step: Option<Difference<P>>,
+}
+
 impl<P: Payload> Message<P> {
     /// Returns the content of a Propose or an Inform, or `None` for any other message.
     pub fn proposal(&self) -> Option<&Proposal<P>> {
@@ -311,6 +347,8 @@ impl<P: Payload> Message<P> {
             Self::Notice(Notice::NotLeading(epoch)) => *epoch,
             Self::Notification(_)
             | Self::FollowerInfo(_)
+            | Self::RepairRequest(_)
+            | Self::RepairResponse(_)
             | Self::Notice(Notice::Leading { .. }) => None,
             Self::Notice(Notice::Superseded(epoch) | Notice::Replaced(epoch, ..))
             | Self::NewEpoch(NewEpoch { epoch, .. })
@@ -358,6 +396,8 @@ pub struct PeerSummary {
     pub disk_id: DiskId,
     /// How quickly the server's disk completes saves.
     pub disk_health: DiskHealth,
+    /// Whether the server casts no votes, because it is repairing its history.
+    pub is_damaged: bool,
     /// The established leader under which the server serves. Only the operator's log uses this.
     pub leader: Option<ServerId>,
 }

@@ -88,6 +88,9 @@ pub enum Ignored {
     /// The message is from a disk that has been replaced by another one.
     #[error("the sender's disk has been replaced")]
     ReplacedDisk,
+    /// This server takes part in no phase until it has repaired its history.
+    #[error("this server is repairing its history")]
+    Damaged,
 }
 
 /// The reason why a server left its role and started an election.

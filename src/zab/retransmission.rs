@@ -43,6 +43,7 @@ impl<P: Payload> Step<'_, '_, P> {
         self.set_timer(Timer::Heartbeat);
         self.advance_search();
         self.advance_consultation();
+        self.advance_repair();
         self.detect_stalls();
         match self.state.role {
             Role::Looking(_) => self.notify_voters(),

@@ -58,6 +58,8 @@ pub struct State<P: Payload> {
     pub congested: ServerSet,
     /// The transactions in flight from the leader to this server's disk.
     pub inflow: Inflow<P>,
+    /// The repair of a damaged history, until its result is durable.
+    pub repair: Option<Box<Repair<P>>>,
 }
 
 /// The role of a server.
@@ -234,6 +236,19 @@ pub struct Consultation {
     pub summaries: VecMap<ServerId, PeerSummary>,
 }
 
+/// The progress of a server's [repair](crate::extensions::repair) of its history.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound = "P: crate::Serializable")]
+pub struct Repair<P: Payload> {
+    /// The recovered storage, with all parts that peers have sent so far.
+    pub storage: Storage<P>,
+    /// The peer that the last heartbeat asked, or initially this server.
+    pub asked: ServerId,
+    /// The peers that have none of the missing parts, each with the last transaction of this
+    /// history that it may have logged.
+    pub without_copy: VecMap<ServerId, Zxid>,
+}
+
 impl<P: Payload> State<P> {
     /// Creates the state of a server that has just loaded `storage` from its disk. The commit point
     /// is not durable, so only the snapshot is known to be committed.
@@ -253,6 +268,7 @@ impl<P: Payload> State<P> {
             yields: false,
             congested: ServerSet::EMPTY,
             inflow: Inflow::default(),
+            repair: None,
             storage,
         }
     }

@@ -41,6 +41,15 @@ impl<P: Payload> State<P> {
             "data waits for the disk although no save is pending"
         );
 
+        assert!(
+            storage.damage.is_none() || (self.repair.is_some() && self.pending.is_empty()),
+            "a damaged history is used or saved"
+        );
+        assert!(
+            self.repair.is_none() || (self.follower().is_none() && !self.is_leading()),
+            "the server has a leader during its repair"
+        );
+
         if let Some(follower) = self.follower() {
             assert!(
                 follower.epoch.is_some() || !follower.serving,

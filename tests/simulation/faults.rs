@@ -79,7 +79,7 @@ impl World {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
                 FaultKind::Reconfiguration => reconfigures,
                 // Only `check simulate` has these faults.
-                FaultKind::EditedFile | FaultKind::OldDisk => false,
+                FaultKind::EditedFile | FaultKind::OldDisk | FaultKind::Damage => false,
                 FaultKind::FatalReconfiguration
                 | FaultKind::FailedSuccessor
                 | FaultKind::MoveLeader
@@ -263,7 +263,9 @@ impl World {
                 let to = Some(types::ServerId(u64::from(sid)));
                 self.clients[CLIENTS].burst = vec![Request::MoveLeader { to }];
             }
-            FaultKind::EditedFile | FaultKind::OldDisk => unreachable!("no run enables {kind:?}"),
+            FaultKind::EditedFile | FaultKind::OldDisk | FaultKind::Damage => {
+                unreachable!("no run enables {kind:?}")
+            }
             FaultKind::KillAll => {
                 self.note(|| "all servers are killed".to_owned());
                 for sid in self.sids() {

@@ -57,6 +57,7 @@ impl Directory {
         }
         let accepted_epoch = accepted.max(last.epoch());
         Ok(Storage {
+            damage: None,
             accepted_epoch,
             current_epoch,
             history,

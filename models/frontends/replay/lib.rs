@@ -386,6 +386,7 @@ fn entries(input: &Input) -> &[Entry<Arc<Txn>>] {
         | Message::Inform(zab::Proposal { batch, .. }) => batch,
         Message::Sync(sync) => entries_of(&sync.step),
         Message::AckEpoch(ack) => ack.newer.as_deref().map_or(&[], entries_of),
+        Message::RepairResponse(response) => response.step.as_ref().map_or(&[], entries_of),
         _ => &[],
     }
 }

@@ -80,6 +80,7 @@ pub struct Status {
     pub may_serve: bool,
     pub epochs: (Epoch, Epoch),
     pub disk_state: DiskState,
+    pub is_damaged: bool,
     /// The last change of the membership in its history.
     pub last_change: Zxid,
 }
@@ -98,7 +99,11 @@ impl Process {
                 discriminant(zab.role()),
                 zab.leading().map(|leader| discriminant(&leader.stage)),
                 zab.storage().disk_state,
-                [zab.serving(), state.service().is_holding()],
+                [
+                    zab.serving(),
+                    zab.repair().is_some(),
+                    state.service().is_holding(),
+                ],
                 [
                     config.next.is_some(),
                     config.votes(self.replica.config().sid),
@@ -145,7 +150,7 @@ impl Machine {
 
     pub fn is_healthy(&self, now: Duration) -> bool {
         let is_running = self.awake(now).is_some_and(|it| it.stops_at.is_none());
-        is_running && self.hung_until.max(self.slow_until) <= now
+        is_running && self.disk.damage.is_none() && self.hung_until.max(self.slow_until) <= now
     }
 
     pub fn serves(&self) -> bool {
@@ -164,6 +169,8 @@ impl Machine {
         };
         if now < self.paused_until {
             label += ", paused";
+        } else if self.disk.damage.is_some() {
+            label += ", damaged";
         } else if self.serves() {
             label += ", serving";
         }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use types::rng::Rng;
 
 /// The kinds of faults that apply to replicas. The others need real files or a real transport.
-pub(crate) const KINDS: [FaultKind; 22] = [
+pub(crate) const KINDS: [FaultKind; 23] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -30,6 +30,7 @@ pub(crate) const KINDS: [FaultKind; 22] = [
     FaultKind::OldCopy,
     FaultKind::OldDisk,
     FaultKind::KillAll,
+    FaultKind::Damage,
 ];
 
 /// The kinds of faults that make some servers unavailable.

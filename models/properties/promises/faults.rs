@@ -94,10 +94,13 @@ pub enum FaultKind {
     OldDisk,
     /// The operator moves the leadership.
     MoveLeader,
+    /// Several servers restart with unreadable records or snapshots. Each transaction that may be
+    /// committed keeps one copy.
+    Damage,
 }
 
 /// All kinds of faults. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 41] = [
+pub const KINDS: [FaultKind; 42] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -139,6 +142,7 @@ pub const KINDS: [FaultKind; 41] = [
     FaultKind::EditedFile,
     FaultKind::OldDisk,
     FaultKind::MoveLeader,
+    FaultKind::Damage,
 ];
 
 /// The longest time for which a fault [waits](Fault::waits) for a server to change its state.

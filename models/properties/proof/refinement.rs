@@ -78,6 +78,19 @@ impl<P: Payload> Monitor<P> {
         saves: &[&Storage<P>],
         sent: &[(ServerId, &Message<P>)],
     ) -> Verdict {
+        if self.disk.damage.is_some() {
+            if after.repair().is_some() {
+                self.pending.extend(saves.iter().copied().cloned());
+                return disks::check_repair(self.id, &self.disk, saves, sent);
+            }
+            // To the specification, the server was down until now.
+            let Some(repaired) = self.pending.pop_back() else {
+                return ensure(self.id, false, || {
+                    "ignores the damage of its disk".to_owned()
+                });
+            };
+            *self = Self::new(self.id, repaired);
+        }
         let durable = (self.pending.len() + saves.len()).saturating_sub(after.pending_saves());
         let mut verdict = Ok(());
         for save in self.pending.drain(..durable.min(self.pending.len())) {
@@ -112,6 +125,9 @@ impl<P: Payload> Monitor<P> {
     /// # Errors
     /// Fails if no sequence of writes that the specification allows results in `found`.
     pub fn check_recovery(&self, found: &Storage<P>) -> Verdict {
+        if self.disk.damage.is_some() || found.damage.is_some() {
+            return Ok(()); // The specification has no damaged disks.
+        }
         let id = self.id;
         let mut old = &self.disk;
         let mut newest = self.newest_snapshot;

@@ -226,6 +226,7 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
             // Most notices only start a timer, and the checker may fire any timer at any time. The
             // searches omit the other effects, which the random explorer covers.
             Message::Notice(_) => true,
+            Message::RepairRequest(_) | Message::RepairResponse(_) => false,
             // A rejection is sent only once, and only after a fault.
             Message::Reject(_) => false,
             Message::AckEpoch(zab::AckEpoch { epoch, .. }) => match stage(to, *epoch) {
@@ -374,7 +375,7 @@ fn is_irrelevant_to_follower<P: Payload>(
             true
         }
         Message::Notice(_) => true,
-        Message::Reject(_) => false,
+        Message::Reject(_) | Message::RepairRequest(_) | Message::RepairResponse(_) => false,
         // A follower accepts these only from its leader.
         Message::NewEpoch(_)
         | Message::Sync(_)

@@ -156,6 +156,9 @@ impl Erased<'_> {
                 self.position(&mut m.epoch, &mut m.after);
                 m.batch = self.batch(&m.batch)?;
             }
+            Message::RepairRequest(_) | Message::RepairResponse(_) => {
+                unreachable!("the unbounded model has no damaged disks")
+            }
             Message::Fetch(m) => {
                 self.position(&mut m.epoch, &mut m.after);
                 self.zxid(&mut m.through);

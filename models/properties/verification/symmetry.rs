@@ -118,6 +118,8 @@ impl<P: Payload> Rename for Message<P> {
             Self::AckEpoch(ack) => ack.lineage.rename(names),
             Self::Sync(sync) => sync.lineage.rename(names),
             Self::NewLeader(new_leader) => new_leader.lineage.rename(names),
+            Self::RepairRequest(request) => request.lineage.rename(names),
+            Self::RepairResponse(response) => response.lineage.rename(names),
             Self::Reject(rejection) => rejection.divergence.rename(names),
             Self::FollowerInfo(_)
             | Self::Notice(_)

@@ -31,6 +31,7 @@ impl<P: Payload> WithHistory for Storage<P> {
             disk_state: self.disk_state,
             incarnation: self.incarnation,
             disk_id: self.disk_id,
+            damage: None,
         }
     }
 }
@@ -53,6 +54,7 @@ impl<P: Payload> WithHistory for State<P> {
             transferring: self.transferring.clone(),
             yields: self.yields,
             congested: self.congested.clone(),
+            repair: None,
             inflow: Default::default(), // No invariant reads it.
             role: match &self.role {
                 Role::Looking(election) => Role::Looking(election.clone()),

@@ -121,6 +121,9 @@ impl Input {
             Message::Ack(_) => Self::Ack,
             Message::Commit(_) => Self::Commit,
             Message::Inform(_) => Self::Inform,
+            Message::RepairRequest(_) | Message::RepairResponse(_) => {
+                unreachable!("this model has no damaged disks")
+            }
             Message::Fetch(_) => Self::Fetch,
             Message::Reject(_) => Self::Reject,
         }

@@ -235,6 +235,14 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
             format!("Commit {zxid}"),
             "A quorum has saved all transactions up to this zxid, so they are committed.",
         ),
+        Message::RepairRequest(_) => (
+            "RepairRequest".to_owned(),
+            "A server asks a peer for the unreadable parts of its history.",
+        ),
+        Message::RepairResponse(_) => (
+            "RepairResponse".to_owned(),
+            "A peer sends a part that the damaged server lacks, if it has one.",
+        ),
         Message::Fetch(zab::Fetch { after, .. }) => (
             format!("Fetch after {after}"),
             "A learner asks the leader for transactions that it lacks.",

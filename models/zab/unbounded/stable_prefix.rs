@@ -34,6 +34,8 @@ pub fn stable_prefix(process: &Process, inbox: &Inbox) -> StablePrefix {
             | Message::Propose(_)
             | Message::Ack(_)
             | Message::Commit(_)
+            | Message::RepairRequest(_)
+            | Message::RepairResponse(_)
             | Message::Fetch(_)
             | Message::Inform(_) => {}
         }

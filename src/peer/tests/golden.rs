@@ -213,6 +213,10 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         zxid: Zxid::new(EPOCH, counter),
         ..entry(TxnBody::Activate)
     });
+    let history = zab::StateSummary {
+        current_epoch: EPOCH,
+        last_zxid: ZXID,
+    };
     let others = [
         Message::Propose(zab::Proposal {
             epoch: EPOCH,
@@ -252,7 +256,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         Message::NewLeader(zab::NewLeader {
             epoch: EPOCH,
             last_zxid: ZXID,
-            lineage,
+            lineage: lineage.clone(),
             counts: true,
         }),
         Message::Ack(zab::Ack {
@@ -278,6 +282,26 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             through: ZXID,
             window_bytes: 1 << 20,
         }),
+        Message::RepairRequest(zab::RepairRequest {
+            history,
+            lineage: lineage.clone(),
+            committed: AFTER,
+            gaps: vec![zab::Gap {
+                after: AFTER,
+                through: ZXID,
+            }],
+        }),
+        Message::RepairResponse(Box::new(zab::RepairResponse {
+            accepted_epoch: EPOCH,
+            history,
+            lineage,
+            has_all_promises: true,
+            common: AFTER,
+            step: Some(Difference::Trunc {
+                from: ZXID,
+                to: AFTER,
+            }),
+        })),
     ];
     let all = notifications.into_iter().chain(syncs).chain(rejections);
     all.chain(others).chain(proposals).collect()
@@ -357,6 +381,7 @@ fn envelopes() -> [String; 2] {
         from: ServerId(2),
         to: Some(ServerId(1)),
         summary: Some(zab::PeerSummary {
+            is_damaged: true,
             ensemble: Some(zab::EnsembleId::NONE),
             history: zab::StateSummary {
                 current_epoch: EPOCH,

@@ -167,6 +167,26 @@ fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
 }
 
 #[test]
+fn repair_reaches_a_server_that_is_not_a_partner() {
+    let PeerMsg::Zab(Message::Sync(sync)) = snapshot(3) else {
+        unreachable!();
+    };
+    let response = PeerMsg::Zab(Message::RepairResponse(Box::new(zab::RepairResponse {
+        accepted_epoch: sync.epoch,
+        history: zab::StateSummary::default(),
+        lineage: sync.lineage,
+        has_all_promises: true,
+        common: types::Zxid(1),
+        step: Some(sync.step),
+    })));
+    let mut net = Net::empty().connect();
+    net.partners = ids([]);
+    transfer(&mut net, &response);
+    net.run(200);
+    assert!(net.messages(2) == [response]);
+}
+
+#[test]
 fn invalid_frame_does_not_affect_the_next_one() {
     let mut decoder = Decoder::default();
     let mut found = Vec::new();

@@ -34,7 +34,7 @@ use zab::PeerSummary;
 
 /// The ALPN identifier on which two servers agree in their handshake: the name and the version of
 /// the format of heartbeats and frames.
-pub const PROTOCOL: &[u8] = b"keepright/17";
+pub const PROTOCOL: &[u8] = b"keepright/18";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 

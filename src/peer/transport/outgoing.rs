@@ -2,7 +2,7 @@
 //!
 //! | stream | carries | priority |
 //! | --- | --- | --- |
-//! | control | messages without transactions, while the log stream is congested | highest |
+//! | control | short repair messages, and those without transactions if the log is congested | highest |
 //! | log | all other messages, in the order in which the actor sent them | middle |
 //! | transfer | one long synchronization message at a time | lowest |
 //!
@@ -37,6 +37,8 @@ pub(crate) struct Outgoing {
     source: Option<Receiver<Bytes>>,
     /// The encoded outline of the latest transfer, and whether the one before had the same outline.
     latest: (Option<Vec<u8>>, bool),
+    /// Whether the latest transfer is part of a repair.
+    is_repair: bool,
 }
 
 /// The unacknowledged data of one stream.
@@ -71,7 +73,7 @@ impl Outgoing {
             _ => (None, message.is_forward()),
         };
         let Self { log, control, .. } = self;
-        let is_in_order = has_payload || log.bytes <= CONGESTED_BYTES;
+        let is_in_order = has_payload || (log.bytes <= CONGESTED_BYTES && !is_repair(message));
         let queue = if is_in_order { log } else { control };
         if range.is_some_and(|(after, last)| queue.is_in_transit(after, last)) {
             return true;
@@ -93,6 +95,7 @@ impl Outgoing {
         let outline = encoding::outline(message).and_then(|it| encoding::encode(&it).ok());
         let is_repeated = outline == self.latest.0;
         (self.source, self.latest) = (Some(source), (outline, is_repeated));
+        self.is_repair = is_repair(message);
     }
 
     /// Returns whether a transfer is being encoded or is not yet acknowledged.
@@ -127,7 +130,7 @@ impl Outgoing {
     /// Writes as much to the streams as flow control allows. Unless the peer is a partner, first
     /// abandons the transfer, and the log stream if it is congested.
     pub(crate) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {
-        if !is_partner && self.has_transfer() {
+        if !is_partner && !self.is_repair && self.has_transfer() {
             (self.source, self.latest) = (None, (None, false));
             self.transfer.reset(quic);
         }
@@ -145,6 +148,15 @@ impl Outgoing {
         self.log.flush(quic, 1);
         self.transfer.flush(quic, 0);
     }
+}
+
+/// Returns whether a message is part of a repair. It then belongs to no role, so it must not be
+/// abandoned with the backlog of a former leader or learner.
+fn is_repair(message: &impl Wire) -> bool {
+    matches!(
+        message.zab(),
+        Some(Message::RepairRequest(_) | Message::RepairResponse(_))
+    )
 }
 
 impl Queue {

@@ -176,7 +176,19 @@ impl Replica {
     /// for a standalone server.
     pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
         let history = &state.zab().storage().history;
-        reconfig::servers(self.config.members.as_ref(), history, state.service.moves())
+        let configured = self.config.members.as_ref();
+        let servers = |history| reconfig::servers(configured, history, state.service.moves());
+        let Some(repair) = state.zab().repair() else {
+            return servers(history);
+        };
+        // The latest membership may be unreadable, and the configuration file may have it.
+        let mut all = servers(&repair.storage.history);
+        all.extend(
+            configured
+                .iter()
+                .flat_map(|members| members.servers().clone()),
+        );
+        all
     }
 }
 

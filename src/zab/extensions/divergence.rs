@@ -109,9 +109,9 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns the highest zxid that this server knows to be committed. A server that wrote its
     /// last transaction as the sole voter has committed its entire history.
-    fn known_committed(&self) -> Zxid {
+    pub(crate) fn known_committed(&self) -> Zxid {
         let storage = &self.state.storage;
-        let last = storage.history.last_zxid();
+        let last = storage.end();
         let record = storage.lineage.epoch_of(last);
         let was_sole_voter = record.is_some_and(|record| record.voters == ServerSet::of(self.me));
         if was_sole_voter && !storage.history.has_membership() {

@@ -55,10 +55,11 @@ impl<P: Payload> Zab<P> {
         reachable.difference(&state.rejected_peers())
     }
 
-    /// Returns whether a server must not lead, because its service forbids it, because it cannot
-    /// get a quorum, or because it could start a second ensemble.
+    /// Returns whether a server must not lead, because its service forbids it, because it is
+    /// damaged or cannot get a quorum, or because it could start a second ensemble.
     fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
         state.service_declines
+            || state.repair.is_some()
             || self.is_isolated(me, state)
             || self.must_not_bootstrap(state)
             || state.is_consulting()

@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | Two servers have different transactions with the same zxid. | [`divergence`] |
 //! | A voter has lost its disk, and with it its promises. | [`recovering`] |
+//! | Parts of a history are unreadable. | [`repair`] |
 //! | A replaced server returns with its old disk. | [`disk_identity`] |
 //! | Empty servers could start a second ensemble. | [`bootstrap`] |
 //! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
@@ -33,4 +34,5 @@ pub mod read_index;
 pub mod readiness;
 pub mod reconfiguration;
 pub mod recovering;
+pub mod repair;
 pub mod state_transfer;

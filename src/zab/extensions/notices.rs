@@ -45,6 +45,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let epoch = match message {
             // A LOOKING server may still win the election that its learner has already concluded.
             Message::FollowerInfo(_) if self.state.following().is_some() => None,
+            Message::FollowerInfo(_) if self.state.repair.is_some() => None,
             Message::Ack(Ack { epoch, .. }) | Message::AckEpoch(AckEpoch { epoch, .. }) => {
                 // A leader may move to the next epoch and keep its active learners.
                 let still_leads = self.state.leading().is_some_and(|leader| {

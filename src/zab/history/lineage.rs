@@ -352,6 +352,13 @@ impl<'a> HistoryId<'a> {
         last.map_or(Zxid::ZERO, |(record, _)| record.after)
     }
 
+    /// Returns false if the lineages show that the two histories differ at or before `zxid`.
+    pub(crate) fn may_share(self, other: Self, zxid: Zxid) -> bool {
+        let ensembles = self.ensemble().zip(other.ensemble());
+        ensembles.is_none_or(|(ours, theirs)| ours == theirs)
+            && self.common_prefix(other).is_none_or(|end| zxid <= end)
+    }
+
     /// Checks that a server with this history may replace it by `other`. The server knows that its
     /// transactions up to `committed` are committed.
     ///

@@ -2,10 +2,13 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
+use super::damage::{Damage, Gap, Run};
 use super::disks::DiskId;
 use super::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
-use super::log::{History, Payload};
+use super::log::{History, Payload, Snapshot};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+use std::sync::Arc;
 use types::{Epoch, EpochId, ServerId, Zxid};
 
 /// The part of a server's state that survives a crash.
@@ -31,6 +34,9 @@ pub struct Storage<P: Payload> {
     /// A random id that the runtime generates at startup and does not store. It identifies the
     /// epochs that this process starts. Zero disables epoch ids.
     pub incarnation: u64,
+    /// The rest of the history, if recovery could read only the prefix in `history`. The actor
+    /// [repairs](crate::extensions::repair) it before it saves anything.
+    pub damage: Option<Arc<Damage<P>>>,
 }
 
 impl<P: Payload> Storage<P> {
@@ -59,7 +65,7 @@ impl<P: Payload> Storage<P> {
     pub fn summary(&self) -> StateSummary {
         StateSummary {
             current_epoch: self.current_epoch,
-            last_zxid: self.history.last_zxid(),
+            last_zxid: self.end(),
         }
     }
 
@@ -80,16 +86,16 @@ impl<P: Payload> Storage<P> {
     /// Returns the record of the current epoch if the history lacks a part of that epoch's initial
     /// history. A server must not start from such a storage.
     pub fn incomplete_epoch(&self) -> Option<&EpochRecord> {
-        self.lineage.last().filter(|record| {
-            record.epoch == self.current_epoch && self.history.last_zxid() < record.after
-        })
+        self.lineage
+            .last()
+            .filter(|record| record.epoch == self.current_epoch && self.end() < record.after)
     }
 
     /// Returns whether this storage proves that an ensemble exists. It does if it has a
     /// transaction, or if it records that an epoch was established.
     pub fn has_data(&self) -> bool {
         let was_established = self.disk_state == DiskState::Intact && self.current_epoch > Epoch(0);
-        was_established || self.history.last_zxid() > Zxid::ZERO
+        was_established || self.end() > Zxid::ZERO
     }
 
     /// Returns whether the server is a full member of an ensemble or of an attempt to start one.
@@ -108,8 +114,113 @@ impl<P: Payload> Storage<P> {
     pub fn history_id(&self) -> HistoryId<'_> {
         HistoryId {
             lineage: &self.lineage,
-            last: self.history.last_zxid(),
+            last: self.end(),
         }
+    }
+}
+
+/// A history with [`Damage`].
+impl<P: Payload> Storage<P> {
+    /// Returns the zxid of the last transaction, even if that transaction is unreadable.
+    pub fn end(&self) -> Zxid {
+        match &self.damage {
+            None => self.history.last_zxid(),
+            Some(damage) => damage.end,
+        }
+    }
+
+    /// Returns the unreadable parts of the history, in order.
+    pub fn gaps(&self) -> Vec<Gap> {
+        let runs = self.damage.iter().flat_map(|damage| &damage.runs);
+        let starts = [self.history.last_zxid()].into_iter();
+        let starts = starts.chain(runs.clone().map(Run::last_zxid));
+        let ends = runs.map(|run| run.after).chain([self.end()]);
+        let gaps = starts.zip(ends).filter(|(after, through)| after < through);
+        gaps.map(|(after, through)| Gap { after, through })
+            .collect()
+    }
+
+    /// Returns all intact transactions of the log, in order.
+    pub fn intact_runs(&self) -> impl Iterator<Item = Run<P::Txn>> {
+        let first = Run {
+            after: self.history.start(),
+            entries: self.history.entries().clone(),
+        };
+        let later = self.damage.iter().flat_map(|damage| &damage.runs);
+        [first].into_iter().chain(later.cloned())
+    }
+
+    /// Returns the highest zxid of the history that does not exceed `zxid`, if it is known. Unlike
+    /// [`History::floor`], this also considers compacted and unreadable transactions.
+    pub(crate) fn floor(&self, zxid: Zxid) -> Option<Zxid> {
+        if zxid >= self.end() {
+            return Some(self.end());
+        }
+        let next = match self.intact_runs().find(|run| zxid <= run.last_zxid()) {
+            Some(mut run) if run.after <= zxid => {
+                run.entries.truncate(run.count_up_to(zxid));
+                return Some(run.last_zxid());
+            }
+            Some(run) => run.after,
+            None => self.end(),
+        };
+        // A history that has a transaction also has all earlier ones of the same epoch.
+        if zxid.epoch() == next.epoch() || zxid == Zxid::ZERO {
+            return Some(zxid);
+        }
+        let record = self.lineage.epoch_of(zxid)?;
+        match record.epoch.cmp(&zxid.epoch()) {
+            Ordering::Equal => Some(zxid),
+            Ordering::Greater => Some(record.after),
+            Ordering::Less => None, // Apache ZooKeeper does not record its epochs.
+        }
+    }
+
+    /// Adds a run that lies within one gap.
+    pub(crate) fn restore_run(&mut self, run: Run<P::Txn>) {
+        let mut damage = self.take_damage();
+        let index = damage.runs.partition_point(|it| it.after <= run.after);
+        damage.runs.insert(index, run);
+        self.set_damage(damage);
+    }
+
+    /// Replaces everything up to a snapshot that is beyond the start of the first gap.
+    pub(crate) fn restore_snapshot(&mut self, snapshot: Arc<Snapshot<P::Snapshot>>) {
+        let damage = self.take_damage();
+        self.history = History::from_snapshot(snapshot);
+        self.set_damage(damage);
+    }
+
+    /// Removes everything after the transaction `end`, which must not precede the snapshot.
+    pub(crate) fn discard_after(&mut self, end: Zxid) {
+        let mut runs = self.take_damage().runs;
+        runs.retain(|run| run.after < end);
+        if let Some(run) = runs.last_mut() {
+            run.entries.truncate(run.count_up_to(end));
+        }
+        self.history.truncate(end);
+        self.lineage = self.lineage.up_to(end);
+        self.set_damage(Damage { runs, end });
+    }
+
+    /// Appends the runs that continue the history, and records the rest of `damage`, if any.
+    pub fn set_damage(&mut self, mut damage: Damage<P>) {
+        let history = &mut self.history;
+        damage.runs.retain(|run| {
+            let last = history.last_zxid();
+            if run.after > last {
+                return true;
+            }
+            for entry in run.entries.iter().filter(|entry| entry.zxid > last) {
+                history.append(entry.zxid, entry.txn.clone());
+            }
+            false
+        });
+        self.damage = (history.last_zxid() < damage.end).then(|| Arc::new(damage));
+    }
+
+    fn take_damage(&mut self) -> Damage<P> {
+        Arc::unwrap_or_clone(self.damage.take().expect("the storage must be damaged"))
     }
 }
 
@@ -123,6 +234,7 @@ impl<P: Payload> Default for Storage<P> {
             disk_state: DiskState::default(),
             disk_id: DiskId::NONE,
             incarnation: 0,
+            damage: None,
         }
     }
 }

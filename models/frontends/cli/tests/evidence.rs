@@ -17,6 +17,8 @@ This page lists the evidence for each guarantee. There are three levels.
   [exact theorems](../spec/verification/proof.md#what-is-proved). The Rust code itself is not proved. The
   invariant `refinement` ties it to the specification, but only in the steps of the listed models,
   of the simulation and of replayed journals.
+  The proof does not cover the [repair](../spec/extensions/repair.md#what-is-proved) of damaged
+  disks, which is checked for three servers and simulated for more.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
   the [recorded bounds](#recorded-bounds) of the listed models.
 * **Only simulated or tested.** No row below covers the peer transport, TLS, authentication, the

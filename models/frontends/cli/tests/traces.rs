@@ -493,6 +493,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "progress",
         "production",
         "fresh",
+        "repair",
         "unbounded",
         "service",
         "replica",

@@ -5,6 +5,7 @@
 
 mod checks;
 mod clients;
+mod damage;
 mod faults;
 mod links;
 mod operator;

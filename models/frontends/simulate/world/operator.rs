@@ -413,7 +413,9 @@ impl World<'_> {
                     .leading()
                     .is_some_and(|it| !it.established())
             });
-        !is_discovering && memberships.iter().all(|it| it.is_quorum(&others))
+        // This server may have the last copy of something that a damaged server needs.
+        let is_repairing = self.machines.iter().any(|it| it.disk.damage.is_some());
+        !is_discovering && !is_repairing && memberships.iter().all(|it| it.is_quorum(&others))
     }
 
     /// Returns whether the servers without data could start a second ensemble in a partition, if

@@ -1,4 +1,4 @@
-//! The rules for disks that were replaced or used standalone.
+//! The rules for disks that were replaced, damaged or used standalone.
 //!
 //! The specification assumes that a voter keeps its disk, so no theorem covers these faults. The
 //! rules below are checked for every step, but they are **not proved** to be sufficient.
@@ -20,6 +20,33 @@ pub fn check_replacement<P: Payload>(zab: &Zab<P>, id: ServerId, disk: &Storage<
     let is_marked = !zab.config.membership.voters.contains(id) || !has_all_promises(disk);
     ensure(id, is_marked, || {
         "has lost its disk, but the new one is marked as intact".to_owned()
+    })
+}
+
+/// Checks the outputs of a server that is repairing the disk `damaged`.
+pub(super) fn check_repair<P: Payload>(
+    id: ServerId,
+    damaged: &Storage<P>,
+    saves: &[&Storage<P>],
+    sent: &[(ServerId, &Message<P>)],
+) -> Verdict {
+    for (_, message) in sent {
+        let is_passive = matches!(
+            message,
+            Message::RepairRequest(_) | Message::RepairResponse(_) | Message::Notice(_)
+        );
+        ensure(id, is_passive, || {
+            format!("sends {message} before it has repaired its history")
+        })?;
+    }
+    let is_repaired = |save: &&Storage<P>| {
+        save.damage.is_none()
+            && save.current_epoch == damaged.current_epoch
+            && save.accepted_epoch >= damaged.accepted_epoch
+            && (save.end() >= damaged.end() || save.accepted_epoch > save.current_epoch)
+    };
+    ensure(id, saves.iter().all(is_repaired), || {
+        "loses a promise or an acknowledgement in a repair".to_owned()
     })
 }
 

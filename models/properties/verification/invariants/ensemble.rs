@@ -137,6 +137,8 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
         | Message::Sync(_)
         | Message::NewLeader(_)
         | Message::Propose(_)
+        | Message::RepairRequest(_)
+        | Message::RepairResponse(_)
         | Message::Fetch(_)
         | Message::Commit(_)
         | Message::Inform(_) => true,

@@ -276,6 +276,8 @@ fn message_kind(message: &Message<Writes>) -> u8 {
         | Message::Notice(_)
         | Message::Notification(_)
         | Message::Inform(_)
+        | Message::RepairRequest(_)
+        | Message::RepairResponse(_)
         | Message::Fetch(_) => 8,
     }
 }

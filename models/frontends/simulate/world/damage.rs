@@ -1,0 +1,77 @@
+//! Damages the disks of several servers at once, but never destroys a last copy that is needed.
+
+use super::World;
+use crate::machine::Machine;
+use std::time::Duration;
+use types::Zxid;
+use types::quorum::ServerSet;
+use types::rng::Rng;
+use verification::damage;
+
+impl World<'_> {
+    /// Restarts the server `first`, and perhaps others, with unreadable records or snapshots.
+    pub(super) fn damage_disks(
+        &mut self,
+        first: usize,
+        downtime: Duration,
+        rng: &mut Rng,
+    ) -> Option<String> {
+        let rarity = rng.pick(&[1, 1, 2, 8]);
+        let chosen = self
+            .indices()
+            .filter(|it| *it == first || rng.one_in(rarity));
+        let chosen = Vec::from_iter(chosen.filter(|it| self.machines[*it].has_data));
+        for &index in &chosen {
+            self.crash(index, downtime / rng.pick(&[1, 4, 20, 20]));
+        }
+        let texts = Vec::from_iter(chosen.iter().map(|index| self.damage_disk(*index, rng)));
+        (!texts.is_empty()).then(|| texts.join("; "))
+    }
+
+    fn damage_disk(&mut self, index: usize, rng: &mut Rng) -> String {
+        let Machine { id, disk, file, .. } = &self.machines[index];
+        // A server that has lost the membership finds only the peers in its configuration file.
+        let is_source = |it: &&Machine| {
+            it.id != *id && it.has_data && file.members.servers().contains_key(&it.id)
+        };
+        let sources = || self.machines.iter().filter(is_source).map(|it| &it.disk);
+        let snapshot = disk.history.snapshot().zxid;
+        let loses_snapshot =
+            rng.one_in(3) && sources().any(|it| it.history.snapshot().zxid >= snapshot);
+        let rarity = rng.pick(&[1, 2, 10]);
+        let mut lost = Vec::new();
+        for run in disk.intact_runs() {
+            lost.extend(run.entries.iter().map(|entry| entry.zxid));
+        }
+        lost.retain(|zxid| {
+            rng.one_in(rarity)
+                && (sources().any(|it| damage::has_copy(it, *zxid))
+                    || self.is_unknown_to_a_quorum(*zxid))
+        });
+        let damaged = damage::apply(disk, loses_snapshot, &lost);
+        let text = format!(
+            "server {id} restarts with {} gaps in its history",
+            damaged.gaps().len()
+        );
+        self.machines[index].disk = damaged;
+        text
+    }
+
+    /// Returns whether a quorum of stopped servers has never logged a transaction. Running servers
+    /// do not count, because they may still receive it.
+    fn is_unknown_to_a_quorum(&self, zxid: Zxid) -> bool {
+        let stopped = self
+            .machines
+            .iter()
+            .filter(|it| it.has_data && it.process.is_none());
+        let behind: ServerSet = stopped
+            .filter(|it| it.disk.end() < zxid)
+            .map(|it| it.id)
+            .collect();
+        zxid > self.oracle.last()
+            && self
+                .deciding_memberships()
+                .iter()
+                .all(|it| it.is_quorum(&behind))
+    }
+}

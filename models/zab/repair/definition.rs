@@ -1,0 +1,126 @@
+//! Registers the repair model with the checker.
+
+use super::bounds::{Bounds, Options};
+use super::ensemble::{Bug, Code};
+use super::invariants;
+use super::model::{Model, NAME};
+use explore::Error;
+use explore::erased::AnyModel;
+use explore::exploration::Exploration;
+use explore::flags::Flags;
+use explore::registry::{Case, Definition, Description};
+
+/// The largest number of writes. A disk with n records can be damaged in 2^n ways.
+const MAX_WRITES: u8 = 8;
+
+pub struct RepairModel;
+
+impl Definition for RepairModel {
+    type Bounds = Bounds;
+    type Mutant = Bug;
+    type Options = Options;
+
+    fn description(&self) -> Description {
+        Description {
+            name: NAME,
+            subject: Some("repair of damaged histories"),
+            about: "Three servers lose any of their records and snapshots, and repair each other. \
+                    An election or a write is one step.",
+            shared_options: &["writes", "timeouts", "crashes", "snapshots"],
+            invariants: invariants::ALL.iter().map(|it| it.ids).collect(),
+            ..Description::default()
+        }
+    }
+
+    fn recorded(&self) -> Vec<Bounds> {
+        vec![
+            Bounds::new(2, 0, 1, 3).snapshots(1),
+            Bounds::new(2, 1, 0, 2),
+            Bounds::new(1, 1, 0, 2).snapshots(1).late_responses(1),
+        ]
+    }
+
+    fn mutants(&self) -> Vec<Case<Bug, Bounds>> {
+        let case = |name, mutant, invariant, writes, damages| Case {
+            name,
+            mutant,
+            invariant,
+            bounds: Bounds::new(writes, 0, 0, damages),
+        };
+        vec![
+            case(
+                "damage_truncated",
+                Bug::DamageTruncated,
+                "repair_keeps_commits",
+                1,
+                1,
+            ),
+            case(
+                "lagging_peer_trusted",
+                Bug::LaggingPeerTrusted,
+                "repair_keeps_commits",
+                1,
+                1,
+            ),
+            case(
+                "intact_runs_dropped",
+                Bug::RunsDropped,
+                "repair_completes",
+                2,
+                1,
+            ),
+            case(
+                "intact_runs_dropped",
+                Bug::RunsDropped,
+                "loss_is_reported",
+                2,
+                2,
+            ),
+        ]
+    }
+
+    fn bounds(&self, options: Options, flags: &Flags) -> Result<Bounds, Error> {
+        let writes = flags.value("writes");
+        if writes > MAX_WRITES {
+            return Err(Error::Usage(format!(
+                "--writes must be at most {MAX_WRITES} in the model {NAME}"
+            )));
+        }
+        Ok(Bounds {
+            writes,
+            timeouts: flags.value("timeouts"),
+            crashes: flags.value("crashes"),
+            damages: options.damages,
+            snapshots: flags.value("snapshots"),
+            late_responses: options.late_responses,
+        })
+    }
+
+    fn smaller(&self, bounds: Bounds) -> Vec<Bounds> {
+        bounds.smaller()
+    }
+
+    fn unmodified(&self, bounds: Bounds) -> Box<dyn Exploration> {
+        self.build(
+            bounds,
+            None,
+            &invariants::ALL.each_ref().map(|it| it.ids.id),
+        )
+    }
+
+    fn build(
+        &self,
+        bounds: Bounds,
+        case: Option<Case<Bug, Bounds>>,
+        ids: &[&'static str],
+    ) -> Box<dyn Exploration> {
+        let invariants = invariants::ALL.iter().filter(|it| ids.contains(&it.ids.id));
+        let model = Model {
+            bounds,
+            code: Code::new(case.map(|case| case.mutant)),
+            mutant: case.map(|case| case.name),
+            invariants: invariants.collect(),
+        };
+        AnyModel::of(model).into()
+    }
+}

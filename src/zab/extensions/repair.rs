@@ -1,0 +1,362 @@
+//! Repair: a server restores the unreadable parts of its history from its peers.
+//!
+//! A damaged server must not continue with the readable prefix of its history. It may have
+//! acknowledged the rest, and together with a lagging server it would elect a leader that lacks
+//! committed transactions. It cannot simply wait for a leader either, because all servers may be
+//! damaged. Therefore:
+//!
+//! 1. **A damaged server takes part in no phase.** To the protocol, it is still down.
+//! 2. It asks its peers for the missing parts. Any peer responds, even one that is damaged itself.
+//!    Two histories that share a transaction are equal up to it, so one copy is enough.
+//! 3. It discards a part only if the history of a later epoch lacks it. A transaction that a quorum
+//!    has never logged needs no other rule, because that quorum starts such an epoch by itself.
+//! 4. It saves nothing until its history is complete. After a crash, the repair starts again.
+//!
+//! The goals are those of "Protocol-Aware Recovery for Consensus-Based Storage" (Alagappan and
+//! others, FAST 2018). There, a damaged server can be elected, and the leader directs the repair.
+//! Here the four phases never see a gap. The repair also counts no quorum, so it works even if the
+//! unreadable part contains the membership.
+//!
+//! Spec: `spec/extensions/repair.md`. Departs from ZooKeeper: D230 in `spec/deviations.toml`.
+
+use crate::actor::Zab;
+use crate::history::lineage::HistoryId;
+use crate::history::{Difference, Entry, Gap, Payload, Run, StateSummary, Storage};
+use crate::message::{Message, RepairRequest, RepairResponse};
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::{Repair, State};
+use crate::step::Step;
+use types::quorum::ServerSet;
+use types::small::VecMap;
+use types::{ServerId, Zxid};
+
+impl<P: Payload> State<P> {
+    /// Returns the progress of the repair, or `None` if the durable history is complete.
+    pub fn repair(&self) -> Option<&Repair<P>> {
+        self.repair.as_deref()
+    }
+
+    /// Returns the peers whose latest summaries report a damaged history.
+    pub fn damaged_peers(&self) -> ServerSet {
+        let summaries = self.consultation.summaries.iter();
+        let damaged = summaries.filter(|(_, summary)| summary.is_damaged);
+        damaged.map(|(peer, _)| *peer).collect()
+    }
+}
+
+impl<P: Payload> Repair<P> {
+    /// Returns the parts of the history that are still missing.
+    pub fn gaps(&self) -> Vec<Gap> {
+        self.storage.gaps()
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns the transactions that may be committed, but of which no voter and no connected peer
+    /// has a copy. Returns `None` if there are none, or if one of those servers has not responded.
+    ///
+    /// The result is only a report. The server `me` keeps asking, because a copy may return.
+    pub fn lost(&self, me: ServerId, state: &State<P>) -> Option<Vec<Gap>> {
+        let repair = state.repair()?;
+        let voters = self.voter_config_of(&repair.storage.history);
+        let peers = voters.voters().union(&state.links().unwrap_or_default());
+        let has_responded = |peer| peer == me || repair.without_copy.contains_key(&peer);
+        if !peers.iter().all(has_responded) {
+            return None;
+        }
+        // Nothing is committed beyond a zxid that a quorum has never passed.
+        let is_limit = |limit: &Zxid| {
+            let behind = repair.without_copy.iter().filter(|(_, it)| *it <= limit);
+            voters.is_quorum(&behind.map(|(peer, _)| *peer).collect())
+        };
+        let limit = repair.without_copy.values().copied().filter(is_limit).min();
+        let lost = gaps_up_to(&repair.gaps(), limit.unwrap_or(repair.storage.end()));
+        (!lost.is_empty()).then_some(lost)
+    }
+}
+
+/// The damaged server's side.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Starts the repair if recovery has found damage.
+    pub(crate) fn begin_repair(&mut self) {
+        if self.state.storage.damage.is_some() {
+            let repair = Repair {
+                storage: self.state.storage.clone(),
+                asked: self.me,
+                without_copy: VecMap::new(),
+            };
+            self.state.to_mut().repair = Some(Box::new(repair));
+        }
+    }
+
+    /// Asks the next peer, unless a response may be in transit. If all peers were asked at once,
+    /// each of them could send a snapshot.
+    pub(crate) fn advance_repair(&mut self) {
+        let Some(repair) = self.unfinished_repair() else {
+            return;
+        };
+        let members = self.zab.voter_config_of(&repair.storage.history);
+        let members = members.voters().union(&members.observers());
+        let mut peers = self.state.links().unwrap_or(members);
+        peers.remove(self.me);
+        let transferring = peers.intersection(&self.state.transferring);
+        let next = peers.iter().find(|peer| *peer > repair.asked);
+        if transferring.is_empty()
+            && let Some(peer) = next.or(peers.iter().next())
+        {
+            self.repair_mut().asked = peer;
+            self.request_repair(peer);
+        }
+    }
+
+    fn request_repair(&mut self, peer: ServerId) {
+        let committed = self.known_committed();
+        let request = RepairRequest::of(&self.repair_mut().storage, committed);
+        self.send(peer, Message::RepairRequest(request));
+    }
+
+    /// Applies a peer's response. Then asks the same peer for more, or saves the complete history.
+    pub(crate) fn on_repair_response(
+        &mut self,
+        peer: ServerId,
+        response: RepairResponse<P>,
+    ) -> StepOutcome {
+        let Some(repair) = self.unfinished_repair() else {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        };
+        if response.step.is_none() {
+            // A peer that has lost its disk may have acknowledged anything.
+            let logged = if response.has_all_promises {
+                response.common
+            } else {
+                repair.storage.end()
+            };
+            self.repair_mut().without_copy.insert(peer, logged);
+            return StepOutcome::Handled;
+        }
+        let Some(storage) = response.apply_to(&repair.storage, self.known_committed()) else {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        };
+        let repair = self.repair_mut();
+        repair.storage = storage.clone();
+        repair.without_copy = VecMap::new();
+        if storage.damage.is_some() {
+            self.request_repair(peer);
+        } else {
+            let state = self.state.to_mut();
+            state.committed = self.zab.committed_by_snapshot(&storage.history);
+            state.storage = storage;
+            self.save();
+        }
+        StepOutcome::Handled
+    }
+
+    /// Joins the election, because the repaired history is durable.
+    pub(crate) fn end_repair(&mut self) -> StepOutcome {
+        self.state.to_mut().repair = None;
+        self.look_for_leader(self.election().round);
+        StepOutcome::Handled
+    }
+
+    fn unfinished_repair(&self) -> Option<&Repair<P>> {
+        self.state.repair().filter(|it| it.storage.damage.is_some())
+    }
+
+    fn repair_mut(&mut self) -> &mut Repair<P> {
+        let repair = self.state.to_mut().repair.as_mut();
+        repair.expect("the server must be damaged")
+    }
+}
+
+/// The peer's side, which changes no state.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Responds with a step that reduces the damage of `peer`, if this server has one.
+    pub(crate) fn on_repair_request(
+        &mut self,
+        peer: ServerId,
+        request: RepairRequest,
+    ) -> StepOutcome {
+        let repair = self.state.repair();
+        let storage = repair.map_or(&self.state.storage, |repair| &repair.storage);
+        let mut response = RepairResponse {
+            accepted_epoch: storage.accepted_epoch,
+            history: storage.summary(),
+            lineage: storage.lineage.clone(),
+            has_all_promises: storage.disk_state.has_all_promises(storage.current_epoch),
+            common: request.last_in_common(storage),
+            step: None,
+        };
+        let steps = [
+            self.missing_snapshot(storage, &request),
+            self.missing_entries(storage, &gaps_up_to(&request.gaps, response.common)),
+            truncation(storage, request.history.last_zxid),
+        ];
+        let mut steps = steps.into_iter().flatten();
+        response.step = steps.find(|step| request.allows(&response, step));
+        self.send(peer, Message::RepairResponse(Box::new(response)));
+        StepOutcome::Handled
+    }
+
+    /// Returns a SNAP if `storage` has compacted the first missing transaction.
+    fn missing_snapshot(
+        &self,
+        storage: &Storage<P>,
+        request: &RepairRequest,
+    ) -> Option<Difference<P>> {
+        let history = &storage.history;
+        let committed = self.zab.committed_by_snapshot(history);
+        let is_committed = history.snapshot().zxid <= committed.max(self.state.committed);
+        let is_compacted = request.gaps.first()?.after < history.start();
+        (is_committed && is_compacted).then(|| history.up_to_snapshot())
+    }
+
+    /// Returns a DIFF with the first intact transactions of `storage` that lie in one of `gaps`. Its
+    /// size is limited to one window, or to one batch without flow control.
+    fn missing_entries(&self, storage: &Storage<P>, gaps: &[Gap]) -> Option<Difference<P>> {
+        let config = &self.zab.config;
+        let window = config.flow_control.map(|flow| flow.max_window_bytes);
+        let max_bytes = window.unwrap_or(config.max_batch_bytes);
+        storage.intact_runs().find_map(|run| {
+            let gap = gaps.iter().find(|gap| gap.through > run.after)?;
+            let later = run.entries.skip(run.count_up_to(gap.after));
+            let mut entries = Vec::new();
+            let mut bytes = 0;
+            for entry in later.iter().take_while(|entry| entry.zxid <= gap.through) {
+                entries.push(entry.clone());
+                bytes += P::weight(&entry.txn);
+                if bytes >= max_bytes {
+                    break;
+                }
+            }
+            let after = gap.after.max(run.after);
+            (!entries.is_empty()).then_some(Difference::Diff { after, entries })
+        })
+    }
+}
+
+impl RepairRequest {
+    fn of<P: Payload>(storage: &Storage<P>, committed: Zxid) -> Self {
+        Self {
+            history: storage.summary(),
+            lineage: storage.lineage.clone(),
+            committed: committed.max(storage.history.snapshot().zxid),
+            gaps: storage.gaps(),
+        }
+    }
+
+    /// Returns whether the damaged server may apply `step`, which comes from the history that
+    /// `source` describes.
+    fn allows<P: Payload>(&self, source: &RepairResponse<P>, step: &Difference<P>) -> bool {
+        let own = self.history_id();
+        let other = source.history_id();
+        let is_shared = |zxid| zxid <= source.common && own.may_share(other, source.common);
+        let may_follow = own.may_follow(other, self.committed).is_ok();
+        match step {
+            Difference::Diff { after, entries } => last_of(*after, entries).is_some_and(|last| {
+                let is_within = |gap: &Gap| gap.after <= *after && last <= gap.through;
+                is_shared(last) && self.gaps.iter().any(is_within)
+            }),
+            // A snapshot is committed. If it is beyond the damaged history, it therefore includes
+            // every transaction of that history that can ever be committed.
+            Difference::Snap { snapshot, .. } => {
+                let zxid = snapshot.zxid;
+                let is_needed = self.gaps.first().is_some_and(|gap| gap.after < zxid);
+                is_needed && (is_shared(zxid) || (zxid > own.last && may_follow))
+            }
+            // An epoch starts with everything that earlier epochs can commit. Within one epoch, a
+            // shorter history proves nothing, because its server may only be lagging.
+            Difference::Trunc { from, to } => {
+                let epoch = |it: StateSummary| it.current_epoch.max(it.last_zxid.epoch());
+                let is_later = epoch(source.history) > epoch(self.history);
+                let applies = *from == own.last && (self.committed..*from).contains(to);
+                applies && is_later && source.has_all_promises && may_follow
+            }
+        }
+    }
+
+    /// Returns the last zxid that is known to be in both the damaged history and `storage`.
+    fn last_in_common<P: Payload>(&self, storage: &Storage<P>) -> Zxid {
+        let own = self.history_id();
+        let epoch_ends = self.lineage.records().iter().map(|record| record.after);
+        let gap_ends = self.gaps.iter().flat_map(|gap| [gap.after, gap.through]);
+        let epoch_ends = epoch_ends.filter(|zxid| *zxid < own.last);
+        let known = epoch_ends.chain(gap_ends).chain([own.last]);
+        let shared = |zxid: Zxid| storage.floor(zxid).filter(|it| it.epoch() == zxid.epoch());
+        let mut candidates = Vec::from_iter(known.filter_map(shared));
+        candidates.sort_unstable();
+        let is_common = |zxid: &Zxid| own.may_share(storage.history_id(), *zxid);
+        candidates.into_iter().rfind(is_common).unwrap_or_default()
+    }
+
+    fn history_id(&self) -> HistoryId<'_> {
+        HistoryId {
+            lineage: &self.lineage,
+            last: self.history.last_zxid,
+        }
+    }
+}
+
+impl<P: Payload> RepairResponse<P> {
+    /// Returns the result of applying the step to a damaged storage, or `None` if it does not apply.
+    /// The response may be for an earlier request, so this checks all conditions again.
+    fn apply_to(mut self, damaged: &Storage<P>, committed: Zxid) -> Option<Storage<P>> {
+        let step = self.step.take()?;
+        if damaged.floor(self.common) != Some(self.common) {
+            self.common = Zxid::ZERO;
+        }
+        if !RepairRequest::of(damaged, committed).allows(&self, &step) {
+            return None;
+        }
+        let mut storage = damaged.clone();
+        match step {
+            Difference::Diff { after, entries } => {
+                let entries = entries.into();
+                storage.restore_run(Run { after, entries });
+            }
+            Difference::Snap { snapshot, .. } => storage.restore_snapshot(snapshot),
+            Difference::Trunc { to, .. } => storage.discard_after(damaged.floor(to)?),
+        }
+        if storage.end() > damaged.end() {
+            storage.lineage = self.lineage.up_to(storage.end());
+        }
+        if storage.end() != damaged.end() {
+            // The history may now contradict a leader of the server's current epoch. As in a
+            // synchronization, the server must never return to that leader.
+            storage.accepted_epoch = storage.accepted_epoch.max(self.accepted_epoch);
+        }
+        (storage.end().epoch() <= storage.accepted_epoch).then_some(storage)
+    }
+
+    fn history_id(&self) -> HistoryId<'_> {
+        HistoryId {
+            lineage: &self.lineage,
+            last: self.history.last_zxid,
+        }
+    }
+}
+
+/// Returns the TRUNC that brings a history that ends at `from` toward that of `storage`.
+fn truncation<P: Payload>(storage: &Storage<P>, from: Zxid) -> Option<Difference<P>> {
+    let to = storage.floor(from)?;
+    Some(Difference::Trunc { from, to })
+}
+
+/// Returns the parts of `gaps` that do not exceed `limit`.
+fn gaps_up_to(gaps: &[Gap], limit: Zxid) -> Vec<Gap> {
+    let begun = gaps.iter().filter(|gap| gap.after < limit);
+    let clipped = begun.map(|gap| Gap {
+        after: gap.after,
+        through: gap.through.min(limit),
+    });
+    clipped.collect()
+}
+
+/// Returns the last zxid of `entries`, or `None` if they are empty or do not ascend from `after`.
+fn last_of<T>(after: Zxid, entries: &[Entry<T>]) -> Option<Zxid> {
+    let mut zxids = entries.iter().map(|entry| entry.zxid);
+    let last = zxids.try_fold(after, |previous, zxid| (zxid > previous).then_some(zxid));
+    last.filter(|last| *last > after)
+}
+
+#[cfg(test)]
+mod tests;

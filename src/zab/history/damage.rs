@@ -1,0 +1,75 @@
+//! The description of a history of which some parts are unreadable.
+//!
+//! ```text
+//! |--- history ---|  gap  |--- run ---|  gap  |--- run ---|  gap  |
+//!                                                                end
+//! ```
+//!
+//! A corrupt snapshot is a gap at the start, and a truncated log is a gap at the end.
+//!
+//! Spec: `spec/extensions/repair.md`.
+
+use super::log::{Entry, Payload};
+use serde::{Deserialize, Serialize};
+use std::fmt::{self, Display, Formatter};
+use types::Zxid;
+use types::persistent::Vector;
+
+/// The part of a history that follows its first unreadable transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound = "P: crate::Serializable")]
+pub struct Damage<P: Payload> {
+    /// The intact transactions, in ascending order and without overlaps.
+    pub runs: Vec<Run<P::Txn>>,
+    /// The last transaction that the server may have acknowledged. No run extends beyond it.
+    pub end: Zxid,
+}
+
+/// Consecutive transactions of a history.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Run<T: Clone> {
+    /// The zxid of the transaction before the first entry.
+    pub after: Zxid,
+    /// The transactions.
+    pub entries: Vector<Entry<T>>,
+}
+
+/// Consecutive transactions that are missing from a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Gap {
+    /// The zxid of the transaction before the gap.
+    pub after: Zxid,
+    /// The zxid of the last missing transaction.
+    pub through: Zxid,
+}
+
+/// Formats the zxids in hexadecimal, as in the names of ZooKeeper's files.
+impl Display for Gap {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let after = self.after.0;
+        let through = self.through.0;
+        let first = after.saturating_add(1);
+        if first == through {
+            write!(f, "0x{through:x}")
+        } else if self.after.epoch() == self.through.epoch() {
+            write!(f, "0x{first:x} to 0x{through:x}")
+        } else {
+            write!(f, "after 0x{after:x} up to 0x{through:x}")
+        }
+    }
+}
+
+impl<T: Clone> Run<T> {
+    /// Returns the zxid at which the run ends.
+    pub fn last_zxid(&self) -> Zxid {
+        self.entries.last().map_or(self.after, |entry| entry.zxid)
+    }
+
+    /// Returns the number of entries up to `zxid`.
+    pub(crate) fn count_up_to(&self, zxid: Zxid) -> usize {
+        match self.entries.binary_search_by_key(&zxid, |entry| entry.zxid) {
+            Ok(index) => index + 1,
+            Err(index) => index,
+        }
+    }
+}
