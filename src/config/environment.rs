@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn variables_of_the_official_image_set_their_keys() {
-        assert!(KEYS.iter().all(|(_, key)| crate::keys::kind(key).is_some()));
+        assert!(KEYS.iter().all(|(_, key)| crate::keys::row(key).is_some()));
         let config = load(&[
             (SERVER_ID, "2"),
             (SERVERS, "server.1=a:1:2;3\n server.2=b:1:2;4"),
@@ -213,7 +213,7 @@ mod tests {
         let config = config.unwrap();
         assert_eq!((config.my_id, config.client_port), (ServerId(2), Some(4)));
         assert_eq!((config.sync_limit, config.max_cnxns), (7, 9));
-        assert_eq!(config.snap_count, 77);
+        assert_eq!(config.service.snap_count, 77);
         assert_eq!(
             config.warnings[0],
             "ZOO_SERVER_ID has no effect in keepright"

@@ -2,6 +2,7 @@
 //!
 //! [`Config::load`] is the entry point. An unknown key produces a warning, not an error. A key that
 //! asks for a protection that keepright lacks is an error. No file content causes a panic.
+//! `keys.rs` declares all keys.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D48 in `spec/deviations.toml`.
 
@@ -17,9 +18,9 @@ mod monitoring;
 mod parser;
 mod peers;
 pub mod properties;
-pub mod requests;
 mod restrictions;
 mod rewrite;
+mod row;
 mod sasl;
 mod security;
 mod stores;
@@ -34,7 +35,6 @@ pub use four_letter::{
 };
 pub use monitoring::{AdminServer, BrowserAccess, HttpAddress, MetricsServer, Monitoring};
 pub use peers::{Certificates, Credentials, Peers};
-pub use requests::ServiceOptions;
 pub use rewrite::{ConfigFile, replace_file};
 pub use sasl::Mechanism;
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};
@@ -43,6 +43,7 @@ pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
 pub use types::storage::{Compression, Purge};
 
+use jute::Dialect;
 use members::Members;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -51,7 +52,7 @@ use types::ServerId;
 use types::quorum::{Membership, ServerSet};
 
 /// The validated configuration of one server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Config {
     /// The length of a tick, the unit of the two limits below and of the default session timeouts
     /// (`tickTime`).
@@ -82,20 +83,17 @@ pub struct Config {
     pub max_cnxns: u32,
     /// The rate and concurrency limits for clients.
     pub throttling: Throttling,
-    /// Whether a server without a leader serves reads to clients that accept read-only mode.
-    pub read_only_mode: bool,
+    /// The maximum size of a request, in bytes (`jute.maxbuffer`).
+    pub max_request: usize,
+    /// The time within which a new connection must request a session
+    /// (`nio.sessionlessCnxnTimeout`).
+    pub sessionless_timeout: Duration,
+    /// Whether ACL checks are disabled (`skipACL`).
+    pub skip_acl: bool,
     /// The authentication and TLS settings for clients.
     pub security: Security,
     /// The settings for traffic between servers.
     pub peers: Peers,
-    /// The shortest session timeout that the server grants (`minSessionTimeout`).
-    pub min_session_timeout: Duration,
-    /// The longest session timeout that the server grants (`maxSessionTimeout`).
-    pub max_session_timeout: Duration,
-    /// The number of transactions between two snapshots (`snapCount`).
-    pub snap_count: u32,
-    /// The bytes of transactions between two snapshots (`snapSizeLimitInKb`). 0 means no limit.
-    pub snap_size_limit: u64,
     /// Whether the size of the tree determines how often snapshot files are written. This is the
     /// case unless `snapCount` or `snapSizeLimitInKb` is set.
     pub snapshots_by_size: bool,
@@ -103,8 +101,9 @@ pub struct Config {
     pub snapshot_compression: Compression,
     /// The number of snapshots that a purge keeps, with their logs (`autopurge.snapRetainCount`).
     pub snap_retain_count: u32,
-    /// The features and limits of the service.
-    pub service: ServiceOptions,
+    /// The features and limits of the service. The server adds the members and the random values
+    /// when it starts.
+    pub service: service::Config,
     /// The schedule for removing old snapshots and logs (`autopurge.purgeInterval`).
     pub purge: Purge,
     /// Whether the server creates missing data directories (`datadir.autocreate`).
@@ -129,6 +128,53 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the defaults.
+    fn new(my_id: ServerId, data_dir: PathBuf, tick_time: Duration) -> Self {
+        Self {
+            tick_time,
+            init_limit: 10,
+            sync_limit: 5,
+            data_log_dir: data_dir.clone(),
+            data_dir,
+            db_autocreate: true,
+            client_port: None,
+            client_address: None,
+            max_client_cnxns: 60,
+            max_cnxns: 0,
+            throttling: Throttling::default(),
+            max_request: 0xf_ffff,
+            sessionless_timeout: Duration::from_secs(10),
+            skip_acl: false,
+            snapshot_compression: Compression::None,
+            snap_retain_count: 3,
+            service: service::Config::new(my_id, 0, tick_time),
+            purge: Purge::WithSnapshots,
+            create_directories: true,
+            audit: false,
+            slow_fsync_threshold: Duration::from_secs(1),
+            disk_stall_threshold: Duration::from_millis(500),
+            my_id,
+            // The remaining fields depend on several keys, so `load.rs` computes them.
+            bootstrap_wait: None,
+            security: Security::default(),
+            peers: Peers::default(),
+            snapshots_by_size: true,
+            monitoring: Monitoring::default(),
+            four_letter_commands: BTreeSet::new(),
+            members: None,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Returns the set of opcodes that clients may use.
+    pub fn dialect(&self) -> Dialect {
+        if self.service.keeper_operations {
+            Dialect::Keeper
+        } else {
+            Dialect::ZooKeeper
+        }
+    }
+
     /// Returns the voters and the quorum rule. A standalone server is its own only voter.
     pub fn membership(&self) -> Membership {
         match &self.members {

@@ -14,7 +14,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use types::ServerId;
-use types::storage::{Compression, Purge};
+use znode::acl::Schemes;
 
 /// The maximum size of a configuration file. The path might refer to an endless device.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -144,8 +144,8 @@ impl Parser {
     }
 
     fn on_key(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        if let Some(kind) = keys::kind(key) {
-            if let Some(value) = self.validate(kind, key, value)? {
+        if let Some(row) = keys::row(key) {
+            if let Some(value) = self.validate(row.kind, key, value)? {
                 self.set(key, value);
             }
             return Ok(());
@@ -189,85 +189,83 @@ impl Parser {
         })
     }
 
-    fn finish(&mut self) -> Result<Config, ConfigError> {
+    /// Builds the configuration from the defaults and the values that have been read.
+    pub(crate) fn finish(&mut self) -> Result<Config, ConfigError> {
         let Some(data_dir) = self.get::<PathBuf>("dataDir") else {
             return Err(self.error("dataDir is not set", "add a line dataDir=DIRECTORY"));
         };
-        let tick_ms = self.get_or("tickTime", 3000);
-        let least = self.get_or("minSessionTimeout", 2 * tick_ms);
-        let most = self.get_or("maxSessionTimeout", 20 * tick_ms);
+        let tick_time = Duration::from_millis(self.get_or("tickTime", 3000));
+        let (my_id, members) = self.ensemble(&data_dir)?;
+        self.check_migration(members.as_ref())?;
+        let mut config = Config {
+            security: self.security()?,
+            peers: self.peers(members.as_ref())?,
+            monitoring: self.monitoring()?,
+            members,
+            ..Config::new(ServerId(my_id), data_dir, tick_time)
+        };
+        for (key, (value, _)) in &self.values {
+            if let Some(store) = keys::row(key).and_then(|row| row.store) {
+                store(&mut config, value);
+            }
+        }
+        self.combine(&mut config);
+        self.check_combinations(&config)?;
+        config.warnings = self.warnings.clone();
+        Ok(config)
+    }
+
+    /// Computes the settings that depend on several keys.
+    pub(crate) fn combine(&self, config: &mut Config) {
+        config.bootstrap_wait = match self.text("bootstrapWait") {
+            None => Some(config.tick_time * config.sync_limit),
+            // The only valid value that is not a number is `forever`.
+            Some(text) => text.parse().ok().map(Duration::from_millis),
+        };
+        let snap_size_kb = self.get::<u64>("snapSizeLimitInKb");
+        config.snapshots_by_size = snap_size_kb.is_none() && self.text("snapCount").is_none();
+        // As in ZooKeeper, at least three snapshots are kept.
+        config.snap_retain_count = config.snap_retain_count.max(3);
+        config.throttling.connections.weights = self.connection_weights();
+        config.four_letter_commands = self.enabled_commands(config.service.read_only_mode);
+
+        let service = &mut config.service;
+        service.snap_size = snap_size_kb.map_or(service.snap_size, |kb| kb << 10);
+        service.max_hold = config.tick_time * config.sync_limit.max(1);
+        service.schemes = Schemes {
+            sasl: config.security.sasl,
+            x509: config.security.tls.is_some(),
+            no_digest: config.security.no_digest,
+        };
+        // A ZooKeeper leader cannot reattach a connection.
+        service.hold_connections &= !service.is_migrating;
+        // As in ZooKeeper, a standalone server ignores these two keys.
+        if config.members.is_none() {
+            service.leader_serves = true;
+            service.local_sessions = false;
+        }
+    }
+
+    /// Rejects values that are valid alone, but not together.
+    fn check_combinations(&self, config: &Config) -> Result<(), ConfigError> {
+        let least = config.service.min_session_timeout_ms;
+        let most = config.service.max_session_timeout_ms;
         if least > most {
             let problem = format!("minSessionTimeout {least} is above maxSessionTimeout {most}");
             return Err(self.error(&problem, "lower the first or raise the second"));
         }
-        let (my_id, members) = self.ensemble(&data_dir)?;
-        self.check_migration(members.as_ref())?;
-        let security = self.security()?;
-        let peers = self.peers(members.as_ref())?;
-        let monitoring = self.monitoring()?;
-        let read_only_mode = self.flag("readonlymode.enabled")?;
         for key in ["initLimit", "syncLimit"] {
-            if members.is_some() && self.get(key) == Some(0) {
+            if !config.is_standalone() && self.get(key) == Some(0) {
                 let problem = format!("{key} is 0");
                 return Err(self.error(&problem, "specify a positive number of ticks"));
             }
         }
-        let client_port = self.get("clientPort");
-        if client_port.is_none() && security.secure_port.is_none() {
+        if config.client_port.is_none() && config.security.secure_port.is_none() {
             let hint =
                 "add a line clientPort=2181, or append ;2181 to this server's own server line";
             return Err(self.error("there is no port for clients", hint));
         }
-        let compression = self.get_or("snapshot.compression.method", String::new());
-        let slow_fsync_ms = self.get_or("fsync.warningthresholdms", 1000);
-        let sync_limit = self.get_or("syncLimit", 5);
-        let bootstrap_wait_ms = match self.text("bootstrapWait") {
-            None => Some(tick_ms * u64::from(sync_limit)),
-            Some(text) => text.parse().ok(), // The only other valid value is `forever`.
-        };
-        Ok(Config {
-            tick_time: Duration::from_millis(tick_ms),
-            init_limit: self.get_or("initLimit", 10),
-            sync_limit,
-            data_log_dir: self.get_or("dataLogDir", data_dir.clone()),
-            data_dir,
-            db_autocreate: self.get_or("db.autocreate", true),
-            bootstrap_wait: bootstrap_wait_ms.map(Duration::from_millis),
-            client_port,
-            client_address: self.get("clientPortAddress"),
-            max_client_cnxns: self.get_or("maxClientCnxns", 60),
-            max_cnxns: self.get_or("maxCnxns", 0),
-            throttling: self.throttling(),
-            read_only_mode,
-            security,
-            monitoring,
-            peers,
-            min_session_timeout: Duration::from_millis(least),
-            max_session_timeout: Duration::from_millis(most),
-            snap_count: self.get_or("snapCount", 100_000),
-            snapshots_by_size: self
-                .text("snapCount")
-                .or(self.text("snapSizeLimitInKb"))
-                .is_none(),
-            snap_size_limit: self.get_or::<u64>("snapSizeLimitInKb", 4 << 20) << 10,
-            snapshot_compression: Compression::from_name(&compression).unwrap_or_default(),
-            purge: match self.get::<u64>("autopurge.purgeInterval") {
-                None => Purge::WithSnapshots,
-                Some(0) => Purge::Never,
-                Some(hours) => Purge::Every(Duration::from_secs(hours * 3600)),
-            },
-            // As in ZooKeeper, at least three snapshots are kept.
-            snap_retain_count: self.get_or("autopurge.snapRetainCount", 3).max(3),
-            create_directories: self.get_or("datadir.autocreate", true),
-            service: self.service_options(),
-            audit: self.get_or("audit.enable", false),
-            slow_fsync_threshold: Duration::from_millis(slow_fsync_ms),
-            disk_stall_threshold: Duration::from_millis(self.get_or("diskStallThresholdMs", 500)),
-            four_letter_commands: self.enabled_commands(read_only_mode),
-            my_id: ServerId(my_id),
-            members,
-            warnings: self.warnings.clone(),
-        })
+        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The values that have been read from a configuration, and helpers for errors and warnings.
 //!
-//! `load.rs` fills the [`Parser`]. The other modules then each build their own settings from it.
+//! `load.rs` fills the [`Parser`]. The modules that combine several keys then read them from it.
 
 use crate::error::{ConfigError, Origin};
 use crate::keys;
@@ -35,7 +35,7 @@ impl Parser {
     /// Returns the value of a key, if it is set. Every value that the key accepts must fit `T`.
     pub(crate) fn get<T: FromStr>(&self, key: &str) -> Option<T> {
         assert!(
-            keys::kind(key).is_some(),
+            keys::row(key).is_some(),
             "{key} is missing from the list of keys"
         );
         let (text, _) = self.values.get(key)?;

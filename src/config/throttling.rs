@@ -50,27 +50,33 @@ pub struct Weights {
     pub local: u64,
 }
 
+impl Default for Throttling {
+    fn default() -> Self {
+        Self {
+            threads: default_threads(),
+            outstanding: 1000,
+            max_concurrent_requests: 0,
+            large_request_bytes: 100 << 20,
+            connections: ConnectionThrottle {
+                tokens: 0,
+                fill_time: Duration::from_millis(1),
+                fill_count: 1,
+                weights: None,
+            },
+        }
+    }
+}
+
 impl Parser {
-    /// Builds the limits, with defaults for missing keys.
-    pub(crate) fn throttling(&self) -> Throttling {
+    /// Returns the costs of connections, if they depend on the session type.
+    pub(crate) fn connection_weights(&self) -> Option<Weights> {
         let weights = Weights {
             global: self.get_or("connection_throttle_global_session_weight", 3),
             renewed: self.get_or("connection_throttle_renew_session_weight", 2),
             local: self.get_or("connection_throttle_local_session_weight", 1),
         };
         let is_weighted = self.get_or("connection_throttle_weight_enabled", false);
-        Throttling {
-            threads: self.get_or("clientThreads", default_threads()),
-            outstanding: self.get_or("globalOutstandingLimit", 1000),
-            max_concurrent_requests: self.get_or("request_throttle_max_requests", 0),
-            large_request_bytes: self.get_or("largeRequestMaxBytes", 100 << 20),
-            connections: ConnectionThrottle {
-                tokens: self.get_or("connection_throttle_tokens", 0),
-                fill_time: Duration::from_millis(self.get_or("connection_throttle_fill_time", 1)),
-                fill_count: self.get_or("connection_throttle_fill_count", 1),
-                weights: is_weighted.then_some(weights),
-            },
-        }
+        is_weighted.then_some(weights)
     }
 }
 

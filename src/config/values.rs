@@ -6,7 +6,6 @@
 
 use crate::error::ConfigError;
 use crate::four_letter::all_commands;
-use crate::keys::Kind;
 use crate::parser::{Parser, items};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -23,19 +22,37 @@ const METRICS_PROVIDERS: [&str; 3] = [
     PROMETHEUS,
 ];
 
+/// The values that a key accepts.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    /// `true` or `false`.
+    Switch,
+    /// A number from a minimum to a maximum.
+    Number(u64, u64),
+    /// Like [`Self::Number`], but a lower value is raised to the minimum, as in ZooKeeper.
+    Clamped(u64, u64),
+    /// A host name or an IP address.
+    Host,
+    /// Any text. The code that uses the key validates it, possibly together with other keys.
+    /// This includes the security switches, some of which matter only if another one is set.
+    Text,
+    /// One of at least two words, in any case.
+    OneOf(&'static [&'static str]),
+    /// A value with a syntax of its own. The function receives the key and the value.
+    Other(fn(&mut Parser, &str, &str) -> Validated),
+}
+
+pub(crate) const NOT_NEGATIVE: Kind = Kind::Clamped(0, i32::MAX as u64);
+pub(crate) const POSITIVE: Kind = Kind::Clamped(1, i32::MAX as u64);
+pub(crate) const LONG: Kind = Kind::Clamped(0, i64::MAX as u64);
+pub(crate) const PORT: Kind = Kind::Number(0, 65_535);
+
+/// A valid value in the syntax of its destination, or `None` if the value is ignored.
+type Validated = Result<Option<String>, ConfigError>;
+
 impl Parser {
-    /// Validates a value. Returns it in the syntax that [`Self::get`] parses, or `None` if it is
-    /// ignored.
-    pub(crate) fn validate(
-        &mut self,
-        kind: Kind,
-        key: &str,
-        value: &str,
-    ) -> Result<Option<String>, ConfigError> {
-        // ZooKeeper's own files may use -1 to select the default.
-        if value == "-1" && matches!(key, "minSessionTimeout" | "maxSessionTimeout") {
-            return Ok(None);
-        }
+    /// Validates a value.
+    pub(crate) fn validate(&mut self, kind: Kind, key: &str, value: &str) -> Validated {
         Ok(Some(match kind {
             Kind::Switch => self.switch(key, value)?.to_string(),
             Kind::Clamped(least, _) if value.parse().is_ok_and(|n: i64| n < least as i64) => {
@@ -47,86 +64,21 @@ impl Parser {
             }
             Kind::Host => host(value),
             Kind::Text => value.trim().to_owned(),
-            Kind::Other => return self.validate_other(key, value),
+            Kind::OneOf(words) => match words.iter().find(|it| it.eq_ignore_ascii_case(value)) {
+                Some(word) => (*word).to_owned(),
+                None => {
+                    let (last, others) = words.split_last().expect("there are words");
+                    let hint = format!("write {} or {last}", others.join(", "));
+                    return self.unknown(key, value, &hint);
+                }
+            },
+            Kind::Other(validate) => return validate(self, key, value),
         }))
     }
 
-    /// Like [`Self::validate`], for a key with a syntax of its own.
-    fn validate_other(&mut self, key: &str, value: &str) -> Result<Option<String>, ConfigError> {
-        let lowercase = value.to_ascii_lowercase();
-        let unknown = |hint| Err(self.error(&format!("{key} is `{value}`"), hint));
-        let invalid =
-            |problem: &str, hint| Err(self.error(&format!("{key}: `{value}` {problem}"), hint));
-        let mut valid = value.to_owned();
-        match key {
-            "dataDir" | "dataLogDir" if value.is_empty() => {
-                return Err(self.error(&format!("{key} is empty"), "specify a directory"));
-            }
-            "bootstrapWait" if lowercase != "forever" && value.parse::<u32>().is_err() => {
-                return unknown("write a number of milliseconds, or forever");
-            }
-            "bootstrapWait" => valid = lowercase,
-            "peerType" if !matches!(&*lowercase, "participant" | "observer") => {
-                return unknown("write participant or observer");
-            }
-            "peerType" => valid = lowercase,
-            "snapshot.compression.method" if Compression::from_name(value).is_none() => {
-                return unknown("write gz or snappy, or leave it empty");
-            }
-            // ZooKeeper treats every value except `no` as yes. We reject `false`, because its
-            // author intends the opposite.
-            "leaderServes" if matches!(&*lowercase, "yes" | "true" | "no") => {
-                valid = (lowercase != "no").to_string()
-            }
-            "skipACL" if value == "no" => valid = false.to_string(),
-            "skipACL" if value == "yes" => {
-                let what = "disables all ACL checks, so every client may do everything";
-                self.warn(key, what);
-                valid = true.to_string();
-            }
-            "leaderServes" | "skipACL" => return unknown("write yes or no"),
-            "jute.maxbuffer" => match self.number(key, value, 1 << 10, i32::MAX as u64) {
-                Ok(bytes) => valid = bytes.to_string(),
-                // ZooKeeper ignores this key in a file, so existing files may contain any value.
-                Err(_) => {
-                    self.warn(key, &format!("is `{value}`; using the default"));
-                    return Ok(None);
-                }
-            },
-            "4lw.commands.whitelist" => self.check_commands(key, value),
-            "admin.commandURL" if !value.starts_with('/') || value.len() < 2 => {
-                return invalid("is not a URL path", "write a path such as /commands");
-            }
-            "admin.znodeBrowser" if !matches!(&*lowercase, "off" | "local" | "all") => {
-                return unknown("write off, local or all");
-            }
-            "admin.znodeBrowser" => valid = lowercase,
-            "metricsProvider.className" if !METRICS_PROVIDERS.contains(&value) => {
-                let hint = "specify one of ZooKeeper's own providers, or remove the line";
-                return invalid("is invalid", hint);
-            }
-            "logLevel" => {
-                if let Err(error) = EnvFilter::try_new(value) {
-                    let hint = "write error, warn, info, debug or trace";
-                    return invalid(&format!("is invalid: {error}"), hint);
-                }
-            }
-            _ => {}
-        }
-        Ok(Some(valid))
-    }
-
-    /// Warns if a list of four-letter commands contains unsupported ones.
-    fn check_commands(&mut self, key: &str, list: &str) {
-        let known = all_commands();
-        let unknown = items(list).filter(|word| *word != "*" && !known.contains(word));
-        let unknown = Vec::from_iter(unknown.collect::<BTreeSet<_>>()).join(" ");
-        if !unknown.is_empty() {
-            let known = known.join(" ");
-            let what =
-                format!("contains unsupported commands: {unknown}; the supported ones are {known}");
-            self.warn(key, &what);
-        }
+    /// Rejects a value that is not among those that `hint` lists.
+    fn unknown(&self, key: &str, value: &str, hint: &str) -> Validated {
+        Err(self.error(&format!("{key} is `{value}`"), hint))
     }
 
     /// Rejects a value that ZooKeeper rejects, although its key has no effect in keepright.
@@ -173,6 +125,112 @@ impl Parser {
         let number = members::number(key, value, least, most);
         number.map_err(|error| self.error(&error.problem, &error.hint))
     }
+}
+
+/// Accepts a path that is not empty.
+pub(crate) fn directory(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if value.is_empty() {
+        return Err(parser.error(&format!("{key} is empty"), "specify a directory"));
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Accepts a number of milliseconds, or `forever`.
+pub(crate) fn time_or_forever(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if !value.eq_ignore_ascii_case("forever") && value.parse::<u32>().is_err() {
+        return parser.unknown(key, value, "write a number of milliseconds, or forever");
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Accepts a number of milliseconds. ZooKeeper's own files may use -1 to select the default.
+pub(crate) fn session_timeout(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if value == "-1" {
+        return Ok(None);
+    }
+    parser.validate(NOT_NEGATIVE, key, value)
+}
+
+/// Accepts the name of a compression method.
+pub(crate) fn compression(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if Compression::from_name(value).is_none() {
+        return parser.unknown(key, value, "write gz or snappy, or leave it empty");
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Accepts `yes`, `true` or `no`. ZooKeeper treats every value except `no` as yes. We reject
+/// `false`, because its author intends the opposite.
+pub(crate) fn leader_serves(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    match &*value.to_ascii_lowercase() {
+        "yes" | "true" => Ok(Some(true.to_string())),
+        "no" => Ok(Some(false.to_string())),
+        _ => parser.unknown(key, value, "write yes or no"),
+    }
+}
+
+/// Accepts `no`, or `yes` with a warning.
+pub(crate) fn skip_acl(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    match value {
+        "no" => Ok(Some(false.to_string())),
+        "yes" => {
+            let what = "disables all ACL checks, so every client may do everything";
+            parser.warn(key, what);
+            Ok(Some(true.to_string()))
+        }
+        _ => parser.unknown(key, value, "write yes or no"),
+    }
+}
+
+/// Accepts a number of bytes, and ignores other values with a warning. ZooKeeper ignores
+/// `jute.maxbuffer` in a file, so existing files may contain any value.
+pub(crate) fn request_size(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    let bytes = parser.number(key, value, 1 << 10, i32::MAX as u64).ok();
+    if bytes.is_none() {
+        parser.warn(key, &format!("is `{value}`; using the default"));
+    }
+    Ok(bytes.map(|bytes| bytes.to_string()))
+}
+
+/// Accepts a list of four-letter commands, and warns about unsupported ones.
+pub(crate) fn commands(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    let known = all_commands();
+    let unknown = items(value).filter(|word| *word != "*" && !known.contains(word));
+    let unknown = Vec::from_iter(unknown.collect::<BTreeSet<_>>()).join(" ");
+    if !unknown.is_empty() {
+        let known = known.join(" ");
+        let what =
+            format!("contains unsupported commands: {unknown}; the supported ones are {known}");
+        parser.warn(key, &what);
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Accepts the path of a URL, other than the root.
+pub(crate) fn url_path(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if !value.starts_with('/') || value.len() < 2 {
+        let problem = format!("{key}: `{value}` is not a URL path");
+        return Err(parser.error(&problem, "write a path such as /commands"));
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Accepts the class of one of ZooKeeper's own metrics providers.
+pub(crate) fn metrics_provider(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if !METRICS_PROVIDERS.contains(&value) {
+        let hint = "specify one of ZooKeeper's own providers, or remove the line";
+        return Err(parser.error(&format!("{key}: `{value}` is invalid"), hint));
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Accepts a filter in the syntax of `RUST_LOG`.
+pub(crate) fn log_filter(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    if let Err(error) = EnvFilter::try_new(value) {
+        let hint = "write error, warn, info, debug or trace";
+        return Err(parser.error(&format!("{key}: `{value}` is invalid: {error}"), hint));
+    }
+    Ok(Some(value.to_owned()))
 }
 
 /// Normalizes a host: removes brackets, and the zone unless the address is link-local. As in Java,

@@ -6,20 +6,25 @@
 //! # Format
 //!
 //! Integers are big-endian. A file consists of [`MAGIC`], [`VERSION`] (`u32`) and a sequence of
-//! frames. Any change to the format requires a new version.
+//! frames. A change that makes earlier journals unreadable requires a new version.
 //!
 //! A frame consists of the content length (`u64`), its bitwise complement, the Adler-32 checksum of
 //! the content (`u32`) and the content. The first frame contains the [`Header`]. Every other frame
 //! contains one record: the time (`u64`, nanoseconds since the Unix epoch), the two
-//! [`ChainDigests`] (`u64` each) and the [`Input`].
+//! [`ChainDigests`] (`u64` each) and the [`Input`], which is encoded with postcard.
+//!
+//! The header is JSON, and a setting that it lacks has its default value. A new setting therefore
+//! needs no new version, provided that its default preserves the earlier behavior.
 //!
 //! Spec: `spec/server/server.md`.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use service::replica::Timer;
 use service::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Id, Out};
 use std::time::Duration;
+use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, Message, Storage, Zab};
 
@@ -218,7 +223,7 @@ pub fn push_start(file: &mut Vec<u8>, header: &Header) {
     file.extend(MAGIC);
     file.extend(VERSION.to_be_bytes());
     let start = begin_frame(file);
-    encode(header, file);
+    serde_json::to_writer(&mut *file, header).expect("a header is serializable");
     end_frame(file, start);
 }
 
@@ -316,10 +321,32 @@ pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
 /// Decodes the content of the first frame.
 ///
 /// # Errors
-/// Returns an error if the content is not a valid header.
+/// Returns an error if the content is not a valid header, or has an unknown setting.
 #[inline] // Only a program that reads journals compiles the decoder.
-pub fn read_header(content: &[u8]) -> Result<Header, postcard::Error> {
-    postcard::from_bytes(content)
+pub fn read_header(content: &[u8]) -> Result<Header, serde_json::Error> {
+    let settings = zab::Settings::default();
+    let defaults = serde_json::to_vec(&Header {
+        program: String::new(),
+        zab: zab::Config::production(Membership::default(), settings),
+        service: Config::new(ServerId(0), 0, settings.tick),
+    })?;
+    let defaults: Value = serde_json::from_slice(&defaults)?;
+    let mut header: Value = serde_json::from_slice(content)?;
+    for part in ["zab", "service"] {
+        if let Some(Value::Object(recorded)) = header.get_mut(part)
+            && let Value::Object(known) = &defaults[part]
+        {
+            if let Some(name) = recorded.keys().find(|name| !known.contains_key(*name)) {
+                return Err(serde::de::Error::custom(format!(
+                    "the setting {part}.{name} is unknown; use the release that wrote the journal"
+                )));
+            }
+            for (name, default) in known {
+                recorded.entry(name).or_insert_with(|| default.clone());
+            }
+        }
+    }
+    serde_json::from_value(header)
 }
 
 /// A decoded record.
@@ -360,7 +387,6 @@ pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use types::quorum::Membership;
 
     fn header() -> Header {
         let zab = zab::Config::new(Membership::majority(
@@ -421,6 +447,17 @@ mod tests {
         );
     }
 
+    #[test]
+    fn missing_setting_has_its_default_and_unknown_setting_is_an_error() {
+        let text = serde_json::to_string(&header()).unwrap();
+        let older = text.replace("\"leader_serves\":true,", "");
+        assert_ne!(older, text);
+        assert!(read_header(older.as_bytes()).unwrap().service.leader_serves);
+        let newer = text.replace("leader_serves", "later");
+        let error = read_header(newer.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains("service.later is unknown"), "{error}");
+    }
+
     /// Returns the digests of a step that saves `storage`.
     fn seal_of(storage: Storage<ZooKeeper>) -> ChainDigests {
         let mut file = Vec::new();
@@ -456,8 +493,8 @@ mod tests {
 
     #[test]
     fn encoding_is_stable() {
-        let (file, _) = journal();
-        assert_eq!(digest(0, &file), PINNED);
+        let (file, offsets) = journal();
+        assert_eq!(digest(0, &file[offsets[1]..]), PINNED);
     }
 
     /// If this changes, old journals are no longer readable. Increase [`VERSION`].

@@ -136,7 +136,7 @@ impl App {
         let replica = Replica {
             me: config.my_id,
             zab: Zab::new(zab_config(config)),
-            snap_count: config.snap_count,
+            snap_count: config.service.snap_count.try_into().unwrap_or(u32::MAX),
         };
         let mut effects = Vec::new();
         let state = replica.start(storage, &mut *machine, &mut effects)?;

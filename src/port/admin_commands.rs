@@ -133,8 +133,8 @@ impl ClientPort {
             "data_log_dir": config.data_log_dir.join("version-2"),
             "tick_time": config.tick_time.as_millis() as u64,
             "max_client_cnxns": config.max_client_cnxns,
-            "min_session_timeout": config.min_session_timeout.as_millis() as u64,
-            "max_session_timeout": config.max_session_timeout.as_millis() as u64,
+            "min_session_timeout": config.service.min_session_timeout_ms,
+            "max_session_timeout": config.service.max_session_timeout_ms,
             "client_port_listen_backlog": -1,
             "server_id": config.my_id.0,
         })

@@ -20,7 +20,6 @@ use super::wrong_protocol::WrongProtocol;
 use super::{ClientPort, ConnectionId, Port};
 use crate::audit::AuditTrail;
 use bytes::Buf;
-use config::requests;
 use jute::{ConnectRequest, Response};
 use service::{ClientInput, LongRead};
 use std::io;
@@ -80,7 +79,7 @@ pub(super) async fn serve(
         return serve_stream(port, id, from, None, read, write).await;
     };
     port.stats.lock().connects.handshakes_in_progress += 1;
-    let handshake = timeout(port.config.service.sessionless_timeout, tls.accept(stream)).await;
+    let handshake = timeout(port.config.sessionless_timeout, tls.accept(stream)).await;
     {
         let connects = &mut port.stats.lock().connects;
         connects.handshakes_in_progress -= 1;
@@ -140,7 +139,7 @@ async fn serve_stream(
     let secure_port = port.config.security.secure_port;
     if let Some(word) = four_letter::word(first) {
         if word == "stmk" && four_letter::is_allowed(port, word) {
-            match timeout(port.config.service.sessionless_timeout, frames.take(8)).await {
+            match timeout(port.config.sessionless_timeout, frames.take(8)).await {
                 Ok(Ok(mask)) => port.mask.set(mask.as_ref().get_i64()),
                 Ok(Err(_)) | Err(_) => return,
             }
@@ -197,7 +196,7 @@ async fn with_sessionless_timeout<T>(
     port: &ClientPort,
     read: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    let result = timeout(port.config.service.sessionless_timeout, read).await;
+    let result = timeout(port.config.sessionless_timeout, read).await;
     result.unwrap_or_else(|_| {
         port.stats.lock().connects.timed_out += 1;
         Err(invalid("timed out reading the connect request"))
@@ -236,9 +235,9 @@ impl Connection<'_> {
         let security = &self.port.config.security;
         let kerberos = self.port.kerberos.as_ref();
         let mut authenticator = Authenticator::new(security, kerberos, address, &auth_ids);
-        if self.port.config.service.skip_acl {
+        if self.port.config.skip_acl {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
-            auth_ids.push(AuthId::new("super", requests::SKIP_ACL));
+            auth_ids.push(AuthId::new("super", "skipACL"));
         }
         let inputs = vec![ClientInput::Connect {
             request,
@@ -263,7 +262,7 @@ impl Connection<'_> {
         frames: &mut Frames<impl AsyncRead + Unpin>,
         authenticator: &mut Authenticator<'_>,
     ) -> io::Result<ClientInput> {
-        let small = LARGE_REQUEST_BYTES.min(self.port.config.service.max_request);
+        let small = LARGE_REQUEST_BYTES.min(self.port.config.max_request);
         let mut served_bytes = 0;
         loop {
             let length = self.length(frames).await?;
@@ -318,7 +317,7 @@ impl Connection<'_> {
 
     /// Decodes a message and passes it through the authenticator.
     fn admit(&self, authenticator: &mut Authenticator, message: &[u8]) -> io::Result<ClientInput> {
-        let (xid, request) = jute::decode_request_in(self.port.config.service.dialect(), message)
+        let (xid, request) = jute::decode_request_in(self.port.config.dialect(), message)
             .map_err(|error| invalid(format!("malformed request: {error}")))?;
         let (auth_ids, result) = match authenticator.admit(request) {
             Admission::Request(request) => return Ok(ClientInput::Request { xid, request }),
@@ -352,7 +351,7 @@ impl Connection<'_> {
     /// Returns the length of the next message, after checking it against `jute.maxbuffer`.
     async fn length(&self, frames: &mut Frames<impl AsyncRead + Unpin>) -> io::Result<usize> {
         let length = i32::from_be_bytes(frames.peek().await?);
-        let limit = self.port.config.service.max_request;
+        let limit = self.port.config.max_request;
         match usize::try_from(length) {
             Ok(length) if length <= limit => Ok(length),
             Ok(length) => {

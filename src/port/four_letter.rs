@@ -186,8 +186,8 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
         config.data_log_dir.join("version-2").display(),
         config.tick_time.as_millis(),
         config.max_client_cnxns,
-        config.min_session_timeout.as_millis(),
-        config.max_session_timeout.as_millis(),
+        config.service.min_session_timeout_ms,
+        config.service.max_session_timeout_ms,
         config.my_id,
     );
     // A server that was removed from the ensemble uses its line in the configuration file.

@@ -47,7 +47,6 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use traces::{Traces, WriteTracer};
 use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
-use znode::acl::Schemes;
 
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
@@ -424,24 +423,13 @@ pub fn actor_configs(
     entropy: [u8; SECRET_BYTES],
     incarnation: u64,
 ) -> (zab::Config, service::Config) {
-    let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
     let service = service::Config {
-        min_session_timeout_ms: millis(config.min_session_timeout),
-        max_session_timeout_ms: millis(config.max_session_timeout),
-        snap_count: config.snap_count.into(),
+        incarnation,
         entropy,
-        read_only_mode: config.read_only_mode,
-        schemes: Schemes {
-            sasl: config.security.sasl,
-            x509: config.security.tls.is_some(),
-            no_digest: config.security.no_digest,
-        },
         members: config.members.clone(),
-        snap_size: config.snap_size_limit,
-        max_hold: config.tick_time * config.sync_limit.max(1),
-        ..service::Config::new(config.my_id, incarnation, config.tick_time)
+        ..config.service.clone()
     };
-    (zab_config(config), config.service.apply_to(service))
+    (zab_config(config), service)
 }
 
 /// The real implementation of [`Io`].

@@ -57,7 +57,7 @@ pub(super) fn identities(
         );
         return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
     }
-    ids.extend(config.service.skip_acl.then(AuthId::superuser));
+    ids.extend(config.skip_acl.then(AuthId::superuser));
     Ok(ids.into_iter().collect())
 }
 

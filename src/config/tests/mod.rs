@@ -1,6 +1,7 @@
 //! Tests of valid configurations, and of the errors and warnings for invalid ones.
 
 mod as_zookeeper;
+mod reference;
 mod sasl;
 mod security;
 
@@ -31,8 +32,8 @@ fn a_file_without_server_lines_is_a_standalone_server() {
     assert!(config.is_standalone());
     assert_eq!(config.my_id, ServerId(1));
     assert_eq!(config.data_log_dir, config.data_dir);
-    assert_eq!(config.min_session_timeout, Duration::from_secs(4));
-    assert_eq!(config.max_session_timeout, Duration::from_secs(40));
+    assert_eq!(config.service.min_session_timeout_ms, 4000);
+    assert_eq!(config.service.max_session_timeout_ms, 40_000);
     assert_eq!(config.warnings, [""; 0]);
 }
 
@@ -88,10 +89,7 @@ fn single_server_is_an_ensemble_if_standalone_is_disabled() {
     assert!(!config.is_standalone());
     let alone = [ServerId(7)].into_iter().collect();
     assert_eq!(config.membership(), Membership::majority(alone));
-    let service = config.service.apply_to(service::Config {
-        members: config.members,
-        ..service::Config::new(ServerId(7), 1, Duration::from_secs(2))
-    });
+    let service = config.service;
     assert!(!service.standalone && !service.reconfig);
 }
 
@@ -122,27 +120,22 @@ fn service_options_come_from_the_file_or_zookeepers_defaults() {
     let defaults = load(THREE, Some("1")).unwrap().service;
     assert!(!defaults.extended_types && !defaults.enforce_quota && !defaults.reads_through_quorum);
     assert!(defaults.leader_serves && defaults.hold_connections);
-    assert_eq!(defaults.max_request, 1_048_575);
     let text = format!(
         "{THREE}zookeeper.extendedTypesEnabled=true\nenforceQuota=TRUE\nreadsThroughQuorum=false\n\
          holdConnectionsDuringElection=false\n\
          leaderServes=no\nkeeper.operations=true\nlocalSessionsEnabled=true\nznode.container.checkIntervalMs=500\njute.maxbuffer=0x200000\n"
     );
     let config = load(&text, Some("1")).unwrap();
-    let alone = service::Config::new(ServerId(1), 1, Duration::from_secs(2));
-    let one_of_three = service::Config {
-        members: config.members.clone(),
-        ..alone.clone()
-    };
-    let given = config.service.apply_to(alone);
+    let alone = "dataDir=DIR\nclientPort=1\nleaderServes=no\nlocalSessionsEnabled=true\n";
+    let given = load(alone, None).unwrap().service;
     assert!(given.leader_serves && !given.local_sessions);
-    let given = config.service.apply_to(one_of_three);
+    let given = &config.service;
     assert!(given.extended_types && given.enforce_quota && !given.reads_through_quorum);
     assert!(!given.leader_serves && given.local_sessions && !given.local_sessions_upgrading);
     assert!(given.keeper_operations && !defaults.keeper_operations);
     assert!(!given.hold_connections);
     assert_eq!(given.container_check_ms, 500);
-    assert_eq!(config.service.max_request, 2 << 20);
+    assert_eq!(config.max_request, 2 << 20);
     assert_eq!(
         config.warnings.len(),
         1,
@@ -259,7 +252,7 @@ fn misspelled_key_gets_a_suggestion() {
 
 #[test]
 fn every_supported_key_can_be_suggested() {
-    for (key, _) in KEYS {
+    for key in KEYS.iter().flat_map(|row| row.names) {
         assert_eq!(nearest(key).as_deref(), Some(*key));
     }
 }
@@ -268,9 +261,9 @@ fn every_supported_key_can_be_suggested() {
 #[test]
 fn extreme_values_of_any_key_cause_no_panic() {
     let prometheus = format!("metricsProvider.className={}", values::PROMETHEUS);
-    for (key, kind) in KEYS {
-        let most = match kind {
-            keys::Kind::Number(_, most) | keys::Kind::Clamped(_, most) => most.to_string(),
+    for key in KEYS.iter().flat_map(|row| row.names) {
+        let most = match keys::row(key).unwrap().kind {
+            values::Kind::Number(_, most) | values::Kind::Clamped(_, most) => most.to_string(),
             _ => i32::MAX.to_string(),
         };
         for value in [&most, "-1", "0x10", "", "TRUE", "yes", "no"] {
@@ -367,8 +360,8 @@ fn snapshot_and_purge_keys_match_zookeeper() {
     let with = |lines: &str| load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None);
     let defaults = with("").unwrap();
     assert!(defaults.snapshots_by_size);
-    assert_eq!(defaults.snap_count, 100_000);
-    assert_eq!(defaults.snap_size_limit, 4 << 30);
+    assert_eq!(defaults.service.snap_count, 100_000);
+    assert_eq!(defaults.service.snap_size, 4 << 30);
     assert_eq!(defaults.snapshot_compression, Compression::None);
     assert_eq!(defaults.purge, Purge::WithSnapshots);
     let config = with(
@@ -376,7 +369,7 @@ fn snapshot_and_purge_keys_match_zookeeper() {
          autopurge.purgeInterval=24\nautopurge.snapRetainCount=9\n",
     );
     let config = config.unwrap();
-    assert_eq!(config.snap_size_limit, 102_400);
+    assert_eq!(config.service.snap_size, 102_400);
     assert!(!config.snapshots_by_size);
     assert_eq!(config.snapshot_compression, Compression::Snappy);
     let day = Duration::from_secs(86_400);
@@ -435,7 +428,7 @@ fn command_line_overrides_the_file() {
         .map(|(user, password)| (&user[..], &password.0[..]))
         .collect();
     assert_eq!(users, [("ann", "a"), ("super", "c")]);
-    assert!(security.sasl && config.read_only_mode);
+    assert!(security.sasl && config.service.read_only_mode);
     assert_eq!(config.max_cnxns, 8);
     assert!(config.warnings[0].starts_with("the command line: file.encoding is not a known key"));
     let wrong = Config::load_with(&file, &["maxCnxns=x".to_owned()]).unwrap_err();
@@ -522,10 +515,13 @@ fn unusual_values_are_interpreted_as_in_zookeeper() {
     );
     let config = config.unwrap();
     assert_eq!((config.max_client_cnxns, config.max_cnxns), (0, 0));
-    assert_eq!(config.min_session_timeout, Duration::ZERO);
+    assert_eq!(config.service.min_session_timeout_ms, 0);
     assert_eq!((config.purge, config.snap_retain_count), (Purge::Never, 3));
-    assert_eq!((config.snap_count, config.snap_size_limit), (2, 0));
-    assert_eq!(config.service.max_request, 1_048_575);
+    assert_eq!(
+        (config.service.snap_count, config.service.snap_size),
+        (2, 0)
+    );
+    assert_eq!(config.max_request, 1_048_575);
     let limits = format!("{THREE}syncLimit=0\n");
     let error = load(&limits, Some("1")).unwrap_err().to_string();
     assert!(error.contains("syncLimit is 0"), "{error}");
