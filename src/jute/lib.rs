@@ -9,6 +9,7 @@
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 
 pub mod codec;
+pub mod description;
 pub mod keeper;
 pub mod opcode;
 pub mod records;
@@ -21,6 +22,7 @@ pub mod txnlog;
 mod tests;
 
 pub use codec::DecodeError;
+pub use description::{Class, Description};
 pub use keeper::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed};
 pub use records::*;
 pub use reply::{

@@ -138,6 +138,8 @@ pub struct Reconfiguration {
 }
 
 /// A request of an open session. The client's request number (xid) is passed separately.
+///
+/// A new operation starts here. Add it at the end, so that earlier journals remain readable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Request {
     /// Creates a znode.

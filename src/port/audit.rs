@@ -195,10 +195,10 @@ fn sanitize(text: &str) -> String {
 }
 
 impl Change {
-    fn new(operation: &'static str, path: Option<&String>) -> Self {
+    fn new(operation: &'static str, path: Option<&str>) -> Self {
         Self {
             operation,
-            path: path.cloned(),
+            path: path.map(str::to_owned),
             detail: None,
         }
     }
@@ -218,13 +218,9 @@ fn change(request: &Request) -> Option<Change> {
     let create = |operation, path, mode| of(operation, path).with("znode_type", name(mode).into());
     Some(match request {
         Request::Create { path, mode, .. } => create("create", path, *mode),
-        Request::Delete { path, .. } => of("delete", path),
-        Request::SetData { path, .. } => of("setData", path),
         Request::SetAcl { path, acl, .. } => {
             of("setAcl", path).with("acl", acl.iter().map(entry).collect())
         }
-        Request::Reconfig(_) => Change::new("reconfig", None),
-        Request::MoveLeader { .. } => Change::new("moveLeader", None),
         Request::KeeperWrite(write) => match write {
             KeeperWrite::CreateIfNotExists { path, mode, .. } => {
                 create("createIfNotExists", path, *mode)
@@ -233,6 +229,8 @@ fn change(request: &Request) -> Option<Change> {
             KeeperWrite::TryRemove { path, .. } => of("tryRemove", path),
             KeeperWrite::CheckNotExists { .. } | KeeperWrite::CheckStat { .. } => return None,
         },
+        Request::CloseSession => return None,
+        _ if request.class().is_write() => Change::new(request.description().name, request.path()),
         _ => return None,
     })
 }

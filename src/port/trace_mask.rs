@@ -61,19 +61,5 @@ fn path(input: &ClientInput) -> Option<&str> {
     let ClientInput::Request { request, .. } = input else {
         return None;
     };
-    match request {
-        Request::Create { path, .. }
-        | Request::Delete { path, .. }
-        | Request::Exists { path, .. }
-        | Request::GetData { path, .. }
-        | Request::SetData { path, .. }
-        | Request::GetAcl { path }
-        | Request::SetAcl { path, .. }
-        | Request::GetChildren { path, .. }
-        | Request::Sync { path: Some(path) }
-        | Request::AddWatch { path, .. }
-        | Request::CheckWatches { path, .. }
-        | Request::RemoveWatches { path, .. } => Some(path),
-        _ => None,
-    }
+    request.path()
 }

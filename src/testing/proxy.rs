@@ -38,12 +38,9 @@ pub struct WriteFilter {
 
 impl WriteFilter {
     fn selects(&self, session: SessionId, request: &Request) -> bool {
-        let path = match request {
-            Request::Create { path, .. }
-            | Request::Delete { path, .. }
-            | Request::SetData { path, .. }
-            | Request::SetAcl { path, .. } => path,
-            Request::Multi(all) => return all.iter().any(|it| self.selects(session, it)),
+        let path = match (request, request.path()) {
+            (Request::Multi(all), _) => return all.iter().any(|it| self.selects(session, it)),
+            (_, Some(path)) if request.class().is_write() => path,
             _ => return false,
         };
         let parent = self.path.as_deref().unwrap_or("/").trim_end_matches('/');

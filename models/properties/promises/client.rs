@@ -717,7 +717,6 @@ fn rare_write(rng: &mut Rng) -> Request {
 
 #[cfg(test)]
 mod tests {
-    use super::super::oracle::is_write;
     use super::*;
 
     #[test]
@@ -733,7 +732,7 @@ mod tests {
             let bytes = jute::encode_request(xid, &request);
             let read = jute::decode_request(&bytes[4..]);
             assert_eq!(read, Ok((xid, request.clone())));
-            if is_write(&request) {
+            if request.class().is_write() {
                 writes += 1;
             } else {
                 reads += 1;

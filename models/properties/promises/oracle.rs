@@ -84,7 +84,11 @@ impl Oracle {
 
     /// Records a request that a client sends.
     pub(crate) fn on_request(&mut self, session: SessionId, xid: i32, request: &Request) {
-        if let Some(specification) = self.specification.as_mut().filter(|_| is_write(request)) {
+        if let Some(specification) = self
+            .specification
+            .as_mut()
+            .filter(|_| request.class().is_write())
+        {
             specification.on_write(session, xid, request);
         }
     }
@@ -455,7 +459,7 @@ impl Oracle {
         if matches!(request, Request::Sync { .. }) && zxid < floor {
             return wrong(&format!("it was sent after a client had seen zxid {floor}"));
         }
-        if !is_write(request) {
+        if !request.class().is_write() {
             return match read(tree, request) {
                 Some(expected) if expected != reply.result => {
                     wrong(&format!("the state at its zxid gives {expected:?}"))
@@ -505,22 +509,6 @@ impl Oracle {
         }
         Ok(())
     }
-}
-
-/// Returns whether a request creates a transaction.
-pub fn is_write(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Create { .. }
-            | Request::Delete { .. }
-            | Request::SetData { .. }
-            | Request::SetAcl { .. }
-            | Request::KeeperWrite(_)
-            | Request::Multi(_)
-            | Request::CloseSession
-            | Request::Reconfig(_)
-            | Request::MoveLeader { .. }
-    )
 }
 
 /// Returns the expected result of a read, or `None` for other requests.

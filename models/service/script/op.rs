@@ -138,13 +138,8 @@ impl Op {
 
 /// Returns whether `request` is valid and needs a transaction.
 fn is_write(request: &Request) -> bool {
-    use Request::{Check, CloseSession, Create, Delete, KeeperWrite, SetAcl, SetData};
-    let changes = |request: &Request| {
-        matches!(
-            request,
-            Create { .. } | Delete { .. } | SetData { .. } | SetAcl { .. } | KeeperWrite(_)
-        )
-    };
+    use Request::{Check, CloseSession};
+    let changes = |request: &Request| request.class() == jute::Class::TreeWrite;
     match request {
         Request::Multi(parts) => parts
             .iter()

@@ -7,7 +7,7 @@
 //! `spec/deviations.toml`.
 
 use crate::requests::keeper::result::KeeperResultKind;
-use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response};
+use jute::{CreateMode, KeeperWrite, Reconfiguration, Request, Response};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use types::{ServerId, Zxid};
@@ -201,7 +201,7 @@ impl Disposition {
     /// acknowledged before the read was sent.
     pub fn through_quorum(self) -> Self {
         match self {
-            Self::Read(Read::Request(request)) if reads_tree(&request) => {
+            Self::Read(Read::Request(request)) if request.class().reads_tree() => {
                 Self::Sync(Read::Request(request))
             }
             disposition => disposition,
@@ -238,10 +238,7 @@ impl Disposition {
             }
             // A check is valid only inside a multi.
             Request::Check { .. } => reject(ErrorCode::Unimplemented),
-            Request::Create { .. }
-            | Request::Delete { .. }
-            | Request::SetData { .. }
-            | Request::SetAcl { .. } => match operation(request) {
+            _ if request.class().is_write() => match operation(request) {
                 Some((operation, form)) => Self::Write(Write::Operation(operation), form),
                 None => reject(ErrorCode::Unimplemented),
             },
@@ -253,36 +250,15 @@ impl Disposition {
     }
 }
 
-/// Returns whether the response to a read depends on the tree.
-fn reads_tree(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Exists { .. }
-            | Request::GetData { .. }
-            | Request::GetAcl { .. }
-            | Request::GetChildren { .. }
-            | Request::MultiRead(_)
-            | Request::GetEphemerals { .. }
-            | Request::GetAllChildrenNumber { .. }
-            | Request::KeeperRead(_)
-    )
-}
-
 /// Maps the empty path to the root, as ZooKeeper does for reads.
 fn replace_empty_paths(request: &mut Request) {
-    match request {
-        Request::Exists { path, .. }
-        | Request::GetData { path, .. }
-        | Request::GetAcl { path }
-        | Request::GetChildren { path, .. }
-        | Request::GetAllChildrenNumber { path }
-        | Request::KeeperRead(KeeperRead { path, .. })
-            if path.is_empty() =>
-        {
-            path.push('/')
-        }
-        Request::MultiRead(parts) => parts.iter_mut().for_each(replace_empty_paths),
-        _ => {}
+    if let Request::MultiRead(parts) = request {
+        parts.iter_mut().for_each(replace_empty_paths);
+    } else if request.class().reads_tree()
+        && let Some(path) = request.path_mut()
+        && path.is_empty()
+    {
+        path.push('/');
     }
 }
 
@@ -335,6 +311,28 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
             let form = ResponseKind::Keeper(KeeperResultKind::of(&requested));
             (Operation::Keeper(requested), form)
         }
-        _ => return None,
+        Request::Multi(_)
+        | Request::Reconfig(_)
+        | Request::MoveLeader { .. }
+        | Request::CloseSession
+        | Request::Sync { .. }
+        | Request::Exists { .. }
+        | Request::GetData { .. }
+        | Request::GetAcl { .. }
+        | Request::GetChildren { .. }
+        | Request::Ping
+        | Request::Auth { .. }
+        | Request::Sasl { .. }
+        | Request::SetWatches(_)
+        | Request::AddWatch { .. }
+        | Request::CheckWatches { .. }
+        | Request::RemoveWatches { .. }
+        | Request::MultiRead(_)
+        | Request::GetEphemerals { .. }
+        | Request::GetAllChildrenNumber { .. }
+        | Request::WhoAmI
+        | Request::KeeperRead(_)
+        | Request::Unimplemented(_)
+        | Request::Malformed(_) => return None,
     })
 }

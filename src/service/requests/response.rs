@@ -95,7 +95,20 @@ impl Reader<'_> {
             Request::Ping => Ok(Response::Empty),
             Request::KeeperRead(requested) => self.keeper_list(requested),
             Request::Malformed(_) => Err(ErrorCode::MarshallingError),
-            _ => Err(ErrorCode::Unimplemented),
+            Request::Create { .. }
+            | Request::Delete { .. }
+            | Request::SetData { .. }
+            | Request::SetAcl { .. }
+            | Request::Multi(_)
+            | Request::Reconfig(_)
+            | Request::MoveLeader { .. }
+            | Request::CloseSession
+            | Request::Sync { .. }
+            | Request::Check { .. }
+            | Request::Auth { .. }
+            | Request::Sasl { .. }
+            | Request::KeeperWrite(_)
+            | Request::Unimplemented(_) => Err(ErrorCode::Unimplemented),
         }
     }
 

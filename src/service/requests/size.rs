@@ -3,7 +3,7 @@
 //! An estimate costs only a few tree lookups.
 
 use crate::requests::response;
-use jute::{KeeperList, KeeperRead, MultiResult, Request, Response};
+use jute::{Class, KeeperList, KeeperRead, MultiResult, Request, Response};
 use znode::Tree;
 
 /// Estimates the size in bytes of the response that `tree` gives to `request`.
@@ -22,23 +22,17 @@ pub fn of_response(tree: &Tree, request: &Request) -> usize {
             list: KeeperList::Filtered(_),
             ..
         }) => response::list_size(tree, path),
+        // An ACL is usually small.
+        Request::GetAcl { .. } => 0,
         // An estimate would cost as much as the response itself, so assume the worst.
-        Request::GetEphemerals { .. } | Request::KeeperRead(_) => usize::MAX,
+        _ if depends_on_tree(request) => usize::MAX,
         _ => 0,
     }
 }
 
 /// Returns whether a write can make the response to `request` large.
 pub fn depends_on_tree(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::GetData { .. }
-            | Request::GetChildren { .. }
-            | Request::GetAcl { .. }
-            | Request::GetEphemerals { .. }
-            | Request::MultiRead(_)
-            | Request::KeeperRead(_)
-    )
+    request.class() == Class::LargeRead
 }
 
 /// Returns the size in bytes of the response to a read. Fields of a fixed size are approximated.
@@ -71,9 +65,18 @@ pub fn of_built(response: &Response) -> usize {
             .sum(),
         Response::Listed(listed) => of_listed(listed),
         Response::Multi(results) => results.iter().map(of_result).sum(),
-        _ => 0,
+        Response::Empty
+        | Response::Path(_)
+        | Response::NoPath
+        | Response::PathAndStat(..)
+        | Response::Stat(_)
+        | Response::Sasl(_)
+        | Response::WatchAdded
+        | Response::Count(_)
+        | Response::WhoAmI(_) => 0,
     }
 }
+
 /// Maps the empty path to the root.
 fn root_if_empty(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }

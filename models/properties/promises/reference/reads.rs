@@ -172,7 +172,20 @@ impl ReferenceTree {
             Request::AddWatch { .. } | Request::Malformed(_) => {
                 return Err(ErrorCode::MarshallingError);
             }
-            _ => return Err(ErrorCode::Unimplemented),
+            Request::Create { .. }
+            | Request::Delete { .. }
+            | Request::SetData { .. }
+            | Request::SetAcl { .. }
+            | Request::Multi(_)
+            | Request::Reconfig(_)
+            | Request::MoveLeader { .. }
+            | Request::CloseSession
+            | Request::Check { .. }
+            | Request::Auth { .. }
+            | Request::Sasl { .. }
+            | Request::SetWatches(_)
+            | Request::KeeperWrite(_)
+            | Request::Unimplemented(_) => return Err(ErrorCode::Unimplemented),
         })
     }
 
