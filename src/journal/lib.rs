@@ -159,22 +159,7 @@ impl<'a> Action<'a> {
             // Warnings and outcomes are only logged. The other messages are inputs, which the actor
             // never sends.
             Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None,
-            Command::Send(
-                _,
-                Msg::Saved(_)
-                | Msg::Clock(_)
-                | Msg::Contact(_)
-                | Msg::Links(_)
-                | Msg::Disk(_)
-                | Msg::Transferring(_)
-                | Msg::Congested(_)
-                | Msg::Summary(..)
-                | Msg::Stopping
-                | Msg::Renew(_)
-                | Msg::Restrict(_)
-                | Msg::Client(_)
-                | Msg::Pipeline(_),
-            ) => {
+            Command::Send(_, service::input_message!()) => {
                 return None;
             }
             Command::SetTimer(timer, range) => Self::SetTimer(*timer, range.start, range.end),

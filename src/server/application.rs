@@ -183,22 +183,7 @@ impl<S: Io> App<S> {
                     self.state_logger.on_step_outcome(outcome, input);
                 }
                 // These are inputs. The actor never sends them.
-                Command::Send(
-                    _,
-                    Msg::Saved(_)
-                    | Msg::Clock(_)
-                    | Msg::Contact(_)
-                    | Msg::Links(_)
-                    | Msg::Disk(_)
-                    | Msg::Transferring(_)
-                    | Msg::Congested(_)
-                    | Msg::Summary(..)
-                    | Msg::Stopping
-                    | Msg::Renew(_)
-                    | Msg::Restrict(_)
-                    | Msg::Client(_)
-                    | Msg::Pipeline(_),
-                ) => {}
+                Command::Send(_, service::input_message!()) => {}
                 Command::SetTimer(timer, range) => context.set_timer(self, timer, range),
                 Command::CancelTimer(timer) => context.cancel_timer(&timer),
                 Command::Save(storage) => context.save(storage),

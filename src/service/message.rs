@@ -61,6 +61,27 @@ pub enum Msg {
     Renew(Vec<SessionId>),
 }
 
+/// A pattern for each [`Msg`] that the actor receives but never sends. Unlike a wildcard, it keeps
+/// a match on the actor's outputs exhaustive.
+#[macro_export]
+macro_rules! input_message {
+    () => {
+        $crate::Msg::Saved(_)
+            | $crate::Msg::Clock(_)
+            | $crate::Msg::Contact(_)
+            | $crate::Msg::Links(_)
+            | $crate::Msg::Disk(_)
+            | $crate::Msg::Transferring(_)
+            | $crate::Msg::Congested(_)
+            | $crate::Msg::Summary(..)
+            | $crate::Msg::Stopping
+            | $crate::Msg::Renew(_)
+            | $crate::Msg::Restrict(_)
+            | $crate::Msg::Client(_)
+            | $crate::Msg::Pipeline(_)
+    };
+}
+
 /// A warning for the server's log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Warning {

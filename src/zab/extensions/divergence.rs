@@ -89,8 +89,9 @@ impl<P: Payload> Step<'_, '_, P> {
         let theirs = HistoryId { lineage, last };
         // A learner receives transactions before it adopts their epoch. After an interrupted
         // synchronization, its history is therefore more recent than its current epoch suggests.
-        let recency = |it: StateSummary| (it.current_epoch.max(it.last_zxid.epoch()), it.last_zxid);
-        if recency(peer) >= recency(self.state.summary()) {
+        let log_position =
+            |it: StateSummary| (it.current_epoch.max(it.last_zxid.epoch()), it.last_zxid);
+        if log_position(peer) >= log_position(self.state.summary()) {
             ours.may_follow(theirs, self.known_committed())
         } else {
             theirs.may_follow(ours, Zxid::ZERO)
