@@ -55,10 +55,6 @@ impl Definition for DiskModel {
         bounds.smaller().collect()
     }
 
-    fn unmodified(&self, bounds: Bounds) -> Box<dyn Exploration> {
-        super::unmodified(bounds)
-    }
-
     fn build(
         &self,
         bounds: Bounds,

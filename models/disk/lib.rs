@@ -27,7 +27,6 @@ mod tests;
 pub use actions::open;
 use bounds::{Bounds, Corruptions, Start};
 pub use definition::entry;
-use explore::exploration::Exploration;
 
 /// The name of the model on the command line.
 pub const NAME: &str = "disk";
@@ -67,8 +66,3 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Skipped, 1, 1, 1),
     Bounds::new(Start::Purging, 1, 1, 2).full_disk(),
 ];
-
-/// Builds the model of the unmodified code. It checks every invariant that applies within `bounds`.
-pub fn unmodified(bounds: Bounds) -> Box<dyn Exploration> {
-    open(bounds, None, &invariants::ALL.map(|ids| ids.id))
-}

@@ -52,10 +52,6 @@ impl Definition for MixedModel {
         bounds.smaller().collect()
     }
 
-    fn unmodified(&self, bounds: Bounds) -> Box<dyn Exploration> {
-        super::unmodified(bounds)
-    }
-
     fn build(
         &self,
         bounds: Bounds,

@@ -24,7 +24,6 @@ mod zookeeper;
 
 use bounds::{ANY_ORDER, Bounds};
 pub use definition::entry;
-use explore::exploration::Exploration;
 pub use model::open;
 
 /// The name of the model on the command line.
@@ -43,8 +42,3 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::new(2, 2, 0, 1).replace(),
     Bounds::new(2, 2, 1, 0).joins(1).snap(),
 ];
-
-/// Builds the model of the unmodified code.
-pub fn unmodified(bounds: Bounds) -> Box<dyn Exploration> {
-    open(bounds, None, &invariants::ALL.map(|ids| ids.id))
-}

@@ -53,7 +53,10 @@ pub trait Definition: Send + Sync + 'static {
     fn smaller(&self, bounds: Self::Bounds) -> Vec<Self::Bounds>;
 
     /// Builds the model of the unmodified code, with all its invariants and their witnesses.
-    fn unmodified(&self, bounds: Self::Bounds) -> Box<dyn Exploration>;
+    fn unmodified(&self, bounds: Self::Bounds) -> Box<dyn Exploration> {
+        let ids = Vec::from_iter(self.description().invariants.iter().map(|it| it.id));
+        self.build(bounds, None, &ids)
+    }
 
     /// Builds a model that checks only the properties `ids`. With a mutant, it omits witnesses.
     fn build(
